@@ -165,3 +165,13 @@ fn tables_of_a_program_with_the_names_of_the_server_stay_untouched() {
     assert_eq!(run(&["get", db, "keys.db1", "a"], 0), "mine\n");
     run(&["check", db], 0);
 }
+
+#[test]
+fn a_hash_is_reported_as_packed_up_to_512_fields() {
+    with_server(&Place::new().db(), |client| {
+        let pairs: String = (0..512).map(|field| format!(" {field} v")).collect();
+        assert_eq!(client.ask(&format!("HSET h{pairs}")), ":512");
+        let answers = ["OBJECT ENCODING h", "HSET h f v", "OBJECT ENCODING h"];
+        assert_eq!(answers.map(|line| client.ask(line)), ["'listpack'", ":1", "'hashtable'"]);
+    });
+}

@@ -21,6 +21,9 @@ const SHARED_MAX: i64 = 10_000;
 const PACKED_MAX: usize = 128;
 const PACKED_LEN_MAX: usize = 64;
 
+/// As [`PACKED_MAX`], for a hash.
+const PACKED_FIELDS_MAX: usize = 512;
+
 /// The usual size of a part.
 const PART_SIZE: usize = 600;
 
@@ -87,7 +90,7 @@ fn encoding_of(view: &View<'_>, kind: Kind, stored: &[u8]) -> Result<&'static st
     let (len, large) = match kind {
         Kind::Hash => {
             let hash: Hash = view.open_stored(stored)?;
-            (hash.len() <= PACKED_MAX).then(|| hash.visit(true, add)).transpose()?;
+            (hash.len() <= PACKED_FIELDS_MAX).then(|| hash.visit(true, add)).transpose()?;
             (hash.len(), "hashtable")
         }
         Kind::Set => {
@@ -106,7 +109,8 @@ fn encoding_of(view: &View<'_>, kind: Kind, stored: &[u8]) -> Result<&'static st
         Kind::LongString => return Ok("raw"),
         Kind::Stream => return Ok("stream"),
     };
-    Ok(if is_packed && len <= PACKED_MAX { "listpack" } else { large })
+    let max = if kind == Kind::Hash { PACKED_FIELDS_MAX } else { PACKED_MAX };
+    Ok(if is_packed && len <= max { "listpack" } else { large })
 }
 
 /// Subcommands of `MEMORY`.
