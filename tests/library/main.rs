@@ -17,4 +17,6 @@ mod faults;
 mod large;
 mod layers;
 mod models;
+#[cfg(all(feature = "archive", feature = "replication"))]
+mod pairs;
 mod processes;

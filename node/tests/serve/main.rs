@@ -40,6 +40,7 @@ mod no_leader;
 mod one_evaluation;
 mod options;
 mod pages;
+mod pairs;
 mod pipelines;
 mod ports;
 mod power_cuts;
