@@ -42,7 +42,7 @@ fn a_new_key_opens_all_tables() {
     let mut sample = Sample::new(3, Some(EncryptionKeys::new([0x77; 32])));
     sample.write();
     sample.store.close().unwrap();
-    let both = EncryptionKeys::parse(&format!("{}\n{}", "88".repeat(32), "77".repeat(32)));
+    let both = EncryptionKeys::parse(format!("{}\n{}", "88".repeat(32), "77".repeat(32)));
     tools::rekey(sample.path("store"), &both.unwrap()).unwrap();
     let error = sample.options.clone().open(sample.path("store")).unwrap_err();
     assert!(matches!(error, slotcask::Error::WrongKey { .. }), "{error}");
