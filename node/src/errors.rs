@@ -330,6 +330,9 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
             Exit::Corrupt,
             "`slotcask check DIR` lists all damage; `slotcask repair DIR` says what can be done; keep a copy of the directory first",
         ),
+        Error::TimedOut { accepted: true } => {
+            (Exit::Busy, "the store is busy; read the rows before you run it again")
+        }
         Error::WouldBlock | Error::TimedOut { .. } => {
             (Exit::Busy, "the store is busy; run it again")
         }

@@ -421,7 +421,11 @@ pub enum Error {
     WouldBlock,
     /// The timeout has passed. With `accepted: false`, nothing has changed. With `accepted: true`, the write was
     /// accepted, is visible, and may still become durable.
-    #[error("timed out (accepted: {accepted})")]
+    #[error("timed out (accepted: {accepted}); {}", if *.accepted {
+        "the write is visible and may still become durable: do not repeat it"
+    } else {
+        "try again, or with a longer timeout"
+    })]
     TimedOut {
         /// True when the write was accepted and is visible.
         accepted: bool,
