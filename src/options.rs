@@ -340,6 +340,7 @@ impl Options {
     /// Bytes of indexes and filters of large tables to keep in memory, over all shards. They are loaded at
     /// their first use. With less than they need, gets read more blocks. Large tables also cache blocks, up to
     /// [`Options::value_cache`] bytes. Default: half of the machine's memory, or of its control group's limit.
+    /// Under `ulimit -d` or `-v`, the default is at most a quarter of the free memory.
     #[must_use]
     pub const fn large_memory(mut self, bytes: u64) -> Self {
         self.large_memory = Some(bytes);
