@@ -11,7 +11,7 @@ use serde_json::json;
 use slotcask::tools::{self, Finding};
 use slotcask_redis::Users;
 use slotcask_redis::offline::{Family, Report};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "\
 For a damaged store without a recent backup. Writes all readable records to a new store, and does not change the \
@@ -38,7 +38,7 @@ pub struct SalvageArgs {
 /// Salvages the store.
 pub fn run(args: &SalvageArgs, output: &mut Output) -> Result<Exit, Failure> {
     let env = environment();
-    let mut values = Report::default();
+    let (mut values, mut has_etcd) = (Report::default(), false);
     let report = backup::into_place(&args.to, |to| {
         let report = patiently(output.wait(), || tools::salvage(&env, &args.dir, to))?;
         if Family::may_be_in(&env, to) {
@@ -46,6 +46,7 @@ pub fn run(args: &SalvageArgs, output: &mut Output) -> Result<Exit, Failure> {
             Family::all(&store)?.iter().try_for_each(|family| family.check(true, &mut values))?;
             store.close()?;
         }
+        has_etcd = !report.findings.is_empty() && continue_etcd(to, output)?;
         Ok(report)
     })?;
     let place = |found: &Finding| {
@@ -65,11 +66,7 @@ pub fn run(args: &SalvageArgs, output: &mut Output) -> Result<Exit, Failure> {
         })
         .chain(values.findings.iter().map(describe))
         .collect();
-    let has_etcd = || {
-        opening::for_reading(&args.to, output.wait())
-            .is_ok_and(|store| store.open_cask(ETCD[0]).is_ok())
-    };
-    if !report.findings.is_empty() && (Users::are_in(&env, &args.to) || has_etcd()) {
+    if !report.findings.is_empty() && (Users::are_in(&env, &args.to) || has_etcd) {
         tracing::warn!(
             "users and permissions may be older than in the damaged store: check them before clients connect"
         );
@@ -78,4 +75,26 @@ pub fn run(args: &SalvageArgs, output: &mut Output) -> Result<Exit, Failure> {
     lines.push(format!("{} in {to}", count(report.rows, "row")));
     output.result(&object, &lines.join("\n"))?;
     Ok(if report.findings.is_empty() && values.damage == 0 { Exit::Done } else { Exit::No })
+}
+
+/// Keeps an older state of etcd's API from repeating revisions, or admitting anonymous clients. Returns whether the store
+/// has that API's tables.
+fn continue_etcd(dir: &Path, output: &Output) -> Result<bool, Failure> {
+    let has_etcd = opening::for_reading(dir, output.wait())
+        .is_ok_and(|store| ETCD.iter().any(|name| store.open_cask(name).is_ok()));
+    if has_etcd {
+        let store = opening::for_writing(dir, output.wait())?;
+        match slotcask_etcd::continue_after_damage(&store) {
+            Ok(false) => {}
+            Ok(true) => tracing::warn!(
+                "etcd's authentication is now enabled, because the damage may have hidden that it was; root can disable it"
+            ),
+            // The other tables are still worth keeping.
+            Err(error) => {
+                tracing::warn!(%error, "etcd's tables are damaged: restore them from a backup")
+            }
+        }
+        store.close()?;
+    }
+    Ok(has_etcd)
 }

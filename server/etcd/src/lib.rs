@@ -47,7 +47,7 @@ pub use http::Page;
 #[doc(hidden)]
 pub use method::methods;
 pub use options::EtcdOptions;
-pub use restored::skip_revisions;
+pub use restored::{continue_after_damage, skip_revisions};
 pub use server::Etcd;
 pub use slotcask_mvcc::{Error, change_in, wire};
 pub use tonic::{Code, Status, Streaming};

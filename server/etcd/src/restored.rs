@@ -7,7 +7,7 @@ use crate::auth::random;
 use crate::stored::Stored;
 use slotcask::{EpochKind, Store};
 use slotcask_io::{Env, OsOptions};
-use slotcask_mvcc::{BatchContext, Machine, Result, State, skip_to};
+use slotcask_mvcc::{BatchContext, Machine, Result, State, require_auth, skip_to};
 use std::time::Duration;
 
 /// Revisions that are skipped if the clock is behind the restored revision, and so says nothing about later ones.
@@ -34,6 +34,25 @@ fn revision_at(now_ms: u64, revision: i64) -> i64 {
 pub fn skip_revisions(store: &Store) -> Result<Option<i64>> {
     let tables = Stored::open(store)?;
     tables.exist().then(|| skip(&tables)).transpose()
+}
+
+/// As [`skip_revisions`], for a store that was salvaged with losses. Its state may be from before authentication was
+/// enabled, so this also enables it if the user `root` exists. Returns whether it was disabled, and is enabled now.
+///
+/// # Errors
+/// As [`skip_revisions`].
+pub fn continue_after_damage(store: &Store) -> Result<bool> {
+    if skip_revisions(store)?.is_none() {
+        return Ok(false);
+    }
+    let tables = Stored::open(store)?;
+    let was_open = State::read(&tables)?.enabled_auth().is_none();
+    let writes = require_auth(&tables, &random())?;
+    if writes.is_empty() {
+        return Ok(false);
+    }
+    tables.commit(&writes)?;
+    Ok(was_open)
 }
 
 /// Skips revisions if the store was opened as a backup or a copy after the last write to `tables`.

@@ -29,7 +29,7 @@ mod write;
 pub use check::{KEY_LEN_MAX, NESTED_FACTOR, check_delete, check_put, check_range, check_txn};
 pub use error::{Error, Result};
 pub use lease_deadlines::{Renewal, Renewals};
-pub use load::{Loader, skip_to};
+pub use load::{Loader, require_auth, skip_to};
 /// The earlier name of [`BatchContext`].
 pub use machine::BatchContext as Circumstances;
 pub use machine::{BatchContext, Machine};

@@ -1,6 +1,6 @@
 //! Fills empty tables with the keys, leases, users and roles of another server, and continues restored tables at a later revision.
 
-use crate::auth::SECRET_LEN;
+use crate::auth::{ROOT, SECRET_LEN};
 use crate::check::KEY_LEN_MAX;
 use crate::error::{Error, Result};
 use crate::lease::TTL_MIN;
@@ -140,5 +140,26 @@ pub fn skip_to(tables: &dyn Tables, revision: i64, secret: &[u8; SECRET_LEN]) ->
         auth.renew(secret);
     }
     writes.0.push(Table::Meta, Bytes::from_static(STATE), Some(state.encode_to_vec().into()));
+    Ok(writes)
+}
+
+/// Returns the writes that enable authentication in tables whose state may be older than their users. There are none
+/// without a user `root` who has that role. Call it after [`skip_to`], with another random `secret`.
+///
+/// # Errors
+/// Errors of the tables.
+pub fn require_auth(tables: &dyn Tables, secret: &[u8; SECRET_LEN]) -> Result<Writes> {
+    let (mut view, mut writes) = (View::new(tables, State::read(tables)?), Writes::default());
+    if view.user(ROOT)?.is_some_and(|root| root.has_role(ROOT)) {
+        // A token must be newer than the last change of its user.
+        let revision = view.state.auth_mut().revision.max(view.state.revision.unsigned_abs());
+        view.load_auth(true, revision, secret)?;
+        view.state.sequence += 1;
+        writes.0.push(
+            Table::Meta,
+            Bytes::from_static(STATE),
+            Some(view.state.encode_to_vec().into()),
+        );
+    }
     Ok(writes)
 }
