@@ -141,7 +141,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::map`]; [`Error::SchemaMismatch`] also when `options` pin the map to a shard, and the existing map is
-    /// not pinned to that shard.
+    /// not pinned to that shard; [`Error::TableKind`] for cache limits if the existing map lies in a fixed table.
     pub fn map_with<K: Key, V: Value>(
         &self,
         name: &str,
@@ -149,7 +149,8 @@ impl Store {
     ) -> Result<Map<K, V>> {
         let options = options.borrow().clone().ordered(true);
         let map = self.open_map(name, options.placement(), || options.schema(name))?;
-        if let (MapTable::Cask(table), Some(limits)) = (map.table(), options.limits()) {
+        if let Some(limits) = options.limits() {
+            let table = self.open_cask(name)?;
             if matches!(table.bar(), Bar::Indexed(_)) {
                 return Err(table.shared.refusal());
             }
