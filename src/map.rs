@@ -198,13 +198,19 @@ impl Store {
     /// Copies the recorded types of another store's maps. This store must already have all tables of `source`.
     pub(crate) fn take_types_of(&self, source: &Self) -> Result<()> {
         for table in source.tables()? {
-            if let Some((key, value)) = source.map_types(&table.name)? {
-                let id = self.any_table(&table.name)?.id();
-                let types: Map<String, Types> = Map::new(MapTable::Cask(self.cask(TYPES)?));
-                types.put(&table.name, &(id, key, value))?;
+            if let Some(types) = source.map_types(&table.name)? {
+                self.set_map_types(&table.name, types)?;
             }
         }
         Ok(())
+    }
+
+    /// Records the types that [`Store::map_types`] returns, for tools that copy a map's table.
+    #[doc(hidden)]
+    pub fn set_map_types(&self, name: &str, (key, value): (String, String)) -> Result<()> {
+        let id = self.any_table(name)?.id();
+        let types: Map<String, Types> = Map::new(MapTable::Cask(self.cask(TYPES)?));
+        types.put(name, &(id, key, value))
     }
 
     fn open_map<K: Key, V: Value>(

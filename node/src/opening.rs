@@ -167,6 +167,15 @@ impl AnyTable {
         if info.compression.is_some() {
             options = options.compression(Compression::Lz4);
         }
+        if let Self::Cask(table) = self {
+            let limits = table.limits();
+            if let Some(rows) = limits.rows_max {
+                options = options.rows_max(rows);
+            }
+            if let Some(bytes) = limits.size_max {
+                options = options.size_max(bytes);
+            }
+        }
         store.create_cask(name, &options).map(Self::Cask)
     }
 

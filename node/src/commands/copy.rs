@@ -54,7 +54,16 @@ pub fn run(args: &CopyArgs, output: &mut Output) -> Result<Exit, Failure> {
     };
     let copy = table.create_like(&target, name)?;
     let copied = copy_rows((&table, &heads), &copy, other.is_none(), &Interrupt::install());
-    let copied = copied.and_then(|rows| target.sync().map(|()| rows).map_err(Failure::from));
+    let copied = copied.and_then(|rows| {
+        // Tables of the other kinds open as maps without recorded types.
+        if let AnyTable::Fixed(_) = table
+            && let Some(types) = source.map_types(&args.at.table)?
+        {
+            target.set_map_types(name, types)?;
+        }
+        target.sync()?;
+        Ok(rows)
+    });
     let rows = copied.map_err(|failure| without_copy(failure, &target, name))?;
     target.close()?;
     if other.is_some() {
