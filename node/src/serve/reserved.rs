@@ -36,11 +36,17 @@ pub fn check_options(args: &ServeArgs) -> Result<(), Failure> {
     if is_taken { Err(refusal(table)) } else { Ok(()) }
 }
 
-/// Refuses a store in which a table of etcd's API is a large table, if the server offers that API.
+/// Refuses a store that cannot hold etcd's keys, if the server offers that API.
 ///
 /// # Errors
 /// A usage error.
-pub fn check_etcd_kinds(args: &ServeArgs, store: &Store) -> Result<(), Failure> {
+pub fn check_etcd(args: &ServeArgs, store: &Store) -> Result<(), Failure> {
+    if args.etcd.is_on() && store.batch_len_max() <= slotcask_etcd::STATE_ROOM {
+        return Err(Failure::usage(
+            "the segments of this store's log are too small for etcd's API",
+            "copy the store with `slotcask reshard` to one with at least 16M of log for each shard",
+        ));
+    }
     match ETCD.iter().find(|name| args.etcd.is_on() && store.open_large(name).is_ok()) {
         Some(name) => Err(Failure::large(name)),
         None => Ok(()),

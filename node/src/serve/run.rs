@@ -154,7 +154,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
             Err(next_role) => next_role,
             Ok((store, table)) => {
                 reserved::check_store(&args.table, &store)?;
-                reserved::check_etcd_kinds(args, &store)?;
+                reserved::check_etcd(args, &store)?;
                 if let Err(error) = role.serve_copy(&store, args, secret.as_deref()) {
                     match (&role, store.stats()) {
                         // The follower has replaced its copy meanwhile.

@@ -49,7 +49,7 @@ pub use method::methods;
 pub use options::EtcdOptions;
 pub use restored::{continue_after_damage, skip_revisions};
 pub use server::Etcd;
-pub use slotcask_mvcc::{Error, change_in, wire};
+pub use slotcask_mvcc::{Error, STATE_ROOM, change_in, wire};
 pub use tonic::{Code, Status, Streaming};
 
 /// The release of etcd whose behaviour the server has. Clients such as Kubernetes select features by it, and

@@ -32,7 +32,7 @@ pub use lease_deadlines::{Renewal, Renewals};
 pub use load::{Loader, require_auth, skip_to};
 /// The earlier name of [`BatchContext`].
 pub use machine::BatchContext as Circumstances;
-pub use machine::{BatchContext, Machine};
+pub use machine::{BatchContext, Machine, STATE_ROOM};
 pub use rows::{State, change_in};
 pub use span::Span;
 pub use tables::{RevisionKey, Table, Tables, Visit, Writes};

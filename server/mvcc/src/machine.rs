@@ -15,7 +15,7 @@ use prost::Message;
 use std::time::Duration;
 
 /// Maximum size of the state row. During a large delete, the row includes a key and a range end.
-const STATE_ROOM: usize = 160 << 10;
+pub const STATE_ROOM: usize = 160 << 10;
 /// A batch ends once its replies reach this size in bytes.
 const REPLIES_LEN: usize = 4 << 20;
 /// Maximum number of leases that one tick revokes.
