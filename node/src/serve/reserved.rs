@@ -44,7 +44,7 @@ pub fn check_etcd(args: &ServeArgs, store: &Store) -> Result<(), Failure> {
     if args.etcd.is_on() && store.batch_len_max() <= slotcask_etcd::STATE_ROOM {
         return Err(Failure::usage(
             "the segments of this store's log are too small for etcd's API",
-            "copy the store with `slotcask reshard` to one with at least 16M of log for each shard",
+            "create a store with a --log-size of at least 16M for each shard",
         ));
     }
     match ETCD.iter().find(|name| args.etcd.is_on() && store.open_large(name).is_ok()) {
