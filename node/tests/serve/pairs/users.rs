@@ -121,6 +121,10 @@ fn a_salvage_that_loses_etcds_state_does_not_admit_anonymous_clients() {
     }
     run(&["salvage", &db, &salvaged], 1);
     let mut server = Server::start(&salvaged, &ETCD);
-    let answer = Etcd::of(&mut server).get("app");
+    let etcd = Etcd::of(&mut server);
+    let answer = etcd.get("app");
     assert_eq!(answer["error"], "etcdserver: user name is empty", "{answer}");
+    let answer = etcd.log_in("root").get("app");
+    assert_eq!(answer["kvs"][0]["mod_revision"], "2", "{answer}");
+    assert!(answer["header"]["revision"].as_str().unwrap().parse::<i64>().unwrap() > 1 << 32);
 }
