@@ -61,6 +61,26 @@ fn a_shutdown_that_waits_can_be_aborted() {
     await_answer(follower.address, "GET a", "'3'");
 }
 
+#[test]
+fn a_transaction_that_ends_without_a_store_forgets_its_watched_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let (leader, follower) = behind(&dir);
+    let mut clients = [leader.client(), leader.client()];
+    for client in &mut clients {
+        assert_eq!([client.ask("WATCH a"), client.ask("MULTI")], ["OK", "OK"]);
+    }
+    leader.client().send("SHUTDOWN");
+    await_loading(&leader);
+    assert_eq!(clients[0].ask("DISCARD"), "OK");
+    assert!(clients[1].ask("EXEC").starts_with("-LOADING "));
+    assert_eq!(leader.client().ask("SHUTDOWN ABORT"), "OK");
+    await_answer(leader.address, "SET a 3", "OK");
+    follower.signal("CONT");
+    for client in &mut clients {
+        assert_eq!(["MULTI", "GET a", "EXEC"].map(|it| client.ask(it)), ["OK", "QUEUED", "['3']"]);
+    }
+}
+
 /// Waits until the connections of clients have ended, and the server waits for its follower.
 fn await_loading(leader: &Server) {
     wait_for("clients to be told to come back", || {

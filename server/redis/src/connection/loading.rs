@@ -143,9 +143,9 @@ fn answer(
         }
         // Commands of a transaction that began here must not run one by one when the store is open.
         (Special::Multi, queue @ None) => *queue = Some(Queue::default()),
-        (Special::Discard, queue @ Some(_)) => *queue = None,
-        (Special::Exec, queue @ Some(_)) => {
-            *queue = None;
+        (Special::Discard, Some(_)) => session.end_transaction(),
+        (Special::Exec, Some(_)) => {
+            session.end_transaction();
             return Err(host.refusal());
         }
         (_, Some(queue)) => {
