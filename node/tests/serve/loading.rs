@@ -175,3 +175,19 @@ fn reset_selects_database_0_while_the_store_is_being_opened() {
     drop(holder);
     ask_until_served(&mut client, "a");
 }
+
+#[test]
+fn a_muted_client_gets_no_answers_without_a_store() {
+    let place = Place::new();
+    let _holder = Server::start(&place.db(), &[]);
+    let server = Opening::start(&place.db(), &[]);
+    let mut client = Client::to(server.address);
+    client.send("CLIENT REPLY SKIP");
+    client.send("SET a 1");
+    assert_eq!(client.ask("ECHO first"), "'first'");
+    for command in ["CLIENT REPLY OFF", "ECHO muted", "SET a 1"] {
+        client.send(command);
+    }
+    assert!(client.ask("CLIENT REPLY ON").starts_with("-LOADING "));
+    assert_eq!(client.ask("ECHO last"), "'last'");
+}

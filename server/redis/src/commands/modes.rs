@@ -25,6 +25,20 @@ impl Session {
         matches!(self.muted, Muted::Nothing)
     }
 
+    /// Applies the argument of `CLIENT REPLY`.
+    pub(crate) fn set_reply_mode(&mut self, mode: &[u8]) -> Done {
+        let muted = &mut self.muted;
+        match mode {
+            word if is(word, "ON") => *muted = Muted::Nothing,
+            word if is(word, "OFF") => *muted = Muted::All,
+            // Suppress the answers to this command and the next one.
+            word if is(word, "SKIP") && *muted != Muted::All => *muted = Muted::Next(2),
+            word if is(word, "SKIP") => {}
+            _ => return Err(CommandError::Syntax),
+        }
+        Ok(())
+    }
+
     /// Returns whether to suppress the answer to the command that has just run. Counts down `Muted::Next`.
     pub const fn is_muted(&mut self) -> bool {
         match self.muted {
@@ -40,15 +54,7 @@ impl Session {
 
 /// `CLIENT REPLY ON | OFF | SKIP`.
 pub fn reply(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let muted = &mut context.session.muted;
-    match arguments.get(2) {
-        word if is(word, "ON") => *muted = Muted::Nothing,
-        word if is(word, "OFF") => *muted = Muted::All,
-        // Suppress the answers to this command and the next one.
-        word if is(word, "SKIP") && *muted != Muted::All => *muted = Muted::Next(2),
-        word if is(word, "SKIP") => {}
-        _ => return Err(CommandError::Syntax),
-    }
+    context.session.set_reply_mode(arguments.get(2))?;
     context.replies.ok();
     Ok(())
 }

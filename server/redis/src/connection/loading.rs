@@ -78,16 +78,22 @@ pub fn accepts(command: &Command) -> bool {
 /// Runs a command and writes its answer.
 pub fn run(
     host: &dyn LoadingHost,
-    caller: (&Clients, &Client, &mut Session),
+    (clients, client, session): gate::Caller<'_>,
     replies: &mut Replies,
     command: Option<&'static Command>,
     arguments: Arguments<'_>,
 ) {
     replies.begin();
     let (max, special) =
-        (caller.0.settings.answer_max, command.map_or(Special::No, |it| it.special));
-    let admitted = admit((caller.0, caller.1, &mut *caller.2), command, arguments);
-    let error = match admitted.and_then(|()| answer(host, caller, replies, special, arguments)) {
+        (clients.settings.answer_max, command.map_or(Special::No, |it| it.special));
+    let admitted = admit((clients, client, &mut *session), command, arguments);
+    let done = admitted
+        .and_then(|()| answer(host, (clients, client, &mut *session), replies, special, arguments));
+    if session.is_muted() {
+        replies.take_back();
+        return;
+    }
+    let error = match done {
         Ok(()) if !replies.is_too_long() => return,
         Ok(()) => CommandError::AnswerTooLong { max },
         Err(error) => error,
@@ -157,6 +163,11 @@ fn answer(
             *client.name.lock() = session::client_name(arguments.get(2))?;
         }
         (Special::Client, _) if is(word, "SETINFO") => {}
+        (Special::Client, _) if is(word, "REPLY") && arguments.len() == 3 => {
+            session.set_reply_mode(arguments.get(2))?;
+            // Only `ON` is answered. An `OK` would imply that the earlier writes are durable.
+            return Err(host.refusal());
+        }
         (Special::Select, _) if arguments.len() == 2 => {
             session.select(client, databases::database(word)?)
         }
