@@ -1,5 +1,6 @@
 //! The process as the host of a Redis server that has no store: it reports the role, and takes orders to change it.
 
+use crate::serve::admin::cluster_info::MEMBER;
 use crate::serve::admin::replication::shuts_down_now;
 use crate::serve::admin::role_info::{self, Position};
 use crate::serve::leader_address;
@@ -109,6 +110,7 @@ impl LoadingHost for Starting {
                 session.closing = true;
                 self.give(NextRole::End);
             }
+            (Admin::ReplicaOf, _, Some(_)) => return Err(CommandError::text(MEMBER)),
             (Admin::ReplicaOf, ..) if arguments.len() == 3 => {
                 self.give(self.follow(arguments)?);
                 replies.ok();

@@ -191,3 +191,15 @@ fn a_muted_client_gets_no_answers_without_a_store() {
     assert!(client.ask("CLIENT REPLY ON").starts_with("-LOADING "));
     assert_eq!(client.ask("ECHO last"), "'last'");
 }
+
+#[test]
+fn a_member_that_waits_for_its_cluster_refuses_replicaof() {
+    let place = Place::new();
+    let secret = place.file("secret", "a secret that members share");
+    let members = [(); 3].map(|()| free_address().to_string());
+    let all = members.join(",");
+    let options = ["--cluster", &all, "--advertise", &members[0], "--cluster-secret-file", &secret];
+    let server = Opening::start(&place.db(), &options);
+    let answer = Client::to(server.address).ask("REPLICAOF NO ONE");
+    assert!(answer.starts_with("-ERR this server is a member"), "{answer}");
+}

@@ -43,7 +43,7 @@ fn role_of(status: &ClusterStatus, member: Option<&MemberStatus>) -> &'static st
     }
 }
 
-const MEMBER: &str = "ERR this server is a member of a cluster, whose leader is elected; see `slotcask cluster status`";
+pub const MEMBER: &str = "ERR this server is a member of a cluster, whose leader is elected; see `slotcask cluster status`";
 
 impl Member {
     /// Answers the commands whose answer differs on a member. Returns false for all others.
