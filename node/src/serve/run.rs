@@ -188,7 +188,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                 let (keyspace, backend) = (Keyspace::new(store, table), backend(args, &host));
                 let server =
                     Server::start(&clients, keyspace, backend, host.clone(), runtime.handle());
-                let server = server.map_err(no_threads)?;
+                let server = server.map_err(|error| {
+                    error.downcast::<Error>().map_or_else(no_threads, Failure::from)
+                })?;
                 if let Some(member) = &member {
                     member.serve(&server);
                 }
@@ -304,7 +306,7 @@ fn runtime(args: &ServeArgs) -> Result<Runtime, Failure> {
         builder.worker_threads(threads.get());
     }
     let runtime = builder.thread_name("serve-other").enable_all().build();
-    runtime.map_err(|error| Failure::stream("the server's threads", &error))
+    runtime.map_err(no_threads)
 }
 
 /// Opens the pages for health and metrics. They work while the store is being opened, which can take long after a

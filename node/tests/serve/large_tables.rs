@@ -113,3 +113,13 @@ fn an_archive_lists_and_restores_the_changes_of_a_large_table() {
     run(&["restore", url, restored], 0);
     assert_eq!(run(&["export", restored, "t"], 0), "b\t2\nc\t3\n");
 }
+
+#[test]
+fn a_large_table_beside_collections_is_refused_with_advice() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    assert_eq!(server.client().ask("HSET h a 1"), ":1");
+    stop(server);
+    run(&["load", &place.db(), "keys.db2", &place.file("rows.tsv", ROWS), "--large"], 0);
+    refused(serve(&place.db(), &[]), "table keys.db2 is a large table");
+}
