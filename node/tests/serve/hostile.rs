@@ -58,6 +58,22 @@ fn an_answer_that_is_too_long_is_refused() {
 }
 
 #[test]
+fn sorts_and_scans_stop_collecting_at_the_limit_of_answers() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--answer-max", "64K"]);
+    let (mut client, value) = (server.client(), "v".repeat(40_000));
+    assert_eq!(client.ask(&format!("RPUSH l {value} {value} a")), ":3");
+    assert_eq!(client.ask(&format!("HSET h a {value} b {value} c 1")), ":3");
+    // `SORT` ends before it finds that the elements are no numbers.
+    for command in ["SORT l", "HSCAN h 0"] {
+        assert!(client.ask(command).contains("--answer-max"), "{command}");
+    }
+    assert_eq!(client.ask("SORT l ALPHA LIMIT 0 1"), "['a']");
+    assert_eq!(client.ask("SORT l ALPHA STORE m"), ":3");
+    assert_eq!(client.ask("HSCAN h 0 MATCH c"), "['0' ['c' '1']]");
+}
+
+#[test]
 fn clients_wait_for_each_other_when_the_buffers_are_full() {
     let place = Place::new();
     let server = Server::start(&place.db(), &["--buffers-max", "2M"]);

@@ -75,17 +75,27 @@ pub fn positions((start, stop): (i64, i64), len: usize) -> Range<usize> {
 }
 
 /// The page of `HSCAN`, `SSCAN` or `ZSCAN`.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Page {
     pattern: Option<Pattern>,
     words: Vec<Vec<u8>>,
+    /// Bytes that the answer may still take; `None` once it is too long.
+    room: Option<usize>,
 }
 
 impl Page {
+    const fn new(size_max: usize) -> Self {
+        Self { pattern: None, words: Vec::new(), room: Some(size_max) }
+    }
+
     /// Adds an element and its value, if the element matches the pattern.
     pub fn add(&mut self, element: &[u8], value: impl FnOnce() -> Option<Vec<u8>>) {
-        if self.pattern.as_ref().is_none_or(|pattern| pattern.matches(element)) {
-            self.words.extend([element.to_vec()].into_iter().chain(value()));
+        if let Some(room) = self.room
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(element))
+        {
+            let value = value();
+            self.room = room.checked_sub(element.len() + value.as_ref().map_or(0, Vec::len));
+            self.words.extend([element.to_vec()].into_iter().chain(value));
         }
     }
 }
@@ -99,7 +109,8 @@ pub fn scan<C: Type>(
     read: impl FnOnce(&C, Option<(u64, usize)>, &mut Page) -> Result<u64, CommandError>,
 ) -> Done {
     let cursor = cursor(arguments.get(2)).ok_or(CommandError::Cursor)?;
-    let (mut page, mut count, mut next) = (Page::default(), 10, 0);
+    let max = context.server.settings.answer_max;
+    let (mut page, mut count, mut next) = (Page::new(max), 10, 0);
     if let Some(collection) = context.read::<C>(arguments.get(1))? {
         let mut words = arguments.from(3);
         while let Some(word) = words.next() {
@@ -113,6 +124,9 @@ pub fn scan<C: Type>(
         }
         let wanted = (len(&collection) > ONE_PAGE_MAX).then_some((cursor, count.min(PAGE_MAX)));
         next = read(&collection, wanted, &mut page)?;
+    }
+    if page.room.is_none() {
+        return Err(CommandError::AnswerTooLong { max });
     }
     context.replies.array(2);
     context.replies.bulk(next.to_string().as_bytes());
@@ -202,4 +216,16 @@ pub fn draw<const IS_SET: bool>(
         }
     }
     Ok(slotcask_collections::require(left == 0, "a hash table has a wrong count")?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_stops_growing_when_its_answer_is_too_long() {
+        let mut page = Page::new(20);
+        (0..100).for_each(|_| page.add(b"field", || Some(b"value".to_vec())));
+        assert_eq!((page.words.len(), page.room), (6, None));
+    }
 }

@@ -175,9 +175,16 @@ impl<'a> Sort<'a> {
         let (stored, mut elements) = (context.view.stored(key)?, Vec::new());
         context.tally.read(stored.is_some());
         let Some(stored) = stored else { return Ok(elements) };
+        let answers_all = self.destination.is_none()
+            && self.gets.is_empty()
+            && self.offset == 0
+            && self.count.is_none();
+        let max = if answers_all { context.server.settings.answer_max } else { usize::MAX };
+        let mut size = 0;
         let mut add = |element: &[u8]| {
             elements.push(element.to_vec());
-            true
+            size += element.len();
+            size <= max
         };
         match Value::decode(&stored) {
             Value::Head(Kind::Set, _) => {
@@ -203,7 +210,7 @@ impl<'a> Sort<'a> {
                 list.visit(positions, is_reversed, add)?;
             }
         }
-        Ok(elements)
+        if size > max { Err(CommandError::AnswerTooLong { max }) } else { Ok(elements) }
     }
 
     /// Sorts elements, and returns those of `LIMIT`.
