@@ -364,7 +364,8 @@ fn is_late(error: &std::io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-fn unanswered(address: &str, within: Duration) -> Failure {
+/// Describes a timeout of a connection or an answer.
+pub fn unanswered(address: &str, within: Duration) -> Failure {
     let what = format!("{address} did not answer within {within:?}");
     let help = "the server hangs or is overloaded, or the network is down: look at its process and its log";
     Failure { is_unanswered: true, ..Failure::new(Exit::Io, what, help) }

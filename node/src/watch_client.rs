@@ -1,7 +1,7 @@
 //! Watches a table of a running server, for `slotcask watch`.
 
 use crate::errors::{Exit, Failure};
-use crate::remote::{ANSWER_WITHIN, Remote, SecretArgs};
+use crate::remote::{ANSWER_WITHIN, Remote, SecretArgs, unanswered};
 use redis_protocol::resp2::types::OwnedFrame;
 use slotcask_redis::WatchEvent;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use std::time::Duration;
 const CONTINUE: &str =
     "see the log of the server; --from continues a watch after its last position";
 
-/// Sends `command`, which starts a watch. The returned function waits up to `patience` for the next event.
+/// Sends `command`, which starts a watch, and waits up to `within` for each answer.
+/// The returned function waits up to `patience` for the next event.
 ///
 /// # Errors
 /// If the server cannot be reached, or refuses. The function fails if the connection ends.
@@ -17,18 +18,19 @@ pub fn start(
     address: &str,
     secret: &SecretArgs,
     command: &[&[u8]],
+    within: Duration,
     patience: Duration,
 ) -> Result<impl FnMut() -> Result<Option<WatchEvent>, Failure>, Failure> {
     let login = secret.login()?;
     let mut server = Remote::open(address, &secret.tls, ANSWER_WITHIN)?;
-    // A paused server answers late.
-    server.set_timeout(None);
+    server.set_timeout(Some(within));
     let frame =
         |server: &mut Remote| server.frame(CONTINUE).map_err(|it| Failure { exit: Exit::Io, ..it });
     let auth: Option<Vec<&[u8]>> = login.as_ref().map(|it| it.iter().map(Vec::as_slice).collect());
     for command in auth.iter().map(|auth| &auth[..]).chain([command]) {
         server.send(command)?;
-        if let Some(OwnedFrame::Error(text)) = frame(&mut server)? {
+        let answer = frame(&mut server)?.ok_or_else(|| unanswered(address, within))?;
+        if let OwnedFrame::Error(text) = answer {
             let help = "see `slotcask watch --help`; a server that wants a secret takes it from --secret-file or SLOTCASK_SECRET, and a user from --user";
             return Err(Failure::usage(text.strip_prefix("ERR ").unwrap_or(&text), help));
         }
@@ -52,4 +54,26 @@ fn event(frame: OwnedFrame) -> Option<WatchEvent> {
         _ => None,
     };
     WatchEvent::of_words(words.into_iter().map(word).collect::<Option<_>>()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        secret: SecretArgs,
+    }
+
+    #[test]
+    fn the_wait_for_a_silent_server_ends() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = silent.local_addr().unwrap().to_string();
+        let (line, within) = (Line::parse_from(["watch"]), Duration::from_millis(10));
+        let command = [&b"SLOTCASK.WATCH"[..], b"keys"];
+        let failure = start(&address, &line.secret, &command, within, within).err().unwrap();
+        assert!(failure.is_unanswered, "{failure:?}");
+    }
 }

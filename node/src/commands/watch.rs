@@ -30,6 +30,9 @@ Examples:
 /// Interval at which a request to stop is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
+/// Timeout for a server to start the watch. It is long, because a paused server answers late.
+const START_WITHIN: Duration = Duration::from_secs(60);
+
 /// Arguments of `watch`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -69,7 +72,7 @@ pub fn run(args: &WatchArgs, output: &mut Output) -> Result<Exit, Failure> {
             words.extend([&b"FROM"[..], from.as_bytes()]);
         }
         words.extend(args.previous.then_some(&b"PREVIOUS"[..]));
-        let next = watch_client::start(address, &args.secret, &words, LOOK_EVERY)?;
+        let next = watch_client::start(address, &args.secret, &words, START_WITHIN, LOOK_EVERY)?;
         return print(args, output, &interrupt, next);
     }
     let store = match opening::for_writing(&args.at, output.wait()) {
