@@ -95,7 +95,8 @@ pub enum Error {
     },
     /// The archive belongs to another store, or to another copy of this one.
     #[error(
-        "{url} {reason}; use another URL, or, if this store replaces that one, run `slotcask archive take-over {url} {node:#}{}`",
+        "{url} {reason}; use another URL, or, if this store replaces that one, run `slotcask archive take-over {} {node:#}{}`",
+        shell_word(.url),
         if *.is_encrypted { " --archive-key-file FILE" } else { "" }
     )]
     Taken {
@@ -201,5 +202,27 @@ impl From<slotcask_io::IoError> for Error {
 impl From<slotcask_io::NoMemory> for Error {
     fn from(error: slotcask_io::NoMemory) -> Self {
         Self::Store(error.into())
+    }
+}
+
+/// Quotes the URL or path of an archive for a POSIX shell if necessary.
+fn shell_word(url: &str) -> String {
+    match url.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./:".contains(&byte)) {
+        true => url.to_owned(),
+        false => format!("'{}'", url.replace('\'', r"'\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_take_over_command_quotes_its_path() {
+        for (url, word) in [("s3://a/b", "s3://a/b"), ("/Ann's db", r"'/Ann'\''s db'")] {
+            let (url, reason, node) = (url.to_owned(), String::new(), NodeId([0; 16]));
+            let text = Error::Taken { url, reason, node, is_encrypted: false }.to_string();
+            assert!(text.contains(&format!("take-over {word} 0000")), "{text}");
+        }
     }
 }
