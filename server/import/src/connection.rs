@@ -36,7 +36,7 @@ pub struct Connection {
     /// Commands that are not sent yet.
     pub(crate) output: Vec<u8>,
     /// Time at which the last command was sent.
-    sent_at: Instant,
+    pub(crate) sent_at: Instant,
 }
 
 impl Connection {
@@ -104,9 +104,14 @@ impl Connection {
         self.receive(|| words[0].escape_ascii().to_string())
     }
 
+    /// Returns whether a `PING` is due.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.sent_at.elapsed() >= PING_AFTER
+    }
+
     /// Sends a `PING` if the connection is idle. No answer may be outstanding.
     pub(crate) fn keep_alive(&mut self) -> Result<(), Error> {
-        if self.sent_at.elapsed() < PING_AFTER {
+        if !self.is_idle() {
             return Ok(());
         }
         match self.ask(&[b"PING"]) {

@@ -84,6 +84,7 @@ fn replay_all(
         }
         let is_idle = !feed.is_ready(Duration::ZERO);
         if is_idle || reported_at.elapsed() > POLL_EVERY {
+            target.wait()?;
             target.keep_alive()?;
             feed.acknowledge();
             if is_idle && stage == Stage::CatchUp {

@@ -20,6 +20,8 @@ mod progress;
 pub mod replay;
 mod reply;
 mod target;
+#[cfg(test)]
+mod tests;
 
 pub use check::{Contents, verify};
 pub use connection::{ANSWER_WITHIN, Connect, Connection, Wire};

@@ -49,6 +49,15 @@ pub fn load(
             key.expires_at_ms = key.expires_at_ms.map(replay::postponed);
         }
         if key.expires_at_ms.is_some_and(|at| at <= now_ms()) {
+            let (offset, mut len) = (reader.offset(), 0);
+            reader.items(|_| {
+                if len % check::STEP_LEN == 0 {
+                    target.keep_alive()?;
+                    step(progress, offset)?;
+                }
+                len += 1;
+                Ok::<(), Error>(())
+            })?;
             loaded.expired += 1;
             continue;
         }

@@ -66,8 +66,11 @@ impl Target {
         self.send(0)
     }
 
-    /// As [`Target::wait`], and keeps an idle connection alive.
+    /// Keeps an idle connection alive. No-op on a busy one, so that its pipeline stays full.
     pub fn keep_alive(&mut self) -> Result<(), Error> {
+        if !self.connection.is_idle() {
+            return Ok(());
+        }
         self.wait()?;
         self.connection.keep_alive()
     }
