@@ -10,8 +10,9 @@ use std::fs::File;
 use std::io::{BufReader, Seek};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Maximum bytes of a string or block in Redis.
-pub const BLOCK_LEN_MAX: usize = 1 << 30;
+/// Maximum bytes of a string or block. Redis writes blocks of up to about 1 GiB, and loads larger ones. An export puts
+/// 100 entries of a stream into one block, and each may have 16 MiB.
+pub const BLOCK_LEN_MAX: usize = 2 << 30;
 
 /// Items between two reports of progress.
 pub const STEP_LEN: u64 = 4096;

@@ -47,3 +47,13 @@ fn expired_keys_delay_neither_pings_nor_an_interruption() {
     far.read_to_string(&mut sent).unwrap();
     assert_eq!(sent, "*1\r\n$4\r\nPING\r\n");
 }
+
+/// The files end after the length of the node, so an accepted length gives the error of a truncated file.
+#[test]
+fn a_node_may_have_100_of_the_largest_entries() {
+    for (len, expected) in [(b"\x65\0\0\0", "truncated"), (b"\x80\0\0\x01", "the limit is")] {
+        let bytes = [&b"REDIS0011\x15\x01k\x01\x10"[..], &[0; 16], b"\x80", len].concat();
+        let error = crate::verify(&dump(&bytes), &mut Interrupted).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
