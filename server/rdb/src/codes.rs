@@ -8,7 +8,7 @@ pub static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_RE
 
 /// The newest version that is read: that of Redis 8.8.
 pub const REDIS_VERSION_MAX: u16 = 14;
-/// The version of Valkey 9. Older releases of Valkey write the version of Redis 7.2.
+/// The version of Valkey 9.0 and 9.1. Older releases of Valkey write the version of Redis 7.2.
 pub const VALKEY_VERSION: u16 = 80;
 /// The first version whose files end with a checksum.
 pub const CHECKSUM_SINCE: u16 = 5;
