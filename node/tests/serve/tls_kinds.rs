@@ -226,6 +226,24 @@ fn a_listed_client_cannot_sign_other_certificates() {
 }
 
 #[test]
+fn a_listed_authority_needs_its_dates() {
+    let keys = [(); 3].map(|()| KeyPair::generate().unwrap());
+    let dated = |at: usize, from, to| {
+        let mut parameters = authority(1, &[(DnType::CommonName, at.to_string().into())]);
+        parameters.not_before = date_time_ymd(from, 1, 1);
+        parameters.not_after = date_time_ymd(to, 1, 1);
+        let key = KeyPair::from_pem(&keys[at].serialize_pem()).unwrap();
+        CertifiedIssuer::self_signed(parameters, key).unwrap()
+    };
+    let (expired, early) = (dated(0, 2001, 2002), dated(1, 3000, 3001));
+    let (old, renewed) = (dated(2, 2001, 2002), dated(2, 2002, 3000));
+    let listed = [&expired, &early, &old, &renewed].map(|it| it.pem()).concat();
+    let list = list_of(&[(DnType::CommonName, "other".into())], 2);
+    let clients = [(&expired, 9), (&early, 9), (&old, 9)];
+    assert_eq!(accepted([&listed, &list], clients), [false, false, true]);
+}
+
+#[test]
 fn a_renewed_certificate_is_used_without_a_signal() {
     let place = Place::new();
     let files = Files::new(&place);

@@ -80,7 +80,7 @@ pub fn advice(error: &io::Error) -> Option<&'static str> {
             "the server wants a certificate from an authority that it trusts: give --cert FILE and --key FILE"
         }
         Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            "the certificate of --cert is not valid now: renew it, or set the clock"
+            "the certificate of --cert, or its authority, is not valid now: renew it, or set the clock"
         }
         Error::AlertReceived(AlertDescription::CertificateRevoked) => {
             "the certificate of --cert is revoked: get a new one"

@@ -3,6 +3,7 @@
 use super::advice::Flaw;
 use super::curves::ALGORITHMS;
 use super::pem::PemFile;
+use super::validity::validity;
 use super::x509::{Leaf, Name, is_root, may_sign, serial};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
@@ -18,12 +19,15 @@ use rustls::{
     SignatureScheme,
 };
 use std::collections::HashMap;
-use webpki::{EndEntityCert, KeyUsage};
+use std::time::Duration;
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 /// The certificates that a peer may have.
 #[derive(Debug)]
 pub struct Trust {
     roots: RootCertStore,
+    /// The validity period of each root, if it is known. Empty for the authorities of this machine.
+    periods: Vec<Option<[UnixTime; 2]>>,
     subjects: Vec<DistinguishedName>,
     /// The certificates in the file of authorities. A peer may have one of them itself.
     listed: Vec<CertificateDer<'static>>,
@@ -57,8 +61,8 @@ impl SignatureVerificationAlgorithm for AsSigned<'_> {
 
 impl Trust {
     fn new(roots: RootCertStore, listed: Vec<CertificateDer<'static>>) -> Self {
-        let subjects = roots.subjects();
-        Self { roots, subjects, listed, revoked: HashMap::new(), is_optional: false }
+        let (subjects, periods) = (roots.subjects(), Vec::new());
+        Self { roots, periods, subjects, listed, revoked: HashMap::new(), is_optional: false }
     }
 
     /// Trusts the authorities in `file`.
@@ -105,9 +109,29 @@ impl Trust {
         // A client need not send an intermediate authority that is in the file. A root stays, because its own number
         // may equal one that it has given out.
         let valid = self.listed.iter().filter(|it| is_root(it) || !self.is_revoked(it));
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(valid.filter(|it| may_sign(it)).cloned());
-        self.roots = roots;
+        let (mut roots, mut periods) = (RootCertStore::empty(), Vec::new());
+        let time = |seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        for certificate in valid.filter(|it| may_sign(it)) {
+            if roots.add(certificate.clone()).is_ok() {
+                periods.push(validity(certificate).map(|both| both.map(|it| time(it.seconds))));
+            }
+        }
+        (self.roots, self.periods) = (roots, periods);
+    }
+
+    /// Checks the dates of a chain's root, which webpki ignores. After an error, webpki tries the other roots.
+    fn check_root(&self, path: &VerifiedPath<'_>, time: UnixTime) -> Result<(), webpki::Error> {
+        // A renewed authority equals its predecessor except for the dates, so only the address identifies it.
+        let at = self.roots.roots.iter().position(|root| std::ptr::addr_eq(root, path.anchor()));
+        match at.and_then(|at| *self.periods.get(at)?) {
+            Some([not_before, _]) if time < not_before => {
+                Err(webpki::Error::CertNotValidYet { time, not_before })
+            }
+            Some([_, not_after]) if time > not_after => {
+                Err(webpki::Error::CertExpired { time, not_after })
+            }
+            _ => Ok(()),
+        }
     }
 
     fn is_revoked(&self, certificate: &[u8]) -> bool {
@@ -143,7 +167,8 @@ impl Trust {
             true => (&[][..], &[][..]),
             false => (&self.roots.roots[..], intermediates),
         };
-        match parsed.verify_for_usage(&algorithms, roots, chain, now, usage, None, None) {
+        let check = |path: &VerifiedPath<'_>| self.check_root(path, now);
+        match parsed.verify_for_usage(&algorithms, roots, chain, now, usage, None, Some(&check)) {
             Err(webpki::Error::UnknownIssuer) if is_listed => Ok(()),
             result => result.map(drop).map_err(refusal),
         }
