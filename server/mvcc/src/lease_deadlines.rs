@@ -20,6 +20,8 @@ const GRACE: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy)]
 struct Deadline {
     end: Duration,
+    /// Time of the latest grant or renewal.
+    renewed_at: Duration,
     ttl: i64,
     /// A stall has extended the lease since its last renewal.
     is_extended: bool,
@@ -38,16 +40,26 @@ struct Deadlines {
 impl Deadlines {
     /// Gives a lease its whole time to live from `now`. Never shortens it, because an earlier renewal is a promise.
     fn raise(&mut self, id: i64, ttl: i64, now: Duration) {
-        let end = self.remove(id).unwrap_or_default().max(now + seconds(ttl));
-        self.leases.insert(id, Deadline { end, ttl, is_extended: false });
+        let (end, renewed_at) = self.remove(id).map_or((now, now), |it| (it.end, it.renewed_at));
+        let (end, renewed_at) = (end.max(now + seconds(ttl)), renewed_at.max(now));
+        self.leases.insert(id, Deadline { end, renewed_at, ttl, is_extended: false });
         self.queue.insert((end, id));
     }
 
+    /// Limits a deadline to the stored time to live. A longer one belonged to another lease with the same id.
+    fn limit(&mut self, id: i64, ttl: i64) {
+        if let Some(lease) = self.leases.get_mut(&id).filter(|lease| !lease.is_extended) {
+            self.queue.remove(&(lease.end, id));
+            (lease.end, lease.ttl) = (lease.end.min(lease.renewed_at + seconds(ttl)), ttl);
+            self.queue.insert((lease.end, id));
+        }
+    }
+
     /// Returns the deadline that the lease had.
-    fn remove(&mut self, id: i64) -> Option<Duration> {
-        let end = self.leases.remove(&id)?.end;
-        self.queue.remove(&(end, id));
-        Some(end)
+    fn remove(&mut self, id: i64) -> Option<Deadline> {
+        let lease = self.leases.remove(&id)?;
+        self.queue.remove(&(lease.end, id));
+        Some(lease)
     }
 
     fn has_ended(&self, id: i64) -> bool {
@@ -133,7 +145,7 @@ pub(crate) struct LeaseDeadlines {
     /// Term and time of the last batch.
     last: Option<(u64, Duration)>,
     pub renewals: Renewals,
-    /// Leases that the last batch has removed, or has not found.
+    /// Leases that the last batch has removed, has granted again, or has not found.
     doubtful: Vec<i64>,
 }
 
@@ -141,15 +153,17 @@ impl LeaseDeadlines {
     /// Begins a batch. A new leader resets every lease to its full time to live. A stall extends leases.
     pub fn begin(&mut self, view: &View<'_>, term: u64, now: Duration) -> Result<()> {
         if let Some((_, at)) = self.last.filter(|(last, _)| *last == term) {
-            let gap = now.saturating_sub(at);
-            if gap > PAUSE_MAX {
-                self.renewals.lock().extend(gap, now);
-            }
             while let Some(&id) = self.doubtful.last() {
-                if view.lease(id)?.is_none() {
+                if let Some(ttl) = view.lease(id)? {
+                    self.renewals.lock().limit(id, ttl);
+                } else {
                     self.renewals.lock().remove(id);
                 }
                 self.doubtful.pop();
+            }
+            let gap = now.saturating_sub(at);
+            if gap > PAUSE_MAX {
+                self.renewals.lock().extend(gap, now);
             }
         } else {
             let mut new = Deadlines { term, ..Deadlines::default() };
@@ -168,7 +182,11 @@ impl LeaseDeadlines {
 
     /// Starts the time of a new lease.
     pub fn start(&mut self, id: i64, ttl: i64, now: Duration) {
-        self.renewals.lock().raise(id, ttl, now);
+        let mut deadlines = self.renewals.lock();
+        if deadlines.leases.contains_key(&id) {
+            self.doubtful.push(id);
+        }
+        deadlines.raise(id, ttl, now);
     }
 
     /// Renews a lease that exists. Returns false if its time has run out: it stays expired until a tick revokes it.

@@ -136,3 +136,19 @@ fn the_id_of_a_large_lease_keeps_no_deadline_after_its_revocation() {
     server.pass(1);
     assert_eq!(server.count(), 0);
 }
+
+#[test]
+fn a_lease_keeps_no_deadline_of_an_earlier_one_with_its_id() {
+    let mut server = Server::with_lease(100);
+    server.batch(&[Command::Revoke(LeaseId { id: 1 }), grant(1, 5), Command::Put(pair(0, 1))]);
+    server.evaluate(&[grant(2, 100)]);
+    server.batch(&[grant(2, 5), Command::Put(pair(1, 2))]);
+    // The next batch has read the clock before this renewal.
+    server.now = Duration::from_secs(2);
+    assert_eq!(server.renew(2), 5);
+    server.now = Duration::ZERO;
+    for (seconds, left) in [(4, 2), (1, 1), (1, 1), (1, 0)] {
+        server.pass(seconds);
+        assert_eq!(server.count(), left);
+    }
+}
