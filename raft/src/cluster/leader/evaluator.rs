@@ -56,6 +56,8 @@ enum Fate {
     Void,
     NotDone,
     DiskLow,
+    /// The batch was not proposed, because it panicked or its writes were invalid.
+    Dropped,
     Unknown,
 }
 
@@ -200,16 +202,22 @@ impl Evaluator {
                 self.queue.has(Kind::Application) && (last == Kind::Own || !has_own);
             last = if is_others_turn { Kind::Application } else { Kind::Own };
             // When disk space is low, run one request per batch, so that reads do not fail together with refused
-            // writes.
-            let batch =
-                self.queue.take(last, if space == Space::Enough { REQUESTS_MAX } else { 1 });
+            // writes. For the same reason, expired leases end in a batch without requests.
+            let count_max = match space {
+                Space::Enough => REQUESTS_MAX,
+                _ if ends_leases && last == Kind::Own => 0,
+                _ => 1,
+            };
+            let batch = self.queue.take(last, count_max);
             number += 1;
             let stamp = Stamp { run: self.run, number };
             let time_ms = Some(time_ms).filter(|_| may_write);
-            let fate = self.run((last, batch), state, stamp, time_ms).await;
-            // After a batch that was not applied, the leases in memory may differ from the store, so reload them.
-            if fate != Fate::Applied {
-                leading = None;
+            match self.run((last, batch), state, stamp, time_ms).await {
+                Fate::Applied => state.lessor.commit(),
+                // A client can repeat such a batch without end, so it must not restart the leases.
+                Fate::DiskLow | Fate::Dropped => state.lessor.undo(),
+                // The store may have other leases by now, or their holders could not renew them. Reload them.
+                Fate::Void | Fate::NotDone | Fate::Unknown => leading = None,
             }
         }
     }
@@ -321,7 +329,7 @@ impl Evaluator {
         let Ok(evaluated) = evaluated else {
             // The panic was logged when it happened.
             batch.iter_mut().for_each(|request| request.answer(Outcome::Unknown));
-            return Fate::Unknown;
+            return Fate::Dropped;
         };
         let answers = evaluated.answers;
         let is_unanswered = answers.is_empty() && !batch.is_empty();
@@ -346,7 +354,7 @@ impl Evaluator {
             self.confirm(&mut batch, head).await
         } else if size > room {
             tracing::error!(size, room, "a batch is too large, and was dropped");
-            Fate::Unknown
+            Fate::Dropped
         } else if !may_write || writes.takes_space() && self.is_disk_low() {
             Fate::DiskLow
         } else if self.node.is_nearly_full() {
@@ -362,7 +370,7 @@ impl Evaluator {
                         table,
                         "the application wrote to a guarded table; its batch was dropped"
                     );
-                    Fate::Unknown
+                    Fate::Dropped
                 }
             }
         };
@@ -386,7 +394,7 @@ impl Evaluator {
             }
             Fate::NotDone => Outcome::NotDone,
             Fate::DiskLow => Outcome::DiskLow,
-            Fate::Unknown => Outcome::Unknown,
+            Fate::Dropped | Fate::Unknown => Outcome::Unknown,
         };
         batch.iter_mut().for_each(|request| request.answer(outcome.clone()));
         fate

@@ -28,31 +28,59 @@ pub(crate) struct Lessor {
     /// Time to live and deadline of each lease. Deadlines are relative to `began`.
     leases: BTreeMap<LeaseId, (Duration, Duration)>,
     ends: BTreeSet<(Duration, LeaseId)>,
+    /// The entries of `leases` that the running batch has replaced, oldest first.
+    replaced: Vec<(LeaseId, Option<(Duration, Duration)>)>,
 }
 
 impl Lessor {
     /// Loads the leases of a store, each with its full time to live.
     pub(crate) fn of(store: &Store) -> Result<Self> {
-        let (leases, ends) = Default::default();
-        let mut lessor = Self { began: Instant::now(), leases, ends };
+        let (leases, ends, replaced) = Default::default();
+        let mut lessor = Self { began: Instant::now(), leases, ends, replaced };
         for (id, ttl) in Rows::new(store).leases()? {
-            lessor.start(id, ttl);
+            lessor.replace(id, Some((ttl, lessor.began.elapsed().saturating_add(ttl))));
         }
         Ok(lessor)
     }
 
     /// Sets a lease to expire `ttl` from now.
     pub(crate) fn start(&mut self, id: LeaseId, ttl: Duration) {
-        self.forget(id);
         let end = self.began.elapsed().saturating_add(ttl);
-        self.leases.insert(id, (ttl, end));
-        self.ends.insert((end, id));
+        let old = self.replace(id, Some((ttl, end)));
+        self.replaced.push((id, old));
     }
 
     pub(crate) fn forget(&mut self, id: LeaseId) {
-        if let Some((_, end)) = self.leases.remove(&id) {
+        let old = self.replace(id, None);
+        self.replaced.push((id, old));
+    }
+
+    /// Keeps the changes of a batch that was applied.
+    pub(crate) fn commit(&mut self) {
+        self.replaced.clear();
+    }
+
+    /// Undoes the changes of a batch that was never proposed.
+    pub(crate) fn undo(&mut self) {
+        while let Some((id, old)) = self.replaced.pop() {
+            self.replace(id, old);
+        }
+    }
+
+    fn replace(
+        &mut self,
+        id: LeaseId,
+        new: Option<(Duration, Duration)>,
+    ) -> Option<(Duration, Duration)> {
+        let old = self.leases.remove(&id);
+        if let Some((_, end)) = old {
             self.ends.remove(&(end, id));
         }
+        if let Some((ttl, end)) = new {
+            self.leases.insert(id, (ttl, end));
+            self.ends.insert((end, id));
+        }
+        old
     }
 
     /// Returns the lease `id`, or all leases if `id` is `None`.

@@ -10,6 +10,7 @@ mod embedded;
 mod failures;
 mod health;
 mod layers;
+mod leases;
 mod members;
 mod networks;
 mod reads;
