@@ -38,6 +38,9 @@ const BEGIN_WITHIN: Duration = Duration::from_secs(10);
 const DRAIN_MAX: Duration = Duration::from_secs(2);
 /// Time that a new connection waits for the store before its requests are refused.
 const STORE_WITHIN: Duration = Duration::from_millis(500);
+/// The same for gRPC. Its clients use other members only until this one has answered the handshake of HTTP/2, and give
+/// that up after 20 seconds.
+const STORE_WITHIN_FOR_GRPC: Duration = Duration::from_secs(30);
 /// Minimum interval between log lines about failed handshakes.
 const LOG_EVERY: Duration = Duration::from_secs(1);
 
@@ -338,14 +341,20 @@ async fn connect(
     if let Some(tls) = tls {
         let mut config = Arc::unwrap_or_clone(tls.config());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        if etcd.borrow().is_none() {
+            // Probes offer both protocols, and must not wait like gRPC.
+            config.alpn_protocols.reverse();
+        }
         let handshake = TlsAcceptor::from(Arc::new(config)).accept(stream);
         let stream = begin(place, handshake).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         peer.common_name = certificate.and_then(|certificate| x509::common_name(certificate));
-        serve(stream, peer, etcd).await;
+        let is_grpc = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        serve(stream, peer, is_grpc, etcd).await;
     } else {
-        begin(place, stream.peek(&mut [0])).await?;
-        serve(stream, peer, etcd).await;
+        let mut first = [0; 3];
+        begin(place, stream.peek(&mut first)).await?;
+        serve(stream, peer, first == *b"PRI", etcd).await;
     }
     Ok(())
 }
@@ -363,9 +372,11 @@ async fn begin<T>(
 async fn serve(
     connection: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     peer: Peer,
+    is_grpc: bool,
     mut etcd: watch::Receiver<Option<Etcd>>,
 ) {
-    drop(timeout(STORE_WITHIN, etcd.wait_for(Option::is_some)).await);
+    let within = if is_grpc { STORE_WITHIN_FOR_GRPC } else { STORE_WITHIN };
+    drop(timeout(within, etcd.wait_for(Option::is_some)).await);
     let etcd = etcd.borrow().clone();
     match etcd {
         Some(etcd) => etcd.serve_peer(connection, peer).await,

@@ -64,6 +64,23 @@ async fn both_ports_have_etcds_probes_and_metrics() {
 }
 
 #[test]
+fn a_starting_server_answers_probes_and_delays_the_handshake_of_grpc() {
+    let place = Place::new();
+    let locked = slotcask::Store::open(place.path("db-0")).unwrap();
+    let servers = Servers::start_in(place, 1, &["--wait", "120"]);
+    let port = &servers.addresses[0];
+    let mut grpc = wait_for("the port", || std::net::TcpStream::connect(port).ok());
+    grpc.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
+    assert_eq!(["/livez", "/readyz"].map(|path| fetch(port, path).0), [200, 503]);
+    let mut frame = [0; 9];
+    grpc.set_nonblocking(true).unwrap();
+    assert_eq!(grpc.read(&mut frame).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    locked.close().unwrap();
+    wait_for("the handshake", || grpc.read(&mut frame).ok());
+    assert_eq!(frame[3], 4, "the type of a SETTINGS frame");
+}
+
+#[test]
 fn the_end_of_the_certificate_is_a_metric() {
     let (place, plain) = (Place::new(), address());
     let Files { certificate, key, .. } = &Files::new(&place);
