@@ -239,7 +239,7 @@ fn a_listed_authority_needs_its_dates() {
     let (old, renewed) = (dated(2, 2001, 2002), dated(2, 2002, 3000));
     let listed = [&expired, &early, &old, &renewed].map(|it| it.pem()).concat();
     let list = list_of(&[(DnType::CommonName, "other".into())], 2);
-    let clients = [(&expired, 9), (&early, 9), (&old, 9)];
+    let clients = [(&*expired, 9), (&*early, 9), (&*old, 9)];
     assert_eq!(accepted([&listed, &list], clients), [false, false, true]);
 }
 
