@@ -1,0 +1,77 @@
+"""Samples memory, disk and descriptors each second, and judges whether they are flat."""
+
+import os
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from statistics import median
+
+from checks import check, say
+from machine import MIB
+from members import Cluster, Server
+
+# The allowed growth of the median, from the third quarter of the run to the fourth. Logs grow and shrink by 32 MiB.
+ALLOWED = {"memory, MiB": 16, "descriptors": 16, "threads": 4, "threads of pools": 16, "disk, MiB": 32, "fullest disk, MiB": 32}
+# The pools for blocking calls grow with the largest burst so far.
+POOLS = ("serve-other", "cluster\n", "iou-wrk")
+
+
+def medians(values: list[float]) -> tuple[float, float]:
+    return median(values[: len(values) // 2]), median(values[len(values) // 2 :])
+
+
+def is_flat(name: str, values: list[float]) -> bool:
+    first, second = medians(values)
+    return second - first <= ALLOWED[name]
+
+
+class Usage(threading.Thread):
+    """All series but the fullest disk are those of the member that is never restarted."""
+
+    def __init__(self, cluster: Cluster, spared: Server) -> None:
+        super().__init__(daemon=True)
+        self.cluster, self.spared, self.process = cluster, spared, Path(f"/proc/{spared.process.pid}")
+        self.series: dict[str, list[float]] = defaultdict(list)
+        self.is_over = threading.Event()
+
+    def thread_names(self) -> Iterator[str]:
+        for task in (self.process / "task").iterdir():
+            with suppress(FileNotFoundError, ProcessLookupError):
+                yield (task / "comm").read_text()
+
+    def sample(self) -> dict[str, float]:
+        status = dict(line.split(":", 1) for line in (self.process / "status").read_text().splitlines())
+        names = list(self.thread_names())
+        pooled = sum(name.startswith(POOLS) for name in names)
+        return {
+            "memory, MiB": sum(int(status[field].split()[0]) for field in ("VmRSS", "VmSwap")) / 1024,
+            "descriptors": len(os.listdir(self.process / "fd")),
+            "threads": len(names) - pooled,
+            "threads of pools": pooled,
+            "disk, MiB": self.spared.disk.used() / MIB,
+            "fullest disk, MiB": max(it.disk.used() for it in self.cluster.members) / MIB,
+        }
+
+    def run(self) -> None:
+        with open("usage.tsv", "w", buffering=1) as table:
+            print("time", *ALLOWED, sep="\t", file=table)
+            while not self.is_over.wait(1):
+                sample = self.sample()
+                print(time.strftime("%T", time.gmtime()), *map(round, sample.values()), sep="\t", file=table)
+                for name, value in sample.items():
+                    self.series[name].append(value)
+
+    def finish(self) -> list[str]:
+        """Prints the figures, and returns the names of those that grow."""
+        check(self.is_alive(), f"the samples of {self.spared.name} have ended early")
+        self.is_over.set()
+        self.join(60)
+        say(f"{self.spared.name + ', medians':20}{'3rd quarter':>12}{'4th quarter':>12}{'may grow by':>12}{'peak':>8}")
+        for name, values in self.series.items():
+            first, second = medians(values)
+            say(f"{name:20}{first:12.0f}{second:12.0f}{ALLOWED[name]:12}{max(values):8.0f}")
+            check(not is_flat(name, [first + ALLOWED[name] * at / 40 for at in range(100)]), f"a leak of {name} would pass")
+        return [name for name, values in self.series.items() if not is_flat(name, values)]
