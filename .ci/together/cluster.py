@@ -4,7 +4,7 @@
 Three encrypted members with users and an archive serve BullMQ, kube-apiserver, and clients that record their histories.
 Each fault occurs at least once, even if that takes longer than --seconds.
 
-Needs kube-apiserver, node with bullmq and ioredis in NODE_PATH, libfaketime, openssl, ip, unshare, and 4 GB of memory.
+Needs kube-apiserver, node with bullmq and ioredis in NODE_PATH, libfaketime, openssl, ip, unshare, and 3 GB of memory.
 """
 
 import argparse

@@ -13,8 +13,11 @@ from checks import check, say
 from machine import MIB
 from members import Cluster, Server
 
-# The allowed growth of the median, from the third quarter of the run to the fourth. Logs grow and shrink by 32 MiB.
+# The allowed growth of the median, from the third quarter of the run to the fourth.
 ALLOWED = {"memory, MiB": 16, "descriptors": 16, "threads": 4, "threads of pools": 16, "disk, MiB": 32, "fullest disk, MiB": 32}
+# Purges, merges and trims of the heap make memory swing by about 40 MiB, and disks by about 100 MiB. With fewer samples
+# than this, a quarter has too few swings for a steady median, so sizes may grow by twice as much.
+STEADY_SAMPLES = 900
 # The pools for blocking calls grow with the largest burst so far.
 POOLS = ("serve-other", "cluster\n", "iou-wrk")
 
@@ -23,9 +26,13 @@ def medians(values: list[float]) -> tuple[float, float]:
     return median(values[: len(values) // 2]), median(values[len(values) // 2 :])
 
 
+def allowed(name: str, values: list[float]) -> int:
+    return ALLOWED[name] * (2 if name.endswith("MiB") and len(values) < STEADY_SAMPLES else 1)
+
+
 def is_flat(name: str, values: list[float]) -> bool:
     first, second = medians(values)
-    return second - first <= ALLOWED[name]
+    return second - first <= allowed(name, values)
 
 
 class Usage(threading.Thread):
@@ -72,6 +79,7 @@ class Usage(threading.Thread):
         say(f"{self.spared.name + ', medians':20}{'3rd quarter':>12}{'4th quarter':>12}{'may grow by':>12}{'peak':>8}")
         for name, values in self.series.items():
             first, second = medians(values)
-            say(f"{name:20}{first:12.0f}{second:12.0f}{ALLOWED[name]:12}{max(values):8.0f}")
-            check(not is_flat(name, [first + ALLOWED[name] * at / 40 for at in range(100)]), f"a leak of {name} would pass")
+            say(f"{name:20}{first:12.0f}{second:12.0f}{allowed(name, values):12}{max(values):8.0f}")
+            canary = [first + 2.5 * allowed(name, values) * at / len(values) for at in range(len(values))]
+            check(not is_flat(name, canary), f"a leak of {name} would pass")
         return [name for name, values in self.series.items() if not is_flat(name, values)]
