@@ -5,52 +5,32 @@ The program in tests/shop has indexes, a queue, large tables, expiry, a watch, e
 Each fault occurs at least once, even if that takes longer than --seconds. Needs ip and unshare.
 """
 
-import argparse
-import os
-import random
-import subprocess
-import sys
 import time
-import traceback
 from collections import Counter
-from collections.abc import Callable
 from pathlib import Path
 
-from checks import BEGAN, Failure, check, say, soon
-from machine import isolate
-from scenario import rounds
+from checks import BEGAN, check, say, soon
+from runner import Schedule, absolute, command_line, running
 from shop_pair import Pair
 from shops import check_canaries, violation
 from usage import Usage
 
 
 def scenario(pair: Pair, earlier: Path, seconds: int, seed: int) -> None:
-    counts: Counter[str] = Counter()
-
-    def inflict(faults: list[Callable[[], None]], at_least: int, until: float) -> None:
-        for count, fault in enumerate(rounds(faults, f"{seed} {counts.total()}")):
-            if count >= at_least and time.monotonic() >= until:
-                return
-            say(name := fault.__name__.replace("_", " "))
-            fault()
-            pair.recover()
-            counts[name] += 1
-
-    random.seed(seed)
-    check_canaries()
+    schedule = Schedule(seed, pair.recover)
     pair.upgrade_from(earlier)
     pair.recover()
-    inflict(pair.restarting, len(pair.restarting), 0)
-    inflict(pair.restarting + pair.sparing, 0, BEGAN + 0.4 * seconds)
+    schedule.inflict(pair.restarting, len(pair.restarting), 0, "first")
+    schedule.inflict(pair.restarting + pair.sparing, 0, BEGAN + 0.4 * seconds, "mixed")
     say("from now on, both shops keep their processes and disks")
-    inflict(pair.sparing, len(pair.sparing), BEGAN + 0.5 * seconds)
-    say("the second half begins")
-    usages = [Usage(pair, shop) for shop in pair.members]
+    schedule.inflict(pair.sparing, len(pair.sparing), BEGAN + 0.5 * seconds, "warm")
+    say("the second half begins; the fullest disk is that of the archive")
+    usages = [Usage(shop, [pair.archive]) for shop in pair.members]
     for usage in usages:
         usage.start()
-    inflict(pair.sparing, len(pair.sparing), time.monotonic() + 0.5 * seconds)
+    schedule.inflict(pair.sparing, len(pair.sparing), time.monotonic() + 0.5 * seconds, "measured")
     growing = [name for usage in usages for name in usage.finish()]
-    say("faults: " + ", ".join(f"{name} {count}" for name, count in sorted(counts.items())))
+    schedule.report()
     finish(pair)
     check(not growing, f"these figures grow: {growing}")
 
@@ -70,19 +50,13 @@ def finish(pair: Pair) -> None:
 
 
 def main() -> None:
-    absolute = lambda text: Path(text).resolve()
-    parser = argparse.ArgumentParser()
-    parser.add_argument("binary", type=absolute)
-    parser.add_argument("directory", type=absolute)
-    parser.add_argument("--program", type=absolute)
-    parser.add_argument("--seconds", type=int, required=True)
-    parser.add_argument("--seed", type=int, default=random.randrange(1 << 30))
-    parser.add_argument("--earlier", type=absolute)
-    a = parser.parse_args()
-    isolate(a.seconds + 1800)
-    a.directory.mkdir(parents=True)
-    os.chdir(a.directory)
-    scenario(Pair(a.program, a.binary), a.earlier or a.binary, a.seconds, a.seed)
+    parser = command_line(__doc__)
+    parser.add_argument("--program", type=absolute, required=True, help="the example `shop`")
+    arguments = parser.parse_args()
+    with running("embedded", arguments):
+        check_canaries()
+        pair = Pair(arguments.program, arguments.binary)
+        scenario(pair, arguments.earlier or arguments.binary, arguments.seconds, arguments.seed)
 
 
 if __name__ == "__main__":

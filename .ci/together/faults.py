@@ -11,9 +11,8 @@ from checks import check, hold, say, soon
 from load import Load
 from machine import MIB, cut
 from members import KEY, TRIAL_HOST, Cluster, Server
+from runner import Fault
 from security import check_protection
-
-Fault = Callable[[], None]
 
 
 class Faults:

@@ -2,36 +2,27 @@
 
 import random
 import time
-from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 import archive
 import security
 from checks import BEGAN, check, say
-from faults import Fault, Faults
+from faults import Faults
 from load import Load
 from members import KEY, Cluster, Server
+from runner import Schedule
 from usage import Usage
 
 # The earlier release has none of these options. Clients log in often, so hashes have the lowest cost.
 FEATURES = [*KEY, *archive.OPTIONS, "--sentinel-auth", "--etcd-require-auth", "--etcd-bcrypt-cost=4"]
 
 
-def rounds(faults: list[Fault], seed: str) -> Iterator[Fault]:
-    order = random.Random(seed)
-    while True:
-        yield from order.sample(faults, len(faults))
-
-
 class Scenario:
     def __init__(self, binary: Path, earlier: Path | None, seed: int) -> None:
-        random.seed(seed)
-        self.earlier, self.seed = earlier, seed
+        self.earlier, self.schedule = earlier, Schedule(seed, self.recover)
         self.cluster = Cluster(binary, earlier or binary, [] if earlier else FEATURES)
         self.load, self.archive = Load(self.cluster), archive.Archive(self.cluster)
         self.faults = Faults(self.cluster, self.load, self.archive)
-        self.counts: Counter[str] = Counter()
         self.base_at = 0.0
 
     def upgrade(self) -> None:
@@ -78,36 +69,26 @@ class Scenario:
         if self.faults.spared:
             self.cluster.lead(self.faults.spared)
 
-    def inflict(self, faults: list[Fault], at_least: int, until: float, phase: str) -> None:
-        for count, fault in enumerate(rounds(faults, f"{self.seed} {phase}")):
-            if count >= at_least and time.monotonic() >= until:
-                return
-            name = fault.__name__.replace("_", " ")
-            say(f"{name} ({time.strftime('%T', time.gmtime())})")
-            fault()
-            self.recover()
-            self.counts[name] += 1
-
     def run(self, seconds: float) -> None:
         faults = self.faults
         self.set_up()
-        self.inflict(faults.of_all_members, len(faults.of_all_members), 0, "first")
-        self.inflict(faults.of_all_members + faults.sparing, 0, BEGAN + 0.4 * seconds, "mixed")
+        self.schedule.inflict(faults.of_all_members, len(faults.of_all_members), 0, "first")
+        self.schedule.inflict(faults.of_all_members + faults.sparing, 0, BEGAN + 0.4 * seconds, "mixed")
         faults.spared = self.cluster.leader()
         say(f"from now on, {faults.spared.name} keeps its process and its disk")
         # Fills its logs and caches, even if it is new.
         self.load.burst(192)
-        self.inflict(faults.sparing, 0, BEGAN + 0.5 * seconds, "warm")
+        self.schedule.inflict(faults.sparing, 0, BEGAN + 0.5 * seconds, "warm")
         say("the second half begins")
-        usage = Usage(self.cluster, faults.spared)
+        usage = Usage(faults.spared, [member.disk for member in self.cluster.members])
         usage.start()
-        self.inflict(faults.sparing, len(faults.sparing), time.monotonic() + 0.5 * seconds, "measured")
+        self.schedule.inflict(faults.sparing, len(faults.sparing), time.monotonic() + 0.5 * seconds, "measured")
         growing = usage.finish()
         self.finish()
-        check(not growing, f"these figures grow in usage.tsv: {growing}")
+        check(not growing, f"these figures grow: {growing}")
 
     def finish(self) -> None:
-        say("faults: " + ", ".join(f"{name} {count}" for name, count in sorted(self.counts.items())))
+        self.schedule.report()
         self.load.finish()
         say(f"the digests agree after each fault, at last for {self.cluster.compare()} rows")
         self.archive.check_retention()

@@ -80,8 +80,8 @@ def violation(history: list[Order]) -> Order | None:
 
 def check_canaries() -> None:
     check(not violation([Order(0, 1, None), Order(2, 5, 3), Order(3, 4, 2)]), "a right history is refused")
-    for wrong in [[(0, 1, 1), (2, 3, 1)], [(0, 1, 2), (2, 3, 1)], [(0, 1, 2), (2, 3, None)]]:
-        check(violation([Order(*it) for it in wrong]), f"the wrong history {wrong} passes")
+    for wrong in [(1, 1), (2, 1), (2, None)]:
+        check(violation([Order(0, 1, wrong[0]), Order(2, 3, wrong[1])]), f"the wrong history {wrong} passes")
 
 
 class Customers(Client[TextIO]):

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from statistics import median
+from typing import Protocol
 
 from checks import check, say
-from machine import MIB
-from members import Cluster, Server
+from machine import MIB, Disk, Process
 
 # The allowed growth of the median, from the third quarter of the run to the fourth.
 ALLOWED = {"memory, MiB": 16, "descriptors": 16, "threads": 4, "threads of pools": 16, "disk, MiB": 32, "fullest disk, MiB": 32}
@@ -35,12 +35,18 @@ def is_flat(name: str, values: list[float]) -> bool:
     return second - first <= allowed(name, values)
 
 
+class Member(Protocol):
+    name: str
+    process: Process
+    disk: Disk
+
+
 class Usage(threading.Thread):
     """All series but the fullest disk are those of the member that is never restarted."""
 
-    def __init__(self, cluster: Cluster, spared: Server) -> None:
+    def __init__(self, spared: Member, disks: list[Disk]) -> None:
         super().__init__(daemon=True)
-        self.cluster, self.spared, self.process = cluster, spared, Path(f"/proc/{spared.process.pid}")
+        self.disks, self.spared, self.process = disks, spared, Path(f"/proc/{spared.process.pid}")
         self.series: dict[str, list[float]] = defaultdict(list)
         self.is_over = threading.Event()
 
@@ -59,11 +65,11 @@ class Usage(threading.Thread):
             "threads": len(names) - pooled,
             "threads of pools": pooled,
             "disk, MiB": self.spared.disk.used() / MIB,
-            "fullest disk, MiB": max(it.disk.used() for it in self.cluster.members) / MIB,
+            "fullest disk, MiB": max(disk.used() for disk in self.disks) / MIB,
         }
 
     def run(self) -> None:
-        with open("usage.tsv", "w", buffering=1) as table:
+        with open(f"{self.spared.name}-usage.tsv", "w", buffering=1) as table:
             print("time", *ALLOWED, sep="\t", file=table)
             while not self.is_over.wait(1):
                 sample = self.sample()
