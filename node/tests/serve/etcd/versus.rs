@@ -16,6 +16,8 @@ pub fn real_etcd(binary: &str, place: &Place, address: &str) -> Process {
     let mut command = Command::new(binary);
     command.arg("--data-dir").arg(place.path("etcd")).stderr(Stdio::null());
     command.args(["--bcrypt-cost", "4"]);
+    // etcd 3.5 can read an outdated user from beyond the end of its buffer of uncommitted writes.
+    command.args(["--backend-batch-limit", "1"]);
     command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url]);
     command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
     Process::of(command.args(["--initial-cluster", &format!("default={peer}")]))
