@@ -39,6 +39,12 @@ COMMANDS = {
     "migrate": "MIGRATE, which the server lacks",
     "doctor|stats": "MEMORY DOCTOR and MEMORY STATS, which the server lacks",
 }
+# Redis 7.2 has reworded its denials. The suite of 7.0 gets the new texts, so that its tests of permissions still run.
+TEXTS_OF_7_2 = {
+    r"\*NOPERM\*(key|channel)s\*": r"*NOPERM*a \1*",
+    r"This user( has no permissions.*ACL DRYRUN (\S+))": r"User \2\1",
+    r"(user \w+ on nopass) (resetchannels &)": r"\1 sanitize-payload \2",
+}
 UNIT_SECONDS = int(os.environ.get("SLOTCASK_SUITE_UNIT_SECONDS", 1800))
 TEST_SECONDS = int(os.environ.get("SLOTCASK_SUITE_TEST_SECONDS", 30))
 
@@ -111,6 +117,9 @@ def main(source, binary, *units):
         is_7_0 = version.exists() and 'REDIS_VERSION "7.0.' in version.read_text()
         lists = ["reasons.tsv", "reasons-7.0.tsv"] if is_7_0 else ["reasons.tsv"]
         (suite / "reasons.tsv").write_text("".join((HERE / name).read_text() for name in lists))
+        for file in suite.glob("tests/unit/acl*.tcl") if is_7_0 else ():
+            for old, new in TEXTS_OF_7_2.items():
+                file.write_text(re.sub(old, new, file.read_text()))
         with open(suite / "tests/support/util.tcl", "a") as support:
             support.write((HERE / "prelude.tcl").read_text() + (HERE / "servers.tcl").read_text())
         for unit in units or UNITS:
