@@ -1,9 +1,10 @@
 """Samples memory, disk and descriptors each second, and judges whether they are flat."""
 
 import os
+import re
 import threading
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -55,6 +56,14 @@ class Usage(threading.Thread):
             with suppress(FileNotFoundError, ProcessLookupError):
                 yield (task / "comm").read_text()
 
+    def descriptors(self) -> Counter[str]:
+        """Counts the open files by their names without numbers."""
+        kinds: Counter[str] = Counter()
+        for link in (self.process / "fd").iterdir():
+            with suppress(FileNotFoundError):
+                kinds[re.sub(r"\d[\da-f]*", "N", link.readlink().name)] += 1
+        return kinds
+
     def sample(self) -> dict[str, float]:
         status = dict(line.split(":", 1) for line in (self.process / "status").read_text().splitlines())
         names = list(self.thread_names())
@@ -70,10 +79,10 @@ class Usage(threading.Thread):
 
     def run(self) -> None:
         with open(f"{self.spared.name}-usage.tsv", "w", buffering=1) as table:
-            print("time", *ALLOWED, sep="\t", file=table)
+            print("time", *ALLOWED, "kinds of descriptors", sep="\t", file=table)
             while not self.is_over.wait(1):
                 sample = self.sample()
-                print(time.strftime("%T", time.gmtime()), *map(round, sample.values()), sep="\t", file=table)
+                print(time.strftime("%T", time.gmtime()), *map(round, sample.values()), dict(self.descriptors()), sep="\t", file=table)
                 for name, value in sample.items():
                     self.series[name].append(value)
 
