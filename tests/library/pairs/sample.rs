@@ -127,10 +127,15 @@ impl Sample {
         TABLES.into_iter().for_each(|name| self.write_table(name));
         for name in CACHES {
             let cache = self.store.open_cask(name).unwrap();
+            // Only the shards' threads evict. Beside an evicting writer, they may remove a further row at any time.
+            let limits = cache.limits();
+            cache.set_limits(slotcask::CacheLimits::new());
             for number in 0..KEYS {
                 let late = WriteOptions::new().deadline_ms(LATE_MS + number);
                 cache.put_with(key(number), value(number, self.round), &late).unwrap();
             }
+            cache.set_limits(limits);
+            until("the evictions", || cache.len() <= CACHE_ROWS);
             // The choice of evicted rows is random, so the store must tell it.
             let left = rows(&self.store, name);
             assert_eq!(left.len() as u64, CACHE_ROWS, "{name}");
