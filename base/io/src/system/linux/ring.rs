@@ -12,6 +12,7 @@ use std::io;
 use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
 use std::os::fd::{AsRawFd, BorrowedFd};
+use std::sync::{Arc, Weak};
 use std::thread::ThreadId;
 
 /// Maximum number of writes in flight per ring.
@@ -92,19 +93,41 @@ impl Rings {
     fn take_idle(&self) -> Option<Ring> {
         let own = std::thread::current().id();
         let mut idle = self.idle.lock();
-        let at = idle.iter().rposition(|ring| ring.owner.is_none_or(|owner| owner == own))?;
+        let may_use = |ring: &Ring| ring.owner.as_ref().is_none_or(|owner| owner.id == own);
+        let at = idle.iter().rposition(may_use)?;
         Some(idle.remove(at))
     }
 
-    /// Returns a ring to the pool. It must have no requests queued or in flight.
+    /// Returns a ring to the pool, and closes the rings of threads that have ended. The ring must have no requests
+    /// queued or in flight.
     fn give_back(&self, ring: Option<Ring>) {
         let Some(ring) = ring else { return };
         let mut idle = self.idle.lock();
-        // The rings of exited threads are never taken again, so they drift to the front and are
-        // dropped here.
+        let orphans: Vec<Ring> =
+            idle.extract_if(.., |ring| ring.owner.as_ref().is_some_and(Owner::has_ended)).collect();
         let oldest = (idle.len() == IDLE_MAX).then(|| idle.remove(0));
         idle.push(ring);
-        drop((idle, oldest));
+        drop((idle, orphans, oldest));
+    }
+}
+
+/// The thread that created a ring.
+struct Owner {
+    id: ThreadId,
+    /// Refers to a thread-local value, which is dropped when the thread ends.
+    alive: Weak<()>,
+}
+
+impl Owner {
+    fn this_thread() -> Self {
+        thread_local!(static ALIVE: Arc<()> = Arc::new(()));
+        // A thread that is already dropping its thread-local values counts as ended.
+        let alive = ALIVE.try_with(Arc::downgrade).unwrap_or_default();
+        Self { id: std::thread::current().id(), alive }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.alive.strong_count() == 0
     }
 }
 
@@ -114,7 +137,7 @@ pub(super) struct Ring {
     _kept: KeptFromChildren,
     pub(super) ring: Mapped,
     /// The only thread that may use the ring, or `None` if any thread may.
-    owner: Option<ThreadId>,
+    owner: Option<Owner>,
     locks: u64,
     registered: bool,
 }
@@ -166,7 +189,7 @@ impl Ring {
             .setup_taskrun_flag()
             .build(DEPTH);
         let (ring, owner) = match deferred {
-            Ok(ring) => (ring, Some(std::thread::current().id())),
+            Ok(ring) => (ring, Some(Owner::this_thread())),
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
                 (IoUring::builder().dontfork().build(DEPTH)?, None)
             }
@@ -313,4 +336,28 @@ impl Ring {
 /// Returns whether an io_uring error is temporary.
 fn is_passing(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EINTR | libc::EAGAIN | libc::EBUSY))
+}
+
+#[cfg(all(test, not(miri)))]
+mod tests {
+    use super::*;
+    use std::os::fd::AsFd;
+
+    #[test]
+    fn rings_of_ended_threads_are_closed() {
+        // The kernel may forbid io_uring.
+        let Ok(Some(rings)) = Rings::probe() else { return };
+        let file = tempfile::tempfile().unwrap();
+        let write = || {
+            let mut results = Vec::new();
+            let writes = [Write { offset: 0, data: b"row" }];
+            rings.write_each(file.as_fd(), &writes, &mut results).unwrap();
+            assert!(matches!(results[..], [Ok(3)]), "{results:?}");
+        };
+        for _ in 0..10 {
+            std::thread::scope(|scope| scope.spawn(write).join().unwrap());
+        }
+        write();
+        assert_eq!(rings.idle.lock().len(), 1);
+    }
 }
