@@ -9,7 +9,7 @@ use slotcask_format::history::{Epoch, EpochKind};
 use slotcask_format::schema::TableKind;
 use slotcask_shard::Result;
 
-/// Returns whether the store began as a backup or another copy, so that its original may have had later writes.
+/// Returns whether the store began as a backup, a follower or another copy, so that its original may have had later writes.
 ///
 /// # Errors
 /// If the history of epochs cannot be written.
@@ -18,7 +18,7 @@ pub fn is_restored(store: &Store) -> Result<bool> {
     if store.inner.epoch.lock().pending == Some(EpochKind::Restored) {
         store.begin_epoch()?;
     }
-    Ok(store.history().epochs.iter().any(|epoch| epoch.kind == EpochKind::Restored))
+    Ok(store.inner.began_as_copy())
 }
 
 /// Begins an epoch above `number`. Later fencing tokens of the store are higher than all tokens of that epoch.

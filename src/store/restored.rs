@@ -86,14 +86,20 @@ impl StoreInner {
         self.begin_epoch()
     }
 
-    /// Records that the rows copied from `source` precede a restore, if `source` may lag, is a backup or was once restored.
-    /// Applications compare their rows with that epoch, to advance counters such as etcd's revision. The rows must
-    /// be durable.
+    /// Returns whether the store follows, or was once restored or promoted. Its original may then have later writes.
+    pub(crate) fn began_as_copy(&self) -> bool {
+        let epochs = &self.epoch.lock().history.epochs;
+        self.role.follows()
+            || epochs
+                .iter()
+                .any(|epoch| matches!(epoch.kind, EpochKind::Restored | EpochKind::Promoted))
+    }
+
+    /// Records that the rows copied from `source` precede a restore, if `source` may lag, is a backup or a follower's
+    /// copy, or was once restored or promoted. Applications compare their rows with that epoch, to advance counters such
+    /// as etcd's revision. The rows must be durable.
     pub(crate) fn inherit_restore(&self, source: &Self, may_lag: bool) -> Result<()> {
-        let was_restored = |store: &Self| {
-            store.epoch.lock().history.epochs.iter().any(|epoch| epoch.kind == EpochKind::Restored)
-        };
-        if !may_lag && !was_restored(self) && !was_restored(source) {
+        if !may_lag && !self.began_as_copy() && !source.began_as_copy() {
             return Ok(());
         }
         self.epoch.lock().pending = Some(EpochKind::Restored);

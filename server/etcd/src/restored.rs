@@ -55,10 +55,12 @@ pub fn continue_after_damage(store: &Store) -> Result<bool> {
     Ok(was_open)
 }
 
-/// Skips revisions if the store was opened as a backup or a copy after the last write to `tables`.
+/// Skips revisions if the store was opened as a backup or a copy, or was promoted, after the last write to `tables`.
 pub(crate) fn skip_if_restored(tables: &Stored) -> Result<()> {
     let epochs = tables.store.history().epochs;
-    let restored = epochs.iter().rfind(|epoch| epoch.kind == EpochKind::Restored);
+    let restored = epochs
+        .iter()
+        .rfind(|epoch| matches!(epoch.kind, EpochKind::Restored | EpochKind::Promoted));
     if let Some(&cut) = restored.and_then(|epoch| epoch.cuts.first())
         && tables.state_written_at()? <= cut
     {

@@ -2,6 +2,7 @@
 
 mod clusters;
 mod document;
+mod promoted;
 mod refusals;
 mod site;
 mod users;
