@@ -8,7 +8,6 @@ above 1 where slotcask is better. Needs redis-benchmark and redis-cli. bench/REA
 import argparse
 import csv
 import json
-import shutil
 import signal
 import subprocess
 import sys
@@ -21,6 +20,7 @@ from statistics import median
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / ".ci"))
 from servers import Server, ask
+from turns import alternate, json_row, program, ratio
 
 TESTS = "ping_inline ping_mbulk set get incr lpush rpush lpop rpop sadd hset spop zadd zpopmin lrange_100 lrange_300 lrange_500 lrange_600 mset"
 READS = ("ping", "get", "lrange")
@@ -86,13 +86,12 @@ def fill(server, kind, key, count):
 
 def in_turns(label, servers, measure):
     """Prints one row, and returns the ratios to the peers."""
-    names, runs = list(servers), {name: [] for name in servers}
-    for turn in range(options.rounds):
-        for name in names[turn % len(names) :] + names[: turn % len(names)]:
-            runs[name].append(measure(name, servers[name]))
-    ratios = {name: median(ours[0] / theirs[0] for ours, theirs in zip(runs["slotcask"], runs[name])) for name in names[1:]}
+    names, runs = list(servers), alternate(servers, options.rounds, lambda name: measure(name, servers[name]))
+    rates = {name: [run[0] for run in runs[name]] for name in names}
+    ratios = {name: ratio(rates["slotcask"], rates[name]) for name in names[1:]}
+    json_rows.append(json_row("served", label, rates))
     figures = (f"{name} {median(run[0] for run in runs[name]):8.0f}/s {median(run[1] for run in runs[name]):7.1f} us" for name in names)
-    print(f"{label:18}", *figures, *(f"to {name} {ratio:5.2f}" for name, ratio in ratios.items()), sep="  ", flush=True)
+    print(f"{label:18}", *figures, *(f"to {name} {ratios[name]:5.2f}" for name in ratios), sep="  ", flush=True)
     results[label] = {"runs": runs, "ratios": ratios}
     return ratios
 
@@ -187,10 +186,6 @@ def row_queue():
         results["queue"] = {"rates": rates, "sizes": [*sizes, disk()]}
 
 
-def program(name):
-    return str(Path(shutil.which(name) or sys.exit(f"there is no program {name}")).absolute())
-
-
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
 parser.add_argument("slotcask", type=program, help="a release build")
 parser.add_argument("--redis", type=program, default="redis-server", help="redis-benchmark and redis-cli beside it are preferred")
@@ -210,11 +205,13 @@ parser.add_argument("--rest", type=int, default=60, help="seconds before the spa
 parser.add_argument("--serve", default="", help="further options of `slotcask serve`")
 parser.add_argument("--dir", default=".", help="a directory on the device to measure")
 parser.add_argument("--json", help="a file for the figures of all rounds")
-options, results = parser.parse_args(), {}
+options, results, json_rows = parser.parse_args(), {}, []
 if unknown := set(options.rows.split(",")) - set(ROWS):
     parser.error(f"there are no rows {', '.join(unknown)}; choose from {', '.join(ROWS)}")
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
 for row in options.rows.split(","):
     globals()[f"row_{row}"]()
 if options.json:
-    Path(options.json).write_text(json.dumps({"options": vars(options), "results": results}))
+    # Results are published, so they name no directories of this machine.
+    names = {name: Path(path).name for name in ("slotcask", "redis", "kvrocks", "dir", "json") if (path := getattr(options, name))}
+    Path(options.json).write_text(json.dumps({"options": vars(options) | names, "results": results, "rows": json_rows}))

@@ -6,7 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod args;
-mod bars;
+pub mod bars;
 pub mod child;
 pub mod compare;
 pub mod costs;
@@ -19,6 +19,7 @@ pub mod machine;
 pub mod measure;
 pub mod raw;
 mod report;
+pub mod results;
 pub mod rows;
 pub mod soak;
 pub mod users;

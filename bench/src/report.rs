@@ -205,6 +205,7 @@ impl Report {
             });
             let verdicts = row.bars.iter().filter_map(|bar| self.judge(row, bar));
             json!({
+                "group": row.group,
                 "row": row.id,
                 "unit": row.unit,
                 "better": if row.better == Better::Lower { "lower" } else { "higher" },

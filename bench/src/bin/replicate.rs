@@ -6,9 +6,10 @@
 use armdb::fixed_replication::{FixedReplicationClient, FixedReplicationServer};
 use armdb::{FixedConfig, FixedTree, ShutdownSignal};
 use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions, Store, Table, TableOptions};
-use slotcask_bench::Outcome;
+use slotcask_bench::bars::{Better, OURS};
 use slotcask_bench::measure::{median, rate_by_threads};
 use slotcask_bench::workload::{KEYS, Key, SEED, row};
+use slotcask_bench::{Outcome, results};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -136,5 +137,12 @@ fn main() -> Outcome<()> {
         alone * 1e3,
         followed * 1e3
     );
-    Ok(())
+    let copies = [(OURS, &figures[1][..]), ("armdb-fixedtree", &figures[2][..])];
+    results::write(&[results::row(
+        "replicate",
+        "copy to a new follower",
+        "s",
+        Better::Lower,
+        &copies,
+    )])
 }

@@ -6,9 +6,10 @@
 mod logs;
 
 use logs::{Engine, Flushes, Kinds, Log, Ours};
+use slotcask_bench::bars::{Better, OURS, RAW};
 use slotcask_bench::measure::{beside, median};
 use slotcask_bench::raw::disk::{FILE_SIZE, RawFile};
-use slotcask_bench::{Outcome, machine};
+use slotcask_bench::{Outcome, machine, results};
 use slotcask_raft::{Entry, GroupId, LogId, RaftLog, RaftLogConfig};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -100,13 +101,17 @@ fn main() -> Outcome<()> {
     std::fs::remove_dir_all(&dir)?;
     let (memory, longest) = many?;
     println!("entries a second | raw loop | slotcask-raft | raft-log | raft-engine");
+    let mut rows = Vec::new();
     for (name, row) in
         ["one at a time", "one a flush, many in flight", "100 a flush"].iter().zip(&figures)
     {
         let [raw, ours, peer, engine] = row.each_ref().map(|values| median(values));
         println!("{name} | {raw:.0} | {ours:.0} | {peer:.0} | {engine:.0}");
+        let names = [RAW, OURS, "raft-log", "raft-engine"];
+        let engines: Vec<_> = names.into_iter().zip(row.iter().map(Vec::as_slice)).collect();
+        rows.push(results::row("raft", name, "entries/s", Better::Higher, &engines));
     }
     println!("memory of an entry: {memory:.1} bytes");
     println!("longest append while {PURGED} entries are purged: {longest:?}");
-    Ok(())
+    results::write(&rows)
 }
