@@ -9,6 +9,7 @@ use slotcask::{
     Placement, Range, Store, Table, TableInfo, TableKind, TableOptions, WriteOptions,
 };
 use slotcask_io::Env;
+use slotcask_raft::cluster::is_store_of_member;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -51,19 +52,47 @@ pub fn is_of_member(dir: &Path) -> bool {
     dir.join("member").is_file() && dir.join("data").is_dir()
 }
 
+/// Refuses the store inside a member's directory, which only its cluster may change.
+///
+/// # Errors
+/// If `dir` is such a store.
+pub fn refuse_store_of_member(dir: &Path) -> Result<(), Failure> {
+    // The second check alone also holds if the directory above cannot be read.
+    if is_of_member(&dir.join("../..")) && is_store_of_member(dir) {
+        return Err(Failure::usage(
+            format!(
+                "{} is the store of a cluster's member, and a write would reach no other member",
+                dir.display()
+            ),
+            "start the cluster and write through a member's address, or copy the data to a plain store: `slotcask cluster leave MEMBER_DIR NEW_DIR`",
+        ));
+    }
+    Ok(())
+}
+
 /// Opens an existing store for writing.
 ///
 /// # Errors
-/// Errors of the store.
+/// Errors of the store, and of [`refuse_store_of_member`].
 pub fn for_writing(dir: &Path, wait: Duration) -> Result<Store, Failure> {
+    refuse_store_of_member(dir)?;
+    for_streaming(dir, wait)
+}
+
+/// Opens an existing store for a backup or a watch. These write no rows, but a read-only store refuses them.
+///
+/// # Errors
+/// Errors of the store.
+pub fn for_streaming(dir: &Path, wait: Duration) -> Result<Store, Failure> {
     Ok(crate::keys::options().create(false).lock_timeout(wait).open(dir)?)
 }
 
 /// Opens a store for writing. If it does not exist and `may_create` is set, creates it with default options.
 ///
 /// # Errors
-/// Errors of the store.
+/// As [`for_writing`].
 pub fn for_loading(dir: &Path, may_create: bool, wait: Duration) -> Result<Store, Failure> {
+    refuse_store_of_member(dir)?;
     crate::keys::options().create(may_create).lock_timeout(wait).open(dir).map_err(|error| {
         let is_missing = !may_create && matches!(error, Error::NotAStore { .. });
         let mut failure = Failure::from(error);

@@ -131,7 +131,7 @@ fn here(
     (to, converted): (&Path, Option<Env>),
     wait: Duration,
 ) -> Result<(u64, Vec<u64>), Failure> {
-    let store = opening::for_writing(dir, wait).map_err(held)?;
+    let store = opening::for_streaming(dir, wait).map_err(held)?;
     let bar = Bytes::new("backup", backup::size_of(&store)?);
     let progress = |bytes| bar.set(bytes);
     let report = match converted {
@@ -153,7 +153,7 @@ fn to_url(dir: &Path, args: &BackupArgs, output: &mut Output) -> Result<Exit, Fa
     let options =
         new_keys.into_iter().fold(ArchiveOptions::new(&args.to), ArchiveOptions::encryption);
     options.validate()?;
-    let store = opening::for_writing(dir, output.wait()).map_err(held)?;
+    let store = opening::for_streaming(dir, output.wait()).map_err(held)?;
     let bar = Bytes::new("backup", backup::size_of(&store)?);
     let report = store.backup_to(&options, &|bytes| bar.set(bytes))?;
     drop(bar);

@@ -144,6 +144,7 @@ fn without_table(args: &CreateArgs, is_new: bool, error: Error) -> Failure {
 }
 
 fn open_or_create(args: &CreateArgs, wait: Duration) -> Result<(Store, bool), Failure> {
+    crate::opening::refuse_store_of_member(&args.dir)?;
     match crate::keys::options().create(false).lock_timeout(wait).open(&args.dir) {
         Ok(_) if args.store.is_given() || args.table.is_none() => Err(Failure::usage(
             format!("{} is a store already", args.dir.display()),

@@ -88,6 +88,7 @@ pub fn run(args: &PromoteArgs, output: &mut Output) -> Result<Exit, Failure> {
 }
 
 fn promote_closed(dir: &Path, args: &PromoteArgs, output: &mut Output) -> Result<Exit, Failure> {
+    crate::opening::refuse_store_of_member(dir)?;
     let loss = PromotionLoss::of_directory_in(&crate::opening::environment(), dir)
         .map(|loss| loss.to_string());
     refuse_loss(&dir.display().to_string(), loss, args)?;

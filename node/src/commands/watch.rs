@@ -75,7 +75,7 @@ pub fn run(args: &WatchArgs, output: &mut Output) -> Result<Exit, Failure> {
         let next = watch_client::start(address, &args.secret, &words, START_WITHIN, LOOK_EVERY)?;
         return print(args, output, &interrupt, next);
     }
-    let store = match opening::for_writing(&args.at, output.wait()) {
+    let store = match opening::for_streaming(&args.at, output.wait()) {
         Err(failure) if failure.exit == Exit::Busy => {
             let help = "watch it through the port of the server that has it open: slotcask watch HOST:PORT TABLE";
             return Err(Failure { help: help.to_owned(), ..failure });

@@ -57,6 +57,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     {
         tracing::warn!(%address, "etcd's clients need a certificate or password, but every local process can stop this server, start backups and change members on the port for Redis clients: give --secret-file FILE, or --listen none");
     }
+    crate::opening::refuse_store_of_member(&args.dir)?;
     // A member would add its own files before it notices.
     let is_new_member = !args.cluster.is_empty() && !Member::has_files(&args.dir);
     if is_new_member || database::at(&args.dir) == Some(database::ETCD_DIRECTORY) {

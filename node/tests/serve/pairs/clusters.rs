@@ -3,7 +3,7 @@
 use super::refusals::refused;
 use super::site::{Site, TABLES, add_users, assert_users, await_base, stop};
 use crate::addresses::free_address;
-use crate::common::{PATIENCE, Place, json};
+use crate::common::{PATIENCE, Place, json, run};
 use slotcask::{CaskOptions, Options, TableOptions};
 use slotcask_raft::Cluster;
 use slotcask_raft::as_store::{ClusterOptions, Secret};
@@ -61,4 +61,53 @@ fn a_cluster_keeps_maps_in_order_ignores_cache_limits_and_refuses_fixed_tables()
     let error = member.cask("slots").map(drop).unwrap_err();
     assert!(error.to_string().contains("is a fixed table, not a cask table"), "{error}");
     member.stop().unwrap();
+}
+
+#[test]
+fn verbs_read_and_repair_the_store_of_a_member_but_do_not_write_to_it() {
+    let place = Place::new();
+    let [member, inner, backup, dump] = ["member", "member/data/store-0", "backup", "dump.rdb"]
+        .map(|name| place.path(name).display().to_string());
+    let rows = place.file("rows.tsv", "a\t2\n");
+    run(
+        &[
+            "create",
+            &place.db(),
+            "--log-size",
+            "16M",
+            "--shards",
+            "1",
+            "--table",
+            "keys",
+            "--kind",
+            "cask",
+        ],
+        0,
+    );
+    run(&["put", &place.db(), "keys", "a", "1"], 0);
+    run(&["cluster", "reset", &place.db(), &member, "127.0.0.1:1"], 0);
+
+    run(&["backup", &inner, &backup], 0);
+    run(&["watch", &inner, "keys"], 0);
+    run(&["redis", "export", &inner, &dump], 0);
+    run(&["repair", &inner, "--adopt", "--yes"], 0);
+    let writers: [&[&str]; 13] = [
+        &["put", &inner, "keys", "a", "2"],
+        &["del", &inner, "keys", "a"],
+        &["ttl", &inner, "keys", "a", "--clear"],
+        &["load", &inner, "keys", &rows],
+        &["clear", &inner, "keys", "--yes"],
+        &["drop", &inner, "keys", "--yes"],
+        &["create", &inner, "--table", "new", "--kind", "cask"],
+        &["copy", &inner, "keys", "new"],
+        &["copy", &backup, "keys", "other", "--to", &inner],
+        &["merge", &inner],
+        &["promote", &inner, "--accept-loss"],
+        &["redis", "import", &dump, &inner, "--flush"],
+        &["serve", &inner, "--listen", "0"],
+    ];
+    for arguments in writers {
+        refused(arguments, "is the store of a cluster's member");
+    }
+    assert_eq!(run(&["get", &inner, "keys", "a"], 0).trim(), "1");
 }
