@@ -211,6 +211,7 @@ impl<M: StateMachine> Node<M> {
         let raft = raft.await.map_err(|error| failed(action, error))?;
         let receiver = Arc::new(Receiver {
             raft: raft.clone(),
+            log: log.clone(),
             handler: Arc::clone(&handler),
             vitals: Arc::clone(&vitals),
             patience: config.lease() + sync_time,

@@ -8,6 +8,7 @@ use crate::consensus::vitals::Vitals;
 use crate::consensus::wire::{Response, probe};
 use crate::error::{Error, Result};
 use crate::ids::LogId;
+use crate::log::Group;
 use crate::machine::{Chunk, Handler, Images, SnapshotMeta, StateMachine};
 use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 pub(super) struct Receiver<M: StateMachine> {
     pub raft: Raft<TypeConfig, Machine<M>>,
+    pub log: Group,
     pub handler: Arc<Handler<M>>,
     pub vitals: Arc<Vitals>,
     /// Maximum wait for openraft's answer to an empty append. The sender has given up by then.
@@ -99,6 +101,10 @@ impl<M: StateMachine> Receiver<M> {
         // openraft panics if it accepts a snapshot while earlier writes of the log are queued (its issue 2116). The
         // answer to an append comes after these writes.
         drop(self.append(probe(vote, None), 0).await);
+        if let Some(conflict) = applied.last.and_then(|last| self.conflict_before(last)) {
+            // openraft truncates the log at an id that does not match, if it accepts the leader.
+            self.append(probe(vote, Some(conflict)), 0).await?;
+        }
         let snapshot = Snapshot { meta, snapshot: SnapshotBody::Received(received) };
         let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(failed)?;
         if answer.vote != vote {
@@ -106,6 +112,18 @@ impl<M: StateMachine> Receiver<M> {
         }
         // If openraft has skipped the snapshot, it has not waited until the entries in its place are durable.
         self.confirm(vote, applied.last).await
+    }
+
+    /// If the log ends before a snapshot's entry `last`, but in a later term, returns an id that conflicts with its first
+    /// entry of a later term.
+    ///
+    /// Such entries can never be committed, because terms do not decrease along the committed log. openraft leaves them
+    /// in place, although its purge and its recovery both expect a shorter log to end with a lower id.
+    fn conflict_before(&self, last: LogId) -> Option<LogId> {
+        let end = self.log.state().last.filter(|end| end.index < last.index)?;
+        let is_later = |index: &u64| self.log.log_id(*index).is_some_and(|id| id.term > last.term);
+        let first = (0..=end.index).rev().take_while(is_later).last()?;
+        Some(LogId::new(last.term, first))
     }
 
     /// Answers as for an installed snapshot if openraft accepts the leader, and has the entry `last` durably.

@@ -1,12 +1,12 @@
-//! Three members on real files refuse invalid commands and votes.
+//! Three members on real files refuse invalid commands and votes, and resolve conflicts between their logs.
 
 use bytes::Bytes;
 use slotcask::Options;
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::consensus::{Call, Members, Node, NodeConfig, NodeState, Transport};
 use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
-use slotcask_raft::store::{Command, Operation, Reply, StoreMachine};
-use slotcask_raft::{Entry, Error, GroupId, LogId, RaftLog, RaftLogConfig, Result};
+use slotcask_raft::store::{Command, Operation, Payload, Reply, StoreMachine};
+use slotcask_raft::{Entry, Error, GroupId, LogId, RaftLog, RaftLogConfig, Result, Vote};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -36,6 +36,8 @@ struct Cluster<M: StateMachine> {
     open: fn(&Env, &Path) -> M,
     switch: Arc<Switch<M>>,
     logs: BTreeMap<u64, RaftLog>,
+    /// Election timeout of the nodes that start next.
+    election: Duration,
 }
 
 fn store(env: &Env, dir: &Path) -> StoreMachine {
@@ -50,7 +52,8 @@ impl<M: StateMachine> Cluster<M> {
     async fn with(open: fn(&Env, &Path) -> M, config: RaftLogConfig) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let switch = Arc::new(Switch(Mutex::default()));
-        let mut cluster = Self { dir, open, switch, logs: BTreeMap::new() };
+        let election = Duration::from_secs(2);
+        let mut cluster = Self { dir, open, switch, logs: BTreeMap::new(), election };
         for id in 1..=3 {
             cluster.start(id, config.clone()).await.unwrap();
         }
@@ -69,8 +72,7 @@ impl<M: StateMachine> Cluster<M> {
         let log = RaftLog::open(dir.join("log"), config)?;
         let (machine, snapshots) = ((self.open)(&env, &dir), dir.join("snapshots"));
         let handler = Handler::new(&env, machine, snapshots, SnapshotPolicy::default())?;
-        let config =
-            NodeConfig::default().timing(Duration::from_millis(200), Duration::from_secs(2));
+        let config = NodeConfig::default().timing(self.election / 10, self.election);
         let group = log.group(GroupId(0));
         let node = Node::start(id, group, Arc::new(handler), self.switch.clone(), &config).await?;
         self.switch.0.lock().unwrap().insert(id, Arc::new(node));
@@ -181,6 +183,52 @@ async fn a_member_that_lost_its_directory_does_not_vote() {
         node.wait_until(PATIENCE, |_| has(&node, "new")).await.unwrap();
         assert!(has(&node, "acknowledged"), "{id}");
     }
+}
+
+/// As in figure 8 of the Raft paper, node 3 has entries of a term that reached no other node, and entries of an earlier
+/// term were committed in their place. The leader's snapshot ends with one of those, beyond the end of node 3's log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_snapshot_replaces_a_shorter_log_of_a_later_term() {
+    let mut cluster = Cluster::new(store).await;
+    let has = |node: &Node<StoreMachine>, key: &'static str| {
+        node.handler().machine().get("t", key).unwrap().is_some()
+    };
+    cluster.write(&put(0, "old", "v".into())).await.unwrap();
+    cluster.node(3).wait_until(PATIENCE, |_| has(&cluster.node(3), "old")).await.unwrap();
+    cluster.stop(3).await;
+    for key in ["a", "b", "c", "new"] {
+        cluster.write(&put(0, key, "v".into())).await.unwrap();
+    }
+    let node = cluster.node(1);
+    node.wait_until(PATIENCE, |_| has(&node, "new")).await.unwrap();
+    let last = node.log().state().last;
+    node.wait_until(PATIENCE, |state| state.applied >= last).await.unwrap();
+    node.snapshot().await.unwrap();
+    node.wait_until(PATIENCE, |state| state.snapshot >= last).await.unwrap();
+    node.purge(last.unwrap().index).await.unwrap();
+    node.wait_until(PATIENCE, |state| state.purged >= last).await.unwrap();
+    drop(node);
+    for id in [1, 2] {
+        cluster.stop(id).await;
+    }
+    cluster.election = Duration::from_millis(300);
+    for (id, terms) in [(3, [100, 101]), (1, [102, 103])] {
+        let log = RaftLog::open(cluster.dir_of(id).join("log"), RaftLogConfig::default()).unwrap();
+        let group = log.group(GroupId(0));
+        for term in terms {
+            let next = LogId::new(term, group.state().last.unwrap().index + 1);
+            group.save_vote(Vote::new(term, id)).unwrap();
+            group.append(&[Entry::new(next, Payload::Nothing.encode())]).unwrap();
+        }
+        log.close().unwrap();
+        cluster.start(id, RaftLogConfig::default()).await.unwrap();
+    }
+    let node = cluster.node(3);
+    let is_over = |state: &NodeState| {
+        state.stopped.is_some() || state.applied.is_some_and(|last| last.term > 103)
+    };
+    assert_eq!(node.wait_until(PATIENCE, is_over).await.unwrap().stopped, None);
+    assert!(has(&node, "new"));
 }
 
 /// Replies with the length of each entry.
