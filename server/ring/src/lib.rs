@@ -14,6 +14,7 @@ use std::net::TcpStream;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 use tokio::io::unix::AsyncFd;
 use tokio::io::{Interest, ReadBuf};
 
@@ -22,6 +23,9 @@ const ENTRIES: u32 = 256;
 
 /// Bytes of a connection's buffer for input, and at most of its buffer for output. Longer data goes directly to the socket.
 const BUFFER: usize = 8 << 10;
+
+/// Pause after the kernel has refused a submission, for example for lack of memory.
+const RETRY_AFTER: Duration = Duration::from_millis(10);
 
 /// `IORING_RECVSEND_POLL_FIRST`: a client rarely sends before it has its answer, so do not try to receive at once.
 const POLL_FIRST: u16 = 1;
@@ -162,7 +166,7 @@ impl State {
 }
 
 impl Ring {
-    /// Starts the driver of this thread, which must run a runtime with one thread until the process ends.
+    /// Starts the driver of this thread, which must run a runtime with one thread and timers until the process ends.
     pub fn start() -> io::Result<()> {
         let mut builder = IoUring::builder();
         // Deferred work would need an eventfd to wake the runtime, and Linux may delay that signal by many milliseconds.
@@ -197,13 +201,16 @@ impl Ring {
                 Poll::Pending
             })
             .await;
-            self.turn(uring, &mut entries);
+            while self.turn(uring, &mut entries).is_err() {
+                tokio::time::sleep(RETRY_AFTER).await;
+            }
             after_others().await;
         }
     }
 
-    /// Submits the operations of the due slots, and handles all results. `entries` is a spare buffer.
-    fn turn(&self, uring: &mut IoUring, entries: &mut Vec<squeue::Entry>) {
+    /// Submits the operations of the due slots, and handles all results. After an error, `entries` keeps the operations
+    /// that did not fit the queue, and the caller must retry.
+    fn turn(&self, uring: &mut IoUring, entries: &mut Vec<squeue::Entry>) -> io::Result<()> {
         let mut state = self.0.lock();
         for index in 0..state.due.len() {
             let at = state.due[index];
@@ -221,7 +228,7 @@ impl Ring {
             let count = queue.len() as u32;
             drop(queue);
             // SAFETY: the call has no further arguments. After an error, the entries stay queued for the next call.
-            let _ = unsafe {
+            let entered = unsafe {
                 uring.submitter().enter::<()>(count, 0, EnterFlags::GETEVENTS.bits(), None)
             };
             for result in uring.completion().filter(|result| result.user_data() != CANCEL) {
@@ -232,11 +239,17 @@ impl Ring {
                 state.free_if_over(at);
             }
             left = later;
+            if let Err(error) = entered {
+                let queued = entries.len() - left.len();
+                entries.drain(..queued);
+                return Err(error);
+            }
             if left.is_empty() && uring.submission().is_empty() {
                 break;
             }
         }
         entries.clear();
+        Ok(())
     }
 }
 
