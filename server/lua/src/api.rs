@@ -46,11 +46,11 @@ pub fn redis(lua: &Lua, resp3: &Arc<AtomicBool>) -> mlua::Result<Table> {
     redis.raw_set("breakpoint", lua.create_function(|_, ()| Ok(false))?)?;
     redis.raw_set("debug", lua.create_function(|_, _: MultiValue| Ok(()))?)?;
     let resp3 = Arc::clone(resp3);
-    let setresp = move |_: &Lua, versions: Variadic<Value>| {
+    let setresp = move |lua: &Lua, versions: Variadic<Value>| {
         let [version] = &versions[..] else {
             return Err(Fault::reply("ERR redis.setresp() requires one argument."));
         };
-        match number(version) {
+        match lua.coerce_number(version.clone())? {
             Some(version @ (2.0 | 3.0)) => resp3.store(version == 3.0, Ordering::Relaxed),
             _ => return Err(Fault::reply("ERR RESP version must be 2 or 3.")),
         }
@@ -68,7 +68,7 @@ fn log(lua: &Lua, words: Variadic<Value>) -> mlua::Result<()> {
     if words.is_empty() {
         return Err(Fault::reply("ERR redis.log() requires two arguments or more."));
     }
-    let Some(level) = number(level) else {
+    let Some(level) = lua.coerce_number(level.clone())? else {
         return Err(Fault::reply("ERR First argument must be a number (log level)."));
     };
     check_time(lua)?;

@@ -191,9 +191,10 @@ fn unpack(
             b'x' => continue,
             b'c' => {
                 if item.size == 0 {
-                    let len = match values.pop() {
-                        Some(Value::Number(len)) => len as usize,
-                        _ => return Err(Fault::here(lua, "format 'c0' needs a previous size")),
+                    let len = match lua.coerce_number(values.pop().unwrap_or(Value::Nil))? {
+                        Some(..=-1.0) => return Err(short()),
+                        Some(len) => len as usize,
+                        None => return Err(Fault::here(lua, "format 'c0' needs a previous size")),
                     };
                     bytes = rest.get(..len).ok_or_else(short)?;
                     at += len;

@@ -114,7 +114,9 @@ fn search(
         vec![Value::Integer(begin as i64 + 1), Value::Integer(end as i64)]
     };
     let none = || MultiValue::from_vec(vec![Value::Nil]);
-    if is_find && (is_plain == Some(true) || !pattern.iter().any(|byte| SPECIAL.contains(byte))) {
+    // As in Lua 5.1, special bytes after a NUL byte do not make a text a pattern.
+    let mut before_nul = pattern.iter().take_while(|byte| **byte != 0);
+    if is_find && (is_plain == Some(true) || !before_nul.any(|byte| SPECIAL.contains(byte))) {
         let found = memchr::memmem::find(&given[from..], &pattern).map(|at| from + at);
         let found = found.map(|at| MultiValue::from_vec(place(at, at + pattern.len())));
         return Ok(found.unwrap_or_else(none));

@@ -100,7 +100,8 @@ impl Encoder<'_> {
     fn array_len(&self, table: &Table) -> mlua::Result<Option<usize>> {
         let (mut max, mut count, mut is_array) = (0.0, 0_u64, true);
         let walk = table.for_each(|key: Value, _: bool| match number(&key) {
-            Some(key) if key >= 1.0 && key.fract() == 0.0 => {
+            // As in Redis on x86-64, a key beyond 31 bits, such as a time in milliseconds, makes the table an object.
+            Some(key) if (1.0..=f64::from(i32::MAX)).contains(&key) && key.fract() == 0.0 => {
                 (max, count) = (key.max(max), count + 1);
                 Ok(())
             }
