@@ -151,3 +151,13 @@ fn a_role_beyond_the_limits_is_named_and_can_be_left_out() {
     assert_eq!(["keys", "leases", "users", "roles"].map(|it| &copied[it]), [2, 1, 0, 0]);
     assert_eq!(copied["auth_enabled"], false);
 }
+
+#[test]
+fn the_empty_entries_of_bumped_revisions_are_no_keys() {
+    let (place, mut buckets) = (Place::new(), buckets());
+    buckets.get_mut("key").unwrap().extend([1, 200].map(|at| (position(at, ""), Vec::<u8>::new())));
+    let (file, dir) = (place.file("file", ""), place.db());
+    std::fs::write(&file, sample::file(4096, &buckets)).unwrap();
+    let copied = json(&["etcd", "restore", &file, &dir], 0);
+    assert_eq!(["keys", "source_revision"].map(|it| &copied[it]), [2, 200]);
+}

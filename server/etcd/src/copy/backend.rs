@@ -114,6 +114,8 @@ impl<R: Read + Seek> Backend<R> {
                 match (is_delete, is_put && kv.version >= 1 && !kv.key.is_empty()) {
                     (true, _) => latest.remove(&kv.key[..]),
                     (false, true) => latest.insert(kv.key[..].into(), index),
+                    // `etcdutl snapshot restore --bump-revision` adds an empty entry, which outlasts compactions.
+                    (false, false) if value.is_empty() => None,
                     (false, false) => return None,
                 };
                 (revision, index) = (revision.max(at), index + 1);
