@@ -95,6 +95,8 @@ impl Subscription {
     pub fn create(&mut self, request: &WatchCreateRequest) {
         let (hub, len) = (&self.service.hub, request.key.len() + request.range_end.len());
         let created = match self.check(&hub.current(), request) {
+            // As in etcd 3.5.24, this comes before the permissions.
+            _ if request.start_revision < 0 => Err(Error::Compacted.to_string()),
             Err(error) => Err(reason(error)),
             Ok(()) if len > SHORT_LEN && hub.watched_len() + len > WATCHED_LEN_MAX => {
                 Err("slotcask: the keys of all watchers exceed 64 MiB: cancel some".to_owned())

@@ -161,3 +161,24 @@ async fn members_share_batches_with_redis_and_change_by_etcds_calls() {
         client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest { linearizable: true });
     assert_eq!(list.await.map(|list: MembersResponse| list.members.len()).unwrap(), 2);
 }
+
+#[tokio::test]
+async fn a_watch_from_a_negative_revision_is_refused_and_its_stream_continues() {
+    let servers = Servers::start(1, &[]);
+    let client = servers.client(0).await;
+    let revision = put(&client, "key", "1", 0).await;
+    let from = |start_revision| WatchCreateRequest {
+        key: bytes("key"),
+        start_revision,
+        ..Default::default()
+    };
+    let mut watch = Watch::open(&client, from(-1)).await.unwrap();
+    for next in [i64::MIN, revision] {
+        let refusal = watch.next().await;
+        assert_eq!((refusal.watch_id, refusal.created, refusal.canceled), (-1, true, true));
+        assert_eq!(refusal.cancel_reason, "etcdserver: mvcc: required revision has been compacted");
+        watch.send(WatchAction::Create(from(next)));
+    }
+    assert_eq!(watch.next().await.watch_id, 0);
+    assert_eq!(events(&watch.next().await).len(), 1);
+}
