@@ -44,8 +44,8 @@ impl Ranges {
             Span::Range(from, to) => (from, to.map_or(End::Open, End::Before)),
         };
         let mut all: Vec<_> = role.key_permission.iter().filter(applies).map(range).collect();
-        // Early releases of etcd accepted empty ranges, and the empty key as the start of all keys.
-        all.retain(|(from, end)| end.is_after(from));
+        // Early releases of etcd accepted empty ranges and the empty key. Both permit nothing: etcd sorts that key last.
+        all.retain(|(from, end)| !from.is_empty() && end.is_after(from));
         all.sort_unstable();
         all.dedup_by(|(from, end), (_, last)| {
             let touches = End::Before(from.clone()) <= *last;
@@ -144,5 +144,24 @@ impl Grants {
         cached.roles.extend(roles);
         cached.users.insert(name.to_owned(), Arc::clone(&granted));
         Ok(Some(granted))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_imported_permission_from_the_empty_key_permits_nothing() {
+        let permits = |key: &'static str, end: &'static str| {
+            let (key, range_end) = (Bytes::from(key), Bytes::from(end));
+            let key_permission = vec![Permission { perm_type: Permission::READ, key, range_end }];
+            let role = Role { key_permission, ..Role::default() };
+            Ranges::of(&role, Permission::READ).end_at(b"a").is_some()
+        };
+        for end in ["z", "\0"] {
+            assert!(permits("\0", end));
+            assert!(!permits("", end));
+        }
     }
 }
