@@ -5,7 +5,7 @@ use crate::rows::Position;
 use crate::span::Span;
 use crate::tables::Tables;
 use crate::watch::{Change, Index, Revision};
-use crate::wire::{ResponseHeader, WatchCreateRequest, WatchResponse};
+use crate::wire::{Event, ResponseHeader, WatchCreateRequest, WatchResponse};
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -77,7 +77,10 @@ impl Watchers {
             return Err("mvcc: duplicate watch ID provided on the WatchStream");
         }
         self.index.insert(&span, id);
-        let request = WatchCreateRequest { key, range_end, ..request.clone() };
+        // A request may list a filter any number of times.
+        let kinds = [Event::PUT, Event::DELETE].into_iter();
+        let filters = kinds.filter(|kind| request.filters.contains(kind)).collect();
+        let request = WatchCreateRequest { key, range_end, filters, ..request.clone() };
         self.all.insert(id, Watcher { span: span.clone(), request, is_quiet: true });
         Ok((id, span))
     }
