@@ -29,6 +29,8 @@ SECTIONS = {
     "Clusters and etcd's API": ["etcd"],
     "Redis clients (P16: pipelines of 16)": ["served"],
 }
+# LMDB reads through page faults, which this row does not count.
+NOT_MEASURED = ("large reads per get", "lmdb")
 # Sizes in pixels. A bar has the length DOUBLING for each factor of 2, and ends after DOUBLINGS of them.
 COLUMNS, WIDTH, LINE, TOP, AXIS, DOUBLING, DOUBLINGS = 2, 450, 14, 72, 265, 22, 3
 AHEAD, BEHIND = "#0072b2", "#d55e00"
@@ -45,7 +47,7 @@ class Bar:
 def bars_of(rows: list[dict[str, Any]]) -> Iterator[Bar]:
     for row in rows:
         figures, is_rate = row["figures"], row["better"] == "higher"
-        peers = [name for name in figures if name not in ("slotcask", "raw")]
+        peers = [name for name in figures if name not in ("slotcask", "raw") and (row["row"], name) != NOT_MEASURED]
         if peers and "slotcask" in figures:
             peer = (max if is_rate else min)(peers, key=lambda name: figures[name]["median"])
             ours, theirs = figures["slotcask"]["rounds"], figures[peer]["rounds"]
@@ -103,7 +105,7 @@ def draw(bars: list[Bar]) -> Iterator[str]:
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("files", nargs="+", type=Path, help="JSON of compare, raft, replicate, served.py or etcd.py")
-found = [bar for path in parser.parse_args().files for bar in read(path)]
+found = [bar for path in sorted(parser.parse_args().files) for bar in read(path)]
 if not found:
     sys.exit("no row has a peer: build the benchmarks with --features peers")
 print(*draw(found), sep="\n")
