@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use slotcask::Follower;
 use slotcask_foreign::database::FROM_REDIS;
 use slotcask_resp::FOLLOWER;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -34,7 +34,11 @@ fn exchange(mut stream: TcpStream, request: &[u8], last: u8) -> Vec<u8> {
     while is_open && answer.len() < ANSWER_MAX && !answer.contains(&last) {
         // A timeout of zero is an error.
         let timed = stream.set_read_timeout(Some(end.saturating_duration_since(Instant::now())));
-        let len = timed.and_then(|()| stream.read(&mut piece)).unwrap_or(0);
+        let len = match timed.and_then(|()| stream.read(&mut piece)) {
+            // The kernel does not restart a read that has a timeout.
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            read => read.unwrap_or(0),
+        };
         answer.extend_from_slice(&piece[..len]);
         is_open = len > 0;
     }
