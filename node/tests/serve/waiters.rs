@@ -83,6 +83,28 @@ fn a_waiter_outlasts_another_type_and_delays_no_other_class(servers: [&Server; 3
     assert_eq!(answer(&mut next), "['source' 'a']");
 }
 
+fn another_type_is_refused_behind_a_waiter(servers: [&Server; 3]) {
+    let mut first = ["BLPOP taken 0", "BZPOPMIN taken 0"].map(|pop| block(servers[0], pop));
+    let mut second = block(servers[1], "BLPOP taken items 0");
+    let mut client = servers[2].client();
+    pipeline(&mut client, &["SET taken t", "RPUSH items a", "ZADD scores 1 m"]);
+    assert!(answer(&mut second).starts_with("-WRONGTYPE"));
+    for pop in [
+        "BLPOP taken items 0",
+        "BRPOP taken items 0",
+        "BLMPOP 0 2 taken items LEFT",
+        "BZPOPMIN taken scores 0",
+        "BZPOPMAX taken scores 0",
+        "BZMPOP 0 2 taken scores MIN",
+    ] {
+        assert!(client.ask(pop).starts_with("-WRONGTYPE"), "{pop}");
+    }
+    assert_eq!(client.ask("RENAME items taken"), "OK");
+    assert_eq!(answer(&mut first[0]), "['taken' 'a']");
+    assert_eq!(client.ask("RENAME scores taken"), "OK");
+    assert_eq!(answer(&mut first[1]), "['taken' 'm' '1']");
+}
+
 fn keys_that_arrive_whole_wake_their_waiters(servers: [&Server; 3]) {
     let ways: [&[&str]; 5] = [
         &["RPUSH other v", "RENAME other whole"],
@@ -127,6 +149,7 @@ fn waiters_are_served_as_in_redis() {
         items_go_to_waiters_in_their_order(servers);
         the_next_command_of_a_writer_sees_the_waiters_served(servers);
         a_waiter_outlasts_another_type_and_delays_no_other_class(servers);
+        another_type_is_refused_behind_a_waiter(servers);
         a_client_that_has_gone_takes_nothing(servers);
         unblock_ends_a_wait(servers);
         keys_that_arrive_whole_wake_their_waiters(servers);

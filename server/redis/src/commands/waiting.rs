@@ -281,8 +281,12 @@ impl<'a> Pop<'a> {
     ) -> Done {
         let keys = self.places.map(|at| self.arguments.get(at));
         for key in keys.clone() {
-            if (self.timeout.is_none() || context.is_turn(key)) && pop(context, key)? {
-                return Ok(());
+            if self.timeout.is_none() || context.is_turn(key) {
+                if pop(context, key)? {
+                    return Ok(());
+                }
+            } else if context.has_wanted_type(key)? == Some(false) {
+                return Err(CommandError::WrongType);
             }
         }
         context.replies.null_array();
