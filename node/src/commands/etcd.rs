@@ -331,8 +331,9 @@ fn fill(
         );
     }
     if keys_without_lease > 0 {
+        let source = if revision == source_revision { "source" } else { "file" };
         text += &format!(
-            "\nwarning: the file lacks the lease of {}: such keys are restored without a lease, and never expire",
+            "\nwarning: the {source} lacks the lease of {}: such keys are copied without a lease, and never expire",
             count(keys_without_lease, "key")
         );
     }

@@ -25,6 +25,7 @@ use slotcask_mvcc::wire::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse, Role, User,
 };
 use slotcask_mvcc::{Error, Loader, Span, State};
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::time::Duration;
 use tonic::{Code, Status};
@@ -104,7 +105,7 @@ pub struct Copied {
     pub is_auth_enabled: bool,
     /// Number of revisions that the source gained during an import, and that the copy lacks.
     pub missed_revisions: i64,
-    /// Number of restored keys whose lease is missing from the file. They have no lease now.
+    /// Number of keys whose lease is missing from the source. They have no lease now.
     pub keys_without_lease: u64,
 }
 
@@ -253,7 +254,7 @@ impl<'a> Target<'a> {
         match item {
             Item::Lease(lease) => self.loader.lease(&lease).map(|()| self.copied.leases += 1)?,
             Item::Key(mut kv) => {
-                // As in etcd, the key stays. In an import, its lease has ended since, and so it expires.
+                // As in etcd, the key stays. An import asks its source whether the lease has ended since.
                 if kv.lease != 0 && self.is_restore() && !self.loader.has_lease(kv.lease)? {
                     kv.lease = 0;
                     self.copied.keys_without_lease += 1;
@@ -387,7 +388,8 @@ async fn import_with(client: &Client, store: &Store, has_users: bool) -> Result<
     let mut target = Target::new(&tables, request.revision)?;
     let listed: LeaseLeasesResponse =
         ask(client, "/etcdserverpb.Lease/LeaseLeases", Empty {}).await?;
-    for id in listed.leases.into_iter().map(|lease| lease.id) {
+    let listed: BTreeSet<i64> = listed.leases.into_iter().map(|lease| lease.id).collect();
+    for &id in &listed {
         let request = LeaseTimeToLiveRequest { id, keys: false };
         let lease: LeaseTimeToLiveResponse =
             ask(client, "/etcdserverpb.Lease/LeaseTimeToLive", request).await?;
@@ -398,7 +400,18 @@ async fn import_with(client: &Client, store: &Store, has_users: bool) -> Result<
     loop {
         let next = page.kvs.last().filter(|_| page.more).map(|last| Span::successor(&last.key));
         let average = page.encoded_len() / page.kvs.len().max(1) + 1;
-        page.kvs.into_iter().try_for_each(|kv| target.add(Item::Key(kv)))?;
+        for mut kv in page.kvs {
+            if kv.lease != 0 && !listed.contains(&kv.lease) {
+                // The end of a lease deletes its keys. If the key is unchanged, the source has lost the lease, and
+                // keeps the key for ever.
+                let now = read(&RangeRequest { key: kv.key.clone(), ..Default::default() }).await?;
+                if now.kvs.first().is_some_and(|now| now.mod_revision == kv.mod_revision) {
+                    kv.lease = 0;
+                    target.copied.keys_without_lease += 1;
+                }
+            }
+            target.add(Item::Key(kv))?;
+        }
         let Some(next) = next else {
             if has_users {
                 users::add_from_server(client, &mut target).await?;

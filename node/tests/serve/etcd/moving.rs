@@ -70,3 +70,25 @@ async fn an_import_and_a_restored_snapshot_equal_their_source() {
     let refusal = json(&["etcd", "import", "http://root:hidden@127.0.0.1:1", dir], 2).to_string();
     assert!(refusal.contains("--user") && !refusal.contains("hidden"), "{refusal}");
 }
+
+#[tokio::test]
+async fn an_import_keeps_a_key_whose_lease_the_source_has_lost() {
+    let mut source = Servers::start(1, &[]);
+    let client = source.client(0).await;
+    let (lost, kept) = (grant(&client, 5000).await, grant(&client, 5000).await);
+    for (key, lease) in [("a", lost), ("b", kept), ("c", lost)] {
+        put(&client, key, "", lease).await;
+    }
+    source.kill(0);
+    let place = Place::new();
+    let [from, dir] = [&source.place, &place].map(|it| it.path("db-0").display().to_string());
+    // The key of a lease's row is `l` and its id.
+    run(&["del", &from, "etcd.meta", "--hex", &format!("6c{lost:016x}")], 0);
+    source.restart(0);
+    assert_eq!(range(&source.client(0).await, everything()).await.count, 3);
+    let text = run(&["etcd", "import", &source.addresses[0], &dir], 0);
+    let target = Servers::start_in(place, 1, &[]);
+    let copied = range(&target.client(0).await, everything()).await;
+    assert_eq!(copied.kvs.iter().map(|kv| kv.lease).collect::<Vec<_>>(), [0, kept, 0]);
+    assert!(text.contains("warning: the source lacks the lease of 2 keys"), "{text}");
+}
