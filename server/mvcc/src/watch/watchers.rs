@@ -7,7 +7,7 @@ use crate::tables::Tables;
 use crate::watch::{Change, Index, Revision};
 use crate::wire::{Event, ResponseHeader, WatchCreateRequest, WatchResponse};
 use bytes::Bytes;
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 /// Watch id of a response that is addressed to no watcher or to all watchers.
@@ -19,6 +19,8 @@ const RESPONSE_LEN: usize = 512 << 10;
 const FETCH_COUNT: usize = 256;
 /// No further revision is added to a delivery round that has reached this number of events.
 const EVENTS_MAX: usize = 1 << 18;
+/// Maximum number of ended watchers whose ids a stream remembers.
+const ENDED_MAX: usize = 1024;
 
 #[derive(Debug)]
 struct Watcher {
@@ -36,7 +38,8 @@ pub struct Watchers {
     /// For each lagging watcher, the first revision that it has not seen.
     behind: HashMap<i64, i64>,
     /// Watchers that the server has ended. As in etcd, their ids stay taken until the client cancels them.
-    ended: HashSet<i64>,
+    /// A client need not do so, so the lowest ids beyond [`ENDED_MAX`] are freed.
+    ended: BTreeSet<i64>,
     next_id: i64,
 }
 
@@ -101,6 +104,9 @@ impl Watchers {
     /// Ends a watcher whose events were compacted, or that has lost its permission.
     pub fn end(&mut self, id: i64) {
         self.cancel(id);
+        if self.ended.len() >= ENDED_MAX {
+            self.ended.pop_first();
+        }
         self.ended.insert(id);
     }
 
@@ -247,5 +253,23 @@ impl Delivery {
         let revision = last.map(|last| if self.changes.is_empty() { self.upto } else { last });
         Ok(revision
             .map(|revision| WatchResponse { header: ResponseHeader::at(revision), ..response }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_remembers_a_limited_number_of_ended_watchers() {
+        let (mut watchers, last) = (Watchers::default(), 2 * ENDED_MAX as i64);
+        let request = |watch_id| WatchCreateRequest { watch_id, ..Default::default() };
+        for id in 0..=last {
+            assert_eq!(watchers.create(&request(0)).unwrap().0, id);
+            watchers.end(id);
+        }
+        assert_eq!(watchers.ended.len(), ENDED_MAX);
+        assert!(watchers.create(&request(last)).unwrap_err().contains("duplicate"));
+        assert_eq!([watchers.cancel(1), watchers.cancel(last)], [false, true]);
     }
 }
