@@ -4,6 +4,7 @@ use crate::errors::{Exit, Failure};
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use slotcask_net::socket::uninterrupted;
 use slotcask_net::tls::{PemFile, Trust, advice, identity, provider};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -124,7 +125,7 @@ impl Wire {
         let patience = wire.sock.read_timeout().map_err(failed)?;
         wire.sock.set_read_timeout(Some(STEP_WITHIN)).map_err(failed)?;
         while wire.conn.is_handshaking() {
-            wire.conn.complete_io(&mut wire.sock).map_err(failed)?;
+            uninterrupted(|| wire.conn.complete_io(&mut wire.sock)).map_err(failed)?;
         }
         wire.sock.set_read_timeout(patience).map_err(failed)?;
         Ok(Self::Tls(Box::new(wire)))
@@ -174,7 +175,8 @@ impl Write for Wire {
     fn flush(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(stream) => stream.flush(),
-            Self::Tls(stream) => stream.flush(),
+            // rustls retries interrupted reads, but not writes.
+            Self::Tls(stream) => uninterrupted(|| stream.flush()),
         }
     }
 }

@@ -104,3 +104,27 @@ fn a_member_forwards_the_commands_of_its_socket() {
     wait_for("a leader", || (connect(&socket).ask_or_end("SET a 1") == "OK").then_some(()));
     assert_eq!(trio.client(0).ask("GET a"), "'1'");
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_command_that_waits_for_the_backlog_outlasts_a_suspension() {
+    let place = Place::new();
+    let socket = path(&place, "full.sock");
+    let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+    socket2::SockRef::from(&listener).listen(0).unwrap();
+    let _queued = connect(&socket);
+    let mut command = crate::common::slotcask(&["watch", &socket, "keys"]);
+    let child = command.stderr(Stdio::piped()).spawn().unwrap();
+    let id = child.id().to_string();
+    for (state, signal) in [(") S ", "-STOP"), (") T ", "-CONT")] {
+        wait_for("the state of the command", || {
+            let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).unwrap();
+            // On a busy machine, the command may have timed out.
+            (stat.contains(state) || stat.contains(") Z ")).then_some(())
+        });
+        std::process::Command::new("kill").args([signal, &id]).status().unwrap();
+    }
+    drop(listener);
+    let text = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
+    assert!(text.contains("Connection refused") || text.contains("did not answer"), "{text}");
+}

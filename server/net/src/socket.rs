@@ -82,3 +82,17 @@ pub fn notice_loss(socket: &SockRef<'_>, unsent: Duration) {
         let _ = socket.set_tcp_user_timeout(Some(unsent));
     }
 }
+
+/// Repeats a blocking call while signals interrupt it. The kernel does not restart calls on a socket that has a timeout,
+/// even after `SIGSTOP` and `SIGCONT`.
+///
+/// # Errors
+/// The other errors of `call`.
+pub fn uninterrupted<T>(mut call: impl FnMut() -> std::io::Result<T>) -> std::io::Result<T> {
+    loop {
+        match call() {
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            result => return result,
+        }
+    }
+}

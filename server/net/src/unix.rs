@@ -4,7 +4,7 @@
 //! work on every stream socket, so connections of both kinds share one path. Only its addresses and TCP options fail.
 
 use crate::Error;
-use crate::socket::{BACKLOG, BIND_AGAIN};
+use crate::socket::{BACKLOG, BIND_AGAIN, uninterrupted};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind};
@@ -174,6 +174,7 @@ pub fn is_socket(path: &str) -> bool {
 pub fn connect(path: &str, within: Duration) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_write_timeout(Some(within))?;
-    socket.connect(&SockAddr::unix(path)?)?;
+    let address = SockAddr::unix(path)?;
+    uninterrupted(|| socket.connect(&address))?;
     Ok(socket.into())
 }
