@@ -59,10 +59,10 @@ pub fn frames_of<'a>(state: &DataFileState, file: &'a dyn File) -> Frames<'a> {
 }
 
 /// Allocates the buffer for [`walk`]: 16 MiB, of which shorter files use only a part. It can be reused for the next
-/// file, and grows for larger frames.
+/// file, and grows for larger frames. Direct reads into huge pages take fewer requests to the device.
 #[must_use]
 pub fn walk_buffer() -> AlignedBuf {
-    AlignedBuf::with_capacity(WINDOW)
+    AlignedBuf::on_huge_pages(WINDOW)
 }
 
 /// Like [`walk_buffer`], but allocates 1 MiB.

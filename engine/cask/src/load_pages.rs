@@ -90,7 +90,7 @@ pub fn load_pages(
     let check = || check_memory(WHAT, 3 * batch_max as u64 + cache.page_growth_for(batch_max));
     let find = |files: &[Frames<'_>]| -> Result<Vec<(u32, Run)>> {
         check_memory(WHAT, (window + 2 * batch_max) as u64)?;
-        let (mut buf, mut value) = (AlignedBuf::with_capacity(window), Vec::new());
+        let (mut buf, mut value) = (AlignedBuf::on_huge_pages(window), Vec::new());
         let (mut batches, mut size, mut runs) = (BTreeMap::<u32, Batch>::new(), 0, Vec::new());
         let mut sort = |batches: BTreeMap<u32, Batch>| -> Result<()> {
             check()?;
