@@ -130,12 +130,12 @@ impl Archiver {
     /// [`Error::Behind`] after `within`, or if the store does not lead; those of [`Archiver::wait_started`].
     pub fn flush(&self, within: Duration) -> Result<Time> {
         let began = self.clock.monotonic();
-        let moment = self.writer.want_chunk()?;
+        let request = self.writer.want_chunk()?;
         // A chunk ends a millisecond before it is made.
         std::thread::sleep(LOOK_EVERY);
         self.signal.changed.notify_all();
-        let status = self.wait((began, within), |_| self.writer.has_reached(&moment))?;
-        Ok(status.restorable.unwrap_or(Time::from_ms(moment.time_ms)))
+        let status = self.wait((began, within), |_| self.writer.has_reached(&request))?;
+        Ok(status.restorable.unwrap_or(Time::from_ms(request.moment.time_ms)))
     }
 
     /// Asks for a new base. It is complete once [`Status::base`] has reached the returned time.

@@ -175,15 +175,16 @@ impl Open {
         let (settings, now) = (&writer.settings, writer.now());
         // After an outage, another writer may have taken over.
         if now >= self.listed_at + settings.idle_interval {
-            if !writer.bucket.is_newest(self.id)? {
-                tracing::warn!(url = writer.bucket.url(), line = %self.id, "the archive has a newer line, or has lost this one");
-                writer.state.lock().run = None;
+            if !self.check_line(writer)? {
                 return Ok(Duration::ZERO);
             }
             self.check_chunks(writer)?;
             self.listed_at = now;
         }
-        let is_wanted = !self.made.covers(&writer.state.lock().wanted);
+        let (is_wanted, is_requested) = {
+            let state = writer.state.lock();
+            (!self.made.covers(&state.wanted), state.requested > state.listed_for)
+        };
         let has_passed =
             |at: Option<Duration>, time| at.is_none_or(|at| now >= at.saturating_add(time));
         let is_free = self.round.is_none() && self.pending.is_empty();
@@ -201,12 +202,29 @@ impl Open {
             read = self.make_chunk(writer);
         }
         self.upload(writer).and(read)?;
+        // Restores ignore the chunks of a replaced line, so a flush must not count them.
+        if is_requested && !self.check_line(writer)? {
+            return Ok(Duration::ZERO);
+        }
         let due = self.round_at.unwrap_or(now).saturating_add(settings.interval);
         Ok(if self.round.is_some() || !self.pending.is_empty() {
             Duration::ZERO
         } else {
             due.saturating_sub(writer.now()).min(LOOK_EVERY)
         })
+    }
+
+    /// Returns whether this line is the newest one. Otherwise ends its run.
+    fn check_line(&self, writer: &Writer) -> Result<bool> {
+        let requested = writer.state.lock().requested;
+        let is_newest = writer.bucket.is_newest(self.id)?;
+        if is_newest {
+            writer.state.lock().listed_for = requested;
+        } else {
+            tracing::warn!(url = writer.bucket.url(), line = %self.id, "the archive has a newer line, or has lost this one");
+            writer.state.lock().run = None;
+        }
+        Ok(is_newest)
     }
 
     /// Asks for a new base if chunks have vanished that were confirmed since the last check.

@@ -106,6 +106,9 @@ struct State {
     is_stopped: bool,
     /// A caller waits for a chunk with this time and these positions.
     wanted: Moment,
+    /// Number of the last [`Request`], and of the last one after which a listing showed no newer line.
+    requested: u64,
+    listed_for: u64,
     /// A caller waits for a base with this time.
     base_wanted_ms: u64,
     /// When the running base last read records, on the monotonic clock; `None` without such a base.
@@ -125,6 +128,14 @@ struct State {
     uploaded_bytes: u64,
     failures: u64,
     gaps: u64,
+}
+
+/// A request for a chunk, by [`Writer::want_chunk`].
+#[derive(Debug)]
+pub struct Request {
+    /// What the chunk must cover.
+    pub moment: Moment,
+    number: u64,
 }
 
 /// A line that this archiver has claimed.
@@ -257,15 +268,17 @@ impl Writer {
         }
     }
 
-    /// Asks for a chunk with all writes so far. Returns the moment for [`Writer::has_reached`].
+    /// Asks for a chunk with all writes so far. Returns the request for [`Writer::has_reached`].
     ///
     /// # Errors
     /// As [`Source::moment`].
-    pub fn want_chunk(&self) -> Result<Moment> {
+    pub fn want_chunk(&self) -> Result<Request> {
         let ends = self.source.moment()?.ends;
         let moment = Moment { time_ms: self.source.written_ms(), ends };
-        self.state.lock().want(&moment);
-        Ok(moment)
+        let mut state = self.state.lock();
+        state.want(&moment);
+        state.requested += 1;
+        Ok(Request { moment, number: state.requested })
     }
 
     /// Announces the last upload before a stop.
@@ -273,11 +286,12 @@ impl Writer {
         self.source.finish();
     }
 
-    /// Returns whether the archive can restore `moment`.
+    /// Returns whether the archive can restore the moment of `request`.
     #[must_use]
-    pub fn has_reached(&self, moment: &Moment) -> bool {
+    pub fn has_reached(&self, request: &Request) -> bool {
         let state = self.state.lock();
-        state.run.as_ref().is_some_and(|run| run.base.is_some() && run.confirmed.covers(moment))
+        let covers = |run: &Run| run.base.is_some() && run.confirmed.covers(&request.moment);
+        state.listed_for >= request.number && state.run.as_ref().is_some_and(covers)
     }
 
     /// Asks for a base with all writes so far. Returns the time that it must reach.

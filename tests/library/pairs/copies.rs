@@ -87,6 +87,18 @@ fn an_archive_restores_all_tables_to_the_moment_of_a_backup() {
 }
 
 #[test]
+fn a_flush_covers_all_writes_after_a_second_archiver_has_run() {
+    for mut sample in Sample::both() {
+        let first = archive(&sample);
+        archive(&sample).stop(PATIENCE).unwrap();
+        sample.write();
+        first.stop(PATIENCE).unwrap();
+        restore(&sample, RestoreOptions::new());
+        sample.assert_rows(&sample.open("restored"));
+    }
+}
+
+#[test]
 fn a_restore_extends_expiry_times_in_all_tables_and_revives_no_row() {
     for mut sample in Sample::both() {
         let archiver = archive(&sample);

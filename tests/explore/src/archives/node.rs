@@ -207,10 +207,10 @@ impl Site {
     /// # Errors
     /// If that takes a minute.
     pub fn flush(&self, node: &mut Node) -> Verdict<Time> {
-        let moment = node.writer.want_chunk()?;
+        let request = node.writer.want_chunk()?;
         for _ in 0..600 {
             self.pass(100, &mut [node]);
-            if node.writer.has_reached(&moment) {
+            if node.writer.has_reached(&request) {
                 return Ok(node.status().restorable.ok_or("no time is restorable")?);
             }
         }

@@ -239,7 +239,8 @@ fn a_named_line_has_the_writes_of_a_replaced_writer() {
     let mut heir = site.restore(None).unwrap();
     take_over(&mut site, &mut heir);
     put(&node, "k", "stale");
-    let stale = site.flush(&mut node).unwrap();
+    site.pass(3000, &mut [&mut node]);
+    let stale = node.status().restorable.unwrap();
     assert!(matches!(refusal(&mut site, Some(stale)), Error::OutOfRange { .. }));
     let disk = site.disk();
     site.restore_to(&disk, RestoreOptions::new().line(node.status().line.unwrap())).unwrap();
@@ -247,6 +248,9 @@ fn a_named_line_has_the_writes_of_a_replaced_writer() {
         site.open(disk).unwrap().store.open_cask("t").unwrap().get("k").unwrap().unwrap(),
         b"stale"
     );
+    // A flush notices the take-over without waiting for `idle_interval`.
+    assert!(site.flush(&mut node).is_err());
+    assert_eq!(node.status().phase, Phase::Refused);
 }
 
 #[test]
