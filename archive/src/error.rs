@@ -95,7 +95,7 @@ pub enum Error {
     },
     /// The archive belongs to another store, or to another copy of this one.
     #[error(
-        "{url} {reason}; use another URL, or, if this store replaces that one, run `slotcask archive take-over {} {node:#}{}`",
+        "{url} {reason}; after a lost disk, run `slotcask restore` first, and after a promotion, follow the new leader. Otherwise use another URL, or, if this store replaces that one, run `slotcask archive take-over {} {node:#}{}`",
         shell_word(.url),
         if *.is_encrypted { " --archive-key-file FILE" } else { "" }
     )]
