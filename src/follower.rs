@@ -335,7 +335,7 @@ impl Follower {
     ///
     /// # Errors
     /// Errors of opening a store; [`Error::Replication`] when there is no complete copy yet, in which case the follower
-    /// keeps running.
+    /// keeps running, or when the copy is already promoted.
     pub fn promote(&self) -> Result<Store> {
         self.shared.dir.check_begun()?;
         self.stop();

@@ -40,6 +40,8 @@ pub(super) struct Copies {
     pub parted: Option<Epoch>,
     /// Directory of the newest records that were set aside.
     pub aside: Option<PathBuf>,
+    /// The copy has become a leader's store.
+    promoted: bool,
 }
 
 impl std::fmt::Debug for CopyDir {
@@ -71,6 +73,7 @@ impl CopyDir {
 
     /// Opens the closed copy again, to follow another server.
     pub(super) fn again(&self, leader: &str) -> Result<Self> {
+        self.check_not_promoted()?;
         Self::open(self.env.clone(), &self.root, self.options.clone(), leader)
     }
 
@@ -237,6 +240,7 @@ impl CopyDir {
     /// # Errors
     /// Errors of opening a store; [`Error::Replication`] when there is no complete copy.
     pub fn promote(&self) -> Result<Store> {
+        self.check_not_promoted()?;
         if self.store().is_none() {
             return Err(no_copy());
         }
@@ -246,8 +250,17 @@ impl CopyDir {
         if let Err(error) = self.env.disk.remove_dir_all(&self.root.join(NEXT)) {
             tracing::warn!(%error, "could not delete the files of an unfinished copy; delete them by hand");
         }
-        self.state.lock().store = None;
+        let mut state = self.state.lock();
+        (state.store, state.promoted) = (None, true);
         Ok(store)
+    }
+
+    fn check_not_promoted(&self) -> Result<()> {
+        if self.state.lock().promoted {
+            let reason = "the copy is already promoted; use the store that the promotion returned, or open its directory";
+            return Err(Error::Replication { reason: reason.to_owned() });
+        }
+        Ok(())
     }
 
     /// Returns an error if the directory has no complete copy yet. A copy that is only closed temporarily counts as

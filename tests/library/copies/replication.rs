@@ -95,10 +95,15 @@ fn a_follower_copies_goes_on_and_is_promoted() {
     assert!(
         matches!(&refused, Err(Error::NotLeader { leader: at }) if *at == leader.address().to_string())
     );
+    let siblings = [leader.address().to_string()];
     let all = rows(&store);
     leader.stop();
     store.close().expect("closed");
     let promoted = follower.promote().expect("a store");
+    for repeated in [follower.promote(), follower.promote_with(&siblings, PATIENCE)] {
+        let error = repeated.expect_err("a refusal").to_string();
+        assert!(error.contains("already promoted"), "{error}");
+    }
     assert_same(&rows(&promoted), &all);
     write(&promoted, 900, 1000);
     let more = rows(&promoted);
