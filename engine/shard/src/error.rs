@@ -210,7 +210,7 @@ pub enum Error {
         reason: String,
     },
     /// The directory holds no store.
-    #[error("{}: {reason}; name the directory of a store, or an empty one to create a store in", path.display())]
+    #[error("{}: {reason}; name an empty directory for a new store or a backup, or the directory of a store to open it", path.display())]
     NotAStore {
         /// Path of the directory.
         path: PathBuf,
