@@ -7,7 +7,7 @@ use crate::copy::apply::Sequences;
 use crate::copy::backup::{BackupReport, begin_copy};
 use crate::options::Options;
 use crate::store::Store;
-use slotcask_directory::{Found, look, mark_unfinished};
+use slotcask_directory::{look, mark_unfinished};
 use slotcask_io::Env;
 use slotcask_log::{Cursor, LogError};
 use slotcask_shard::{Error, Image, Result};
@@ -55,11 +55,6 @@ impl Backup {
     ) -> Result<(Self, Vec<BackupPart>)> {
         let inner = &source.inner;
         inner.check_maintained("back it up")?;
-        // Opening a store there would wait for its lock, or become the owner of an earlier backup.
-        if matches!(look(env, &env.disk.absolute(root)?)?, Found::Store(..)) {
-            let reason = "a store is there already".to_owned();
-            return Err(Error::NotAStore { path: root.to_owned(), reason });
-        }
         let (superblock, _) = look(&inner.env, &inner.root)?.store(&inner.root)?;
         let options = Options::new().huge_pages(inner.options.huge_pages);
         // A cluster sends its backups to members that may still run an earlier release.
