@@ -129,7 +129,7 @@ pub struct ServeArgs {
     /// Directory or s3://bucket/prefix for the backups of BGSAVE
     #[arg(long, env = "SLOTCASK_BACKUPS", value_name = "DIR|URL")]
     pub backups: Option<PathBuf>,
-    /// Threads that run commands; default: one fewer than the cores
+    /// Threads that run commands; default: one fewer than the cores, or one per core in a cluster
     #[arg(long, env = "SLOTCASK_THREADS", value_name = "N", value_parser = parse_count)]
     pub threads: Option<NonZeroUsize>,
     /// Use epoll for sockets, even if the kernel has io_uring

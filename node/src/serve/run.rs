@@ -101,9 +101,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         .map(|at| open_page(at, args, (tls, member.clone(), etcd.as_ref()), runtime, wait))
         .transpose()?;
     let clients_max = || descriptors::connections_max(descriptors::Port::Clients);
-    // One core stays free for syncs, merges and the kernel.
-    let threads =
-        args.threads.map_or(available_parallelism().map_or(1, usize::from) - 1, usize::from);
+    // One core stays free for syncs, merges and the kernel. A member would then make smaller batches, which cost more.
+    let cores = available_parallelism().map_or(1, usize::from);
+    let threads = args.threads.map_or(cores - usize::from(member.is_none()), usize::from);
     let loops = Loops::start(threads, !args.no_io_uring).map_err(no_threads)?;
     let settings = ports::settings(args, &listeners);
     let clients = Clients::new(settings, secret.clone(), clients_max()).with_users(users);

@@ -59,6 +59,7 @@ mod router;
 mod start;
 mod status;
 mod stores;
+mod timers;
 pub mod upkeep;
 pub mod watch;
 pub(crate) mod wire;
@@ -128,6 +129,12 @@ struct Life {
 
 /// Aborts a task when it is dropped.
 struct Task<T>(tokio::task::JoinHandle<T>);
+
+impl<T> Task<Result<T>> {
+    async fn result(mut self, action: &'static str) -> Result<T> {
+        (&mut self.0).await.map_err(|error| failed(action, error))?
+    }
+}
 
 impl<T> Drop for Task<T> {
     fn drop(&mut self) {
@@ -210,6 +217,9 @@ impl Cluster {
     pub fn run(&self, request: impl Into<Bytes>) -> Running {
         let (router, job) =
             (Arc::clone(&self.link.member.router), job::Job::Application(request.into()));
+        if self.leads_in().is_some() && self.life.threads.lock().is_some() {
+            return router.run_here(self.link.runtime.clone(), job);
+        }
         self.spawn("run a request", async move { Ok(router.run(Trip::Once, job).await?.0) })
     }
 
@@ -303,7 +313,7 @@ impl Cluster {
             self.life.threads.lock().as_ref().map(|threads| Task(threads.runtime.spawn(work)));
         Box::pin(async move {
             match task {
-                Some(mut task) => (&mut task.0).await.map_err(|error| failed(action, error))?,
+                Some(task) => task.result(action).await,
                 None => Err(Error::Stopped),
             }
         })

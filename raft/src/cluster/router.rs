@@ -4,8 +4,10 @@ use crate::cluster::leader::evaluator::{Evaluator, PATIENCE, unknown};
 use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::peers::{Peers, Silence};
 use crate::cluster::reads::Reads;
+use crate::cluster::timers::Timers;
 use crate::cluster::wire::message::{Answer, Message, Outcome};
 use crate::cluster::wire::request::READ_INDEX;
+use crate::cluster::{Running, Task};
 use crate::consensus::Node;
 use crate::error::{Error, Result};
 use crate::store::TableMachine;
@@ -15,6 +17,7 @@ use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -64,8 +67,8 @@ pub(crate) struct Router {
     /// The second lane is for [`Trip::Quick`].
     lanes: [Lane; 2],
     alone: Semaphore,
-    /// Maximum time of a request.
-    limit: Duration,
+    /// Limit the time of a request.
+    timers: Timers,
 }
 
 impl Router {
@@ -77,7 +80,8 @@ impl Router {
         limit: Duration,
     ) -> Arc<Self> {
         let ((lanes, reads), alone) = (Default::default(), Semaphore::new(ALONE_MAX));
-        let router = Arc::new(Self { node, evaluator, reads, peers, lanes, alone, limit });
+        let timers = Timers::new(limit);
+        let router = Arc::new(Self { node, evaluator, reads, peers, lanes, alone, timers });
         tokio::spawn(router.node.guarded(Arc::clone(&router).rounds()));
         for lane in (0..router.lanes.len()).flat_map(|lane| [lane; MESSAGES]) {
             let sender = Arc::clone(&router);
@@ -90,11 +94,47 @@ impl Router {
 
     /// Runs a request, retrying as long as it definitely had no effect. Returns the answer, and the index of an entry
     /// that includes its effects.
-    pub(crate) async fn run(&self, trip: Trip, job: Job) -> Result<(Bytes, u64)> {
-        let (until, mut encoded) = (Instant::now() + PATIENCE, None);
+    pub(crate) fn run(&self, trip: Trip, job: Job) -> impl Future<Output = Result<(Bytes, u64)>> {
+        self.resume(trip, job, Instant::now(), None)
+    }
+
+    /// Hands a request to the evaluator of this member from the calling thread. Unlike [`Router::run`], this needs no task
+    /// unless the attempt fails. With many clients, waking such tasks would cost a third of the writes.
+    pub(crate) fn run_here(self: Arc<Self>, runtime: Handle, job: Job) -> Running {
+        let (began, inside) = (Instant::now(), runtime.enter());
+        let (late, submitted) = (self.timers.start(began), self.evaluator.submit(job.clone()));
+        drop(inside);
+        Box::pin(async move {
+            let first = tokio::select! {
+                biased;
+                outcome = submitted => outcome.unwrap_or(Outcome::Unknown),
+                () = late => return Err(unknown()),
+            };
+            if let Outcome::Done(answer, _) = first {
+                return Ok(answer);
+            }
+            let task = {
+                let node = Arc::clone(&self.node);
+                let rest = async move { self.resume(Trip::Once, job, began, Some(first)).await };
+                Task(runtime.spawn(node.guarded(rest)))
+            };
+            Ok(task.result("run a request").await?.0)
+        })
+    }
+
+    /// As [`Router::run`], for a request that may have had a `first` attempt since it `began`.
+    async fn resume(
+        &self,
+        trip: Trip,
+        job: Job,
+        began: Instant,
+        mut first: Option<Outcome>,
+    ) -> Result<(Bytes, u64)> {
+        let (until, mut encoded) = (began + PATIENCE, None);
         let retried = async {
             loop {
                 let outcome = match self.node.leader() {
+                    _ if first.is_some() => first.take(),
                     None => Some(Outcome::NotDone),
                     Some((id, _)) if id == self.node.id() => {
                         self.evaluator.submit(job.clone()).await.ok()
@@ -113,7 +153,8 @@ impl Router {
                 }
             }
         };
-        timeout(self.limit, retried).await.unwrap_or_else(|_| Err(unknown()))
+        let left = self.timers.limit.saturating_sub(began.elapsed());
+        timeout(left, retried).await.unwrap_or_else(|_| Err(unknown()))
     }
 
     /// Passes a request to another member, which leads. `None` if the outcome is unknown.
@@ -189,7 +230,7 @@ impl Router {
         };
         tokio::select! {
             outcomes = self.exchange(requests) => outcomes,
-            _ = timeout(self.limit, lost) => Vec::new(),
+            _ = timeout(self.timers.limit, lost) => Vec::new(),
         }
     }
 

@@ -23,7 +23,7 @@ pub trait Application: Send + Sync + 'static {
     /// nothing, the application may return a future for its answer, which reads with [`Cluster::read`](crate::Cluster::read).
     /// The request then neither waits for batches nor delays them. After an error, it is offered again.
     ///
-    /// The method and the future run on the member's tokio runtime, and must not block it. Default: `None`.
+    /// The method and the future run in the context of the member's tokio runtime, and must not block. Default: `None`.
     fn read(&self, _request: &Bytes) -> Option<Running> {
         None
     }
