@@ -253,6 +253,7 @@ fn accept(shared: &Arc<Shared>, listener: &TcpListener) {
         match listener.accept() {
             Ok(_) if shared.stop.load(Ordering::Acquire) => return,
             Ok((stream, peer)) => admit(shared, stream, peer),
+            Err(error) if slotcask_io::free_descriptor_for(&error) => {}
             Err(error) => {
                 if !shared.stop.load(Ordering::Acquire) {
                     tracing::warn!(%error, "could not accept the connection of a follower");

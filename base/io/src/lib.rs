@@ -38,7 +38,10 @@ pub use held::{held_bytes, hold, lend};
 pub use limits::{
     FreeMemory, NoMemory, TableBytes, check_memory, machine_bytes, resident_limit, table_bytes,
 };
-pub use os::{OsDisk, OsOptions, inherit_owner, raise_descriptor_limit, work_in_background};
+pub use os::{
+    OsDisk, OsOptions, free_descriptor_for, inherit_owner, raise_descriptor_limit,
+    work_in_background,
+};
 pub use pages::PageBuf;
 pub use prefetch::{prefetch, prefetch_at};
 pub use side_by_side::side_by_side;

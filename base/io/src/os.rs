@@ -14,3 +14,4 @@ mod pooled;
 pub use background::{raise_descriptor_limit, work_in_background};
 pub use disk::{OsDisk, OsOptions};
 pub use owner::inherit_owner;
+pub use pool::free_descriptor_for;

@@ -131,7 +131,7 @@ pub async fn accept(listener: &TcpListener, gate: &Arc<Gate>) -> (TcpStream, Soc
     loop {
         match listener.accept().await {
             Ok((stream, client)) => return (stream, client, gate.admit().await),
-            // The process may lack descriptors.
+            Err(error) if slotcask_io::free_descriptor_for(&error) => {}
             Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
         }
     }

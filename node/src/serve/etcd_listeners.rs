@@ -151,6 +151,7 @@ impl Listener {
             };
             match accepted {
                 Ok(accepted) => return accepted,
+                Err(error) if slotcask_io::free_descriptor_for(&error) => {}
                 Err(_) => tokio::time::sleep(ACCEPT_AGAIN).await,
             }
         }

@@ -93,6 +93,8 @@ fn few_descriptors_and_many_files() {
     let mut first = server.client();
     let value = "v".repeat(1_000_000);
     for number in 0..100 {
+        // While the server refuses this client, the store can take the spare descriptor.
+        drop(server.client());
         assert_eq!(first.ask(&format!("SET key{number} {value}")), "OK");
     }
     let mut others: Vec<Client> = (0..60).map(|_| server.client()).collect();

@@ -177,6 +177,7 @@ impl Member {
                         }
                     }));
                 }
+                Err(error) if slotcask_io::free_descriptor_for(&error) => {}
                 Err(error) => {
                     tracing::warn!(%error, "a member could not connect");
                     sleep(ACCEPT_PAUSE).await;

@@ -37,12 +37,16 @@ static POOL: PerProcess<Pool> = PerProcess::new(Pool::default);
 pub(super) fn with_descriptor<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match uninterrupted(&mut call) {
-            Err(error)
-                if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
-                    && POOL.get().give_one() => {}
+            Err(error) if free_descriptor_for(&error) => {}
             other => return other,
         }
     }
+}
+
+/// Closes an idle data file if `error` is a lack of descriptors. Returns true if the failed call should be repeated.
+#[must_use]
+pub fn free_descriptor_for(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) && POOL.get().give_one()
 }
 
 #[derive(Default)]

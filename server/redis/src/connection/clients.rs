@@ -241,6 +241,7 @@ impl Clients {
                             return transfer;
                         }
                     }
+                    Err(error) if slotcask_io::free_descriptor_for(&error) => {}
                     Err(error) => {
                         if !self.refuse_next(listener).await {
                             tracing::warn!(%error, "could not accept a connection");
