@@ -8,8 +8,9 @@ use slotcask_replication::store::FollowerStore;
 use slotcask_replication::wire::ErrorCode;
 use std::time::Duration;
 
-/// Maximum time until all followers are equal to the leader, in microseconds.
-const HEALED_WITHIN: u64 = 30_000_000;
+/// Maximum time until all followers are equal to the leader, in microseconds. A follower notices a silent connection
+/// after 15 s, and a copy in small, delayed pieces can take as long again.
+const HEALED_WITHIN: u64 = 45_000_000;
 /// Maximum number of operator interventions for stopped followers. After each one, another follower may find that its
 /// history differs from the leader's.
 const HELPED_MAX: u32 = 6;
