@@ -133,7 +133,7 @@ struct State {
 /// A request for a chunk, by [`Writer::want_chunk`].
 #[derive(Debug)]
 pub struct Request {
-    /// What the chunk must cover.
+    /// The time and positions that the chunk must cover.
     pub moment: Moment,
     number: u64,
 }

@@ -105,7 +105,7 @@ pub struct Copied {
     pub is_auth_enabled: bool,
     /// Number of revisions that the source gained during an import, and that the copy lacks.
     pub missed_revisions: i64,
-    /// Number of keys whose lease is missing from the source. They have no lease now.
+    /// Number of keys copied without their lease, because the source lacks it.
     pub keys_without_lease: u64,
 }
 

@@ -19,7 +19,7 @@ const RESPONSE_LEN: usize = 512 << 10;
 const FETCH_COUNT: usize = 256;
 /// No further revision is added to a delivery round that has reached this number of events.
 const EVENTS_MAX: usize = 1 << 18;
-/// Maximum number of ended watchers whose ids a stream remembers.
+/// A stream remembers the ids of at most this many ended watchers.
 const ENDED_MAX: usize = 1024;
 
 #[derive(Debug)]
