@@ -242,7 +242,14 @@ impl Writer {
             bytes: it.bytes,
             log_bytes: it.log_bytes,
         });
-        let run = Run { line: id, made: tip.clone(), confirmed: tip, base, base_failure: None };
+        let run = Run {
+            line: id,
+            made: tip.clone(),
+            confirmed: tip,
+            listed: None,
+            base,
+            base_failure: None,
+        };
         Ok(Claim::Won(Box::new(run), had_log && line.parent.is_none()))
     }
 }

@@ -181,10 +181,7 @@ impl Open {
             self.check_chunks(writer)?;
             self.listed_at = now;
         }
-        let (is_wanted, is_requested) = {
-            let state = writer.state.lock();
-            (!self.made.covers(&state.wanted), state.requested > state.listed_for)
-        };
+        let is_wanted = !self.made.covers(&writer.state.lock().wanted);
         let has_passed =
             |at: Option<Duration>, time| at.is_none_or(|at| now >= at.saturating_add(time));
         let is_free = self.round.is_none() && self.pending.is_empty();
@@ -203,7 +200,8 @@ impl Open {
         }
         self.upload(writer).and(read)?;
         // Restores ignore the chunks of a replaced line, so a flush must not count them.
-        if is_requested && !self.check_line(writer)? {
+        let needs_listing = writer.state.lock().needs_listing();
+        if needs_listing && !self.check_line(writer)? {
             return Ok(Duration::ZERO);
         }
         let due = self.round_at.unwrap_or(now).saturating_add(settings.interval);
@@ -216,10 +214,17 @@ impl Open {
 
     /// Returns whether this line is the newest one. Otherwise ends its run.
     fn check_line(&self, writer: &Writer) -> Result<bool> {
-        let requested = writer.state.lock().requested;
+        let (requested, restorable) = {
+            let mut state = writer.state.lock();
+            (state.requested, state.run_of(self.id).and_then(|run| run.restorable().cloned()))
+        };
         let is_newest = writer.bucket.is_newest(self.id)?;
         if is_newest {
-            writer.state.lock().listed_for = requested;
+            let mut state = writer.state.lock();
+            state.listed_for = requested;
+            if let Some(run) = state.run_of(self.id) {
+                run.listed = restorable;
+            }
         } else {
             tracing::warn!(url = writer.bucket.url(), line = %self.id, "the archive has a newer line, or has lost this one");
             writer.state.lock().run = None;

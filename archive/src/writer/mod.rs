@@ -146,10 +146,23 @@ struct Run {
     made: Tip,
     /// The end of the chunks that the back end has confirmed.
     confirmed: Tip,
+    /// The end of the chunks that could be restored before the last listing, which showed no newer line.
+    listed: Option<Tip>,
     /// The newest base of the chain.
     base: Option<LastBase>,
     /// Why the last attempt at a base has ended, until one succeeds.
     base_failure: Option<Error>,
+}
+
+impl Run {
+    /// The end of the chunks that this line can restore.
+    fn restorable(&self) -> Option<&Tip> {
+        self.base.map(|_| &self.confirmed)
+    }
+
+    fn has_listed(&self, moment: &Moment) -> bool {
+        self.base.is_some() && self.listed.as_ref().is_some_and(|tip| tip.covers(moment))
+    }
 }
 
 /// The end of some chunks.
@@ -194,6 +207,16 @@ impl State {
         ends.iter_mut().zip(&moment.ends).for_each(|(own, end)| *own = *end.max(own));
     }
 
+    /// Whether a [`Request`] is new, or waits for a listing after the latest uploads.
+    fn needs_listing(&self) -> bool {
+        let waits = |run: &Run| {
+            let next = |tip: Option<&Tip>| tip.map(|tip| tip.next);
+            !run.has_listed(&self.wanted) && next(run.restorable()) > next(run.listed.as_ref())
+        };
+        self.requested > self.listed_for
+            || self.requested > 0 && self.run.as_ref().is_some_and(waits)
+    }
+
     /// Ends the run, because its log cannot be continued.
     fn note_gap(&mut self) {
         self.gaps += u64::from(!std::mem::replace(&mut self.has_gap, true));
@@ -201,8 +224,8 @@ impl State {
     }
 
     fn note_restorable(&mut self) {
-        let run = self.run.as_ref().filter(|run| run.base.is_some());
-        self.restorable_ms = run.map(|run| run.confirmed.time_ms).or(self.restorable_ms);
+        let tip = self.run.as_ref().and_then(Run::restorable);
+        self.restorable_ms = tip.map(|tip| tip.time_ms).or(self.restorable_ms);
     }
 }
 
@@ -290,8 +313,8 @@ impl Writer {
     #[must_use]
     pub fn has_reached(&self, request: &Request) -> bool {
         let state = self.state.lock();
-        let covers = |run: &Run| run.base.is_some() && run.confirmed.covers(&request.moment);
-        state.listed_for >= request.number && state.run.as_ref().is_some_and(covers)
+        state.listed_for >= request.number
+            && state.run.as_ref().is_some_and(|run| run.has_listed(&request.moment))
     }
 
     /// Asks for a base with all writes so far. Returns the time that it must reach.

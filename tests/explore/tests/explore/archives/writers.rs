@@ -282,3 +282,26 @@ pub fn epochs_never_repeat() {
         );
     }
 }
+
+#[test]
+fn a_flush_notices_a_take_over_between_its_uploads() {
+    let (mut site, mut node, _) = archived(1);
+    site.settings.idle_interval = DAY;
+    node = site.open(node.close().unwrap()).unwrap();
+    site.flush(&mut node).unwrap();
+    // More chunks than one step uploads.
+    for key in 0..300 {
+        put(&node, &key.to_string(), &"v".repeat(1000));
+    }
+    let request = node.writer.want_chunk().unwrap();
+    site.clock.advance(Duration::from_millis(100));
+    node.log.step();
+    assert!(!node.writer.has_reached(&request));
+    let mut heir = site.restore(None).unwrap();
+    take_over(&mut site, &mut heir);
+    for _ in 0..100 {
+        site.pass(100, &mut [&mut node]);
+        assert!(!node.writer.has_reached(&request), "a restore lacks these writes");
+    }
+    assert_eq!(node.status().phase, Phase::Refused);
+}
