@@ -208,7 +208,7 @@ impl Cluster {
     }
 
     /// Sends a request to the leader, and returns the answer of the leader's [`Application`]. The request is then
-    /// durable on a majority.
+    /// durable on a majority. Await the result promptly: a member that loses the lead retries only then.
     ///
     /// # Errors
     /// After [`Error::NotLeader`], the request definitely had no effect: no leader was found for 5 seconds. The same

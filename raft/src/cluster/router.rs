@@ -14,6 +14,7 @@ use crate::store::TableMachine;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,9 +103,12 @@ impl Router {
     /// unless the attempt fails. With many clients, waking such tasks would cost a third of the writes.
     pub(crate) fn run_here(self: Arc<Self>, runtime: Handle, job: Job) -> Running {
         let (began, inside) = (Instant::now(), runtime.enter());
-        let (late, submitted) = (self.timers.start(began), self.evaluator.submit(job.clone()));
+        let late = self.timers.start(began);
+        // A panic of the application must not end the caller's thread.
+        let submitted = catch_unwind(AssertUnwindSafe(|| self.evaluator.submit(job.clone()))).ok();
         drop(inside);
         Box::pin(async move {
+            let submitted = submitted.ok_or_else(unknown)?;
             let first = tokio::select! {
                 biased;
                 outcome = submitted => outcome.unwrap_or(Outcome::Unknown),

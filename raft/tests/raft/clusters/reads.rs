@@ -27,6 +27,7 @@ impl Application for Gate {
     }
 
     fn read(&self, request: &Bytes) -> Option<Running> {
+        assert!(request != "panic", "a planned panic");
         let reading = self.reading.lock().unwrap().take_if(|_| request == "read")?;
         self.entered.send(()).unwrap();
         Some(Box::pin(async move {
@@ -114,6 +115,13 @@ fn a_read_hides_a_value_only_after_its_removal_is_logged() {
         assert_eq!(table.get("key").unwrap(), None);
         assert_eq!(member.status().expired, round);
     }
+}
+
+#[test]
+fn a_panic_in_a_read_is_an_error_for_its_caller() {
+    let gated = gated(|options| options);
+    let result = RUNTIME.block_on(gated.member.run("panic"));
+    assert!(matches!(result, Err(Error::Consensus { .. })), "{result:?}");
 }
 
 #[test]
