@@ -3,7 +3,7 @@
 //! quick one.
 
 use crate::common::{Client, Server, encode, json, run, times};
-use crate::replicated::{follow, lead};
+use crate::replicated::lead;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -24,6 +24,9 @@ const LEADER_SETTLES: Duration = Duration::from_secs(70);
 
 /// Maximum growth of memory after the first third of the test.
 const MEMORY_GROWTH: u64 = 64 << 20;
+
+/// Writes fill the value cache, and merges empty it. With its default size, that swing exceeds [`MEMORY_GROWTH`].
+const CACHE: &str = "--value-cache=16M";
 
 fn memory(server: &Server) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.child.id())).unwrap();
@@ -81,9 +84,9 @@ fn memory_and_disk_stay_within_their_limits() {
         ],
         0,
     );
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[]);
-    let steady = follow(&path("steady"), &replicate);
-    let mut killed = follow(&path("killed"), &replicate);
+    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[CACHE]);
+    let [steady, mut killed] = ["steady", "killed"]
+        .map(|name| Server::start(&path(name), &["--leader-addr", &replicate, CACHE]));
     let (stop, start, length) =
         (AtomicBool::new(false), Instant::now(), Duration::from_secs(seconds as u64));
     let mut warm = [0; 2];
