@@ -73,7 +73,7 @@ impl From<Error> for Failure {
                 return Self::new(Exit::Full, error.to_string(), "make room, and run it again");
             }
             Error::Store(error) => return error.into(),
-            Error::KeyNeeded { .. } => {
+            Error::KeyNeeded { .. } | Error::WrongKey { .. } => {
                 (Exit::Usage, "give its key with --key-file or --archive-key-file")
             }
             Error::NotEncrypted { .. } => (
@@ -85,7 +85,6 @@ impl From<Error> for Failure {
             Error::Options { .. }
             | Error::Empty { .. }
             | Error::NewerFormat { .. }
-            | Error::WrongKey { .. }
             | Error::OutOfRange { .. }
             | Error::Taken { .. }
             | Error::NotEmpty { .. } => (Exit::Usage, advice),
