@@ -14,7 +14,6 @@ use crate::store::TableMachine;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,13 +101,12 @@ impl Router {
     /// Hands a request to the evaluator of this member from the calling thread. Unlike [`Router::run`], this needs no task
     /// unless the attempt fails. With many clients, waking such tasks would cost a third of the writes.
     pub(crate) fn run_here(self: Arc<Self>, runtime: Handle, job: Job) -> Running {
-        let (began, inside) = (Instant::now(), runtime.enter());
-        let late = self.timers.start(began);
-        // A panic of the application must not end the caller's thread.
-        let submitted = catch_unwind(AssertUnwindSafe(|| self.evaluator.submit(job.clone()))).ok();
+        // Tokio reads the clock of the current runtime, and the caller's may be paused.
+        let inside = runtime.enter();
+        let began = Instant::now();
+        let (late, submitted) = (self.timers.start(began), self.evaluator.submit(job.clone()));
         drop(inside);
         Box::pin(async move {
-            let submitted = submitted.ok_or_else(unknown)?;
             let first = tokio::select! {
                 biased;
                 outcome = submitted => outcome.unwrap_or(Outcome::Unknown),

@@ -135,16 +135,18 @@ impl Evaluator {
             Job::Encoded(bytes) if bytes[..] == [READ_INDEX] => {
                 return beside(self.node.guarded(async move { evaluator.read_index().await }));
             }
-            Job::Application(bytes) => match &self.route {
+            Job::Application(bytes) => catch_unwind(AssertUnwindSafe(|| match &self.route {
                 Some(route) if route.takes(bytes) => route.extension.read(bytes),
                 _ => self.application.read(bytes),
-            },
-            _ => None,
+            })),
+            _ => Ok(None),
         };
+        // As in a batch, a panic of the application fails only the request, here and in its future. A client could
+        // otherwise stop each leader in turn.
+        let Ok(read) = read else { return beside(async { Outcome::Unknown }) };
         let Some((read, term)) = read.and_then(|read| Some((read, self.node.leads_in()?))) else {
             return self.queue.submit(job);
         };
-        // As in a batch, a panic of the application fails only the request. A client could otherwise stop each leader in turn.
         beside(async move {
             match read.await {
                 // The answer may depend on state that only the leader has.

@@ -1,15 +1,17 @@
 //! Reads on any member are linearizable, wait for no batch, and never change the member's store.
 
 use super::relays::Link;
-use super::trio::{PATIENCE, RUNTIME, Skewed, Trio, addresses, options, settled};
+use super::trio::{PATIENCE, RUNTIME, Skewed, Trio, addresses, options, settled, wait_for};
 use bytes::Bytes;
 use slotcask::{CacheLimits, Store, WriteOptions};
 use slotcask_raft::cluster::{Application, ClusterOptions, Evaluated, Running};
 use slotcask_raft::{Cluster, Error};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Waker};
 use std::time::Duration;
+use tokio::runtime::Builder;
 
 /// An application whose batches last until the test drops its sender. The request `read` is never answered.
 struct Gate {
@@ -17,6 +19,8 @@ struct Gate {
     opens: Mutex<Receiver<()>>,
     /// Dropped with the future of the request `read`.
     reading: Mutex<Option<Sender<()>>>,
+    /// The request `panic once` has had its panic.
+    has_panicked: AtomicBool,
 }
 
 impl Application for Gate {
@@ -27,7 +31,8 @@ impl Application for Gate {
     }
 
     fn read(&self, request: &Bytes) -> Option<Running> {
-        assert!(request != "panic", "a planned panic");
+        let is_first = request == "panic once" && !self.has_panicked.swap(true, Ordering::Relaxed);
+        assert!(request != "panic" && !is_first, "a planned panic");
         let reading = self.reading.lock().unwrap().take_if(|_| request == "read")?;
         self.entered.send(()).unwrap();
         Some(Box::pin(async move {
@@ -49,7 +54,12 @@ struct Gated {
 fn gated(change: impl FnOnce(ClusterOptions) -> ClusterOptions) -> Gated {
     let (dir, own) = (tempfile::tempdir().unwrap(), addresses(1));
     let ((enters, entered), (opens, opened), (reads, reading)) = (channel(), channel(), channel());
-    let gate = Gate { entered: enters, opens: opened.into(), reading: Some(reads).into() };
+    let gate = Gate {
+        entered: enters,
+        opens: opened.into(),
+        reading: Some(reads).into(),
+        has_panicked: false.into(),
+    };
     let member = Cluster::start(dir.path(), &change(options(&own, &own[0])), Arc::new(gate));
     let member = member.unwrap();
     member.wait_ready(PATIENCE).unwrap();
@@ -122,6 +132,29 @@ fn a_panic_in_a_read_is_an_error_for_its_caller() {
     let gated = gated(|options| options);
     let result = RUNTIME.block_on(gated.member.run("panic"));
     assert!(matches!(result, Err(Error::Consensus { .. })), "{result:?}");
+}
+
+/// `run_read` runs in a task of the member, as do the requests of followers.
+#[test]
+fn the_leader_survives_a_panic_in_a_read() {
+    let mut gated = gated(|options| options);
+    gated.opens.take();
+    assert_eq!(RUNTIME.block_on(gated.member.run_read("panic once")).unwrap(), "panic once");
+}
+
+#[test]
+fn timeouts_ignore_the_paused_clock_of_a_caller() {
+    let gated = gated(|options| options.request_timeout(Duration::from_millis(200)));
+    let paused = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let _inside = paused.enter();
+    // The first request may come before the member leads, and then uses no shared timer.
+    for _ in 0..3 {
+        paused.block_on(gated.member.run("long")).unwrap_err();
+    }
+    let mut context = Context::from_waker(Waker::noop());
+    wait_for("a request with a timeout of its own", || {
+        gated.member.run("long").as_mut().poll(&mut context).is_pending().then_some(())
+    });
 }
 
 #[test]
