@@ -12,12 +12,16 @@ const FILLER: usize = 4 << 20;
 /// Starts a cluster, and returns its leader and the other members.
 fn cluster() -> (Trio, [usize; 3]) {
     let trio = Trio::new();
-    let leader = trio.leader(0);
-    let mut client = trio.client(leader);
+    let mut client = trio.client(trio.leader(0));
     // The first hash waits until all members are known to have this release.
     wait_for("the new types", || (client.ask("HSET hash f v") == ":1").then_some(()));
-    client.raw(&encode(&[b"SET", b"filler", &vec![b'x'; FILLER]]));
-    assert_eq!(client.text(), "OK");
+    // Members that are short of processor time may elect another leader during so large a write.
+    let answer = wait_for("the outcome of the filler", || {
+        client.raw(&encode(&[b"SET", b"filler", &vec![b'x'; FILLER]]));
+        Some(client.text()).filter(|answer| !answer.starts_with("-UNKNOWN"))
+    });
+    assert_eq!(answer, "OK");
+    let leader = trio.leader(0);
     (trio, [0, 1, 2].map(|offset| (leader + offset) % 3))
 }
 
