@@ -95,7 +95,8 @@ impl Router {
     /// Runs a request, retrying as long as it definitely had no effect. Returns the answer, and the index of an entry
     /// that includes its effects.
     pub(crate) fn run(&self, trip: Trip, job: Job) -> impl Future<Output = Result<(Bytes, u64)>> {
-        self.resume(trip, job, Instant::now(), None)
+        let now = Instant::now();
+        self.resume(trip, job, (now, now), None)
     }
 
     /// Hands a request to the evaluator of this member from the calling thread. Unlike [`Router::run`], this needs no task
@@ -107,6 +108,10 @@ impl Router {
         let (late, submitted) = (self.timers.start(began), self.evaluator.submit(job.clone()));
         drop(inside);
         Box::pin(async move {
+            let awaited = {
+                let _inside = runtime.enter();
+                Instant::now()
+            };
             let first = tokio::select! {
                 biased;
                 outcome = submitted => outcome.unwrap_or(Outcome::Unknown),
@@ -116,23 +121,24 @@ impl Router {
                 return Ok(answer);
             }
             let task = {
-                let node = Arc::clone(&self.node);
-                let rest = async move { self.resume(Trip::Once, job, began, Some(first)).await };
+                let (node, times) = (Arc::clone(&self.node), (began, awaited));
+                let rest = async move { self.resume(Trip::Once, job, times, Some(first)).await };
                 Task(runtime.spawn(node.guarded(rest)))
             };
             Ok(task.result("run a request").await?.0)
         })
     }
 
-    /// As [`Router::run`], for a request that may have had a `first` attempt since it `began`.
+    /// As [`Router::run`], for a request that may have had a `first` attempt since it `began`. No retry runs before
+    /// the request is `awaited`, so the time for retries counts from then.
     async fn resume(
         &self,
         trip: Trip,
         job: Job,
-        began: Instant,
+        (began, awaited): (Instant, Instant),
         mut first: Option<Outcome>,
     ) -> Result<(Bytes, u64)> {
-        let (until, mut encoded) = (began + PATIENCE, None);
+        let (until, mut encoded) = (awaited + PATIENCE, None);
         let retried = async {
             loop {
                 let outcome = match self.node.leader() {

@@ -19,8 +19,8 @@ struct Gate {
     opens: Mutex<Receiver<()>>,
     /// Dropped with the future of the request `read`.
     reading: Mutex<Option<Sender<()>>>,
-    /// The request `panic once` has had its panic.
-    has_panicked: AtomicBool,
+    /// A request that ends in `once` has had its failure.
+    has_failed: AtomicBool,
 }
 
 impl Application for Gate {
@@ -31,8 +31,14 @@ impl Application for Gate {
     }
 
     fn read(&self, request: &Bytes) -> Option<Running> {
-        let is_first = request == "panic once" && !self.has_panicked.swap(true, Ordering::Relaxed);
-        assert!(request != "panic" && !is_first, "a planned panic");
+        let fault = match request.strip_suffix(b" once") {
+            Some(fault) if !self.has_failed.swap(true, Ordering::Relaxed) => fault,
+            _ => request,
+        };
+        assert!(fault != b"panic", "a planned panic");
+        if fault == b"fail" {
+            return Some(Box::pin(async { Err(Error::Stopped) }));
+        }
         let reading = self.reading.lock().unwrap().take_if(|_| request == "read")?;
         self.entered.send(()).unwrap();
         Some(Box::pin(async move {
@@ -58,7 +64,7 @@ fn gated(change: impl FnOnce(ClusterOptions) -> ClusterOptions) -> Gated {
         entered: enters,
         opens: opened.into(),
         reading: Some(reads).into(),
-        has_panicked: false.into(),
+        has_failed: false.into(),
     };
     let member = Cluster::start(dir.path(), &change(options(&own, &own[0])), Arc::new(gate));
     let member = member.unwrap();
@@ -140,6 +146,17 @@ fn the_leader_survives_a_panic_in_a_read() {
     let mut gated = gated(|options| options);
     gated.opens.take();
     assert_eq!(RUNTIME.block_on(gated.member.run_read("panic once")).unwrap(), "panic once");
+}
+
+#[test]
+fn a_request_that_is_awaited_late_is_still_retried() {
+    let mut gated = gated(|options| options);
+    gated.opens.take();
+    let late = gated.member.run("fail once");
+    // This request uses up the time for retries.
+    let refused = RUNTIME.block_on(gated.member.run("fail"));
+    assert!(matches!(refused, Err(Error::NotLeader { .. })), "{refused:?}");
+    assert_eq!(RUNTIME.block_on(late).unwrap(), "fail once");
 }
 
 #[test]
