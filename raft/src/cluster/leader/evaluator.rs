@@ -56,7 +56,7 @@ enum Fate {
     Void,
     NotDone,
     DiskLow,
-    /// The batch was not proposed, because it panicked or its writes were invalid.
+    /// The batch was not proposed, because it panicked, got no answer, or had invalid writes.
     Dropped,
     Unknown,
 }
@@ -337,7 +337,7 @@ impl Evaluator {
         let is_unanswered = answers.is_empty() && !batch.is_empty();
         if is_unanswered && !evaluated.writes.is_preparation {
             batch.iter_mut().for_each(|request| request.answer(Outcome::NotDone));
-            return Fate::NotDone;
+            return Fate::Dropped;
         }
         // If a preparation fails, the first request gets the error.
         self.queue.put_back(kind, batch.split_off(answers.len().max(1).min(batch.len())));

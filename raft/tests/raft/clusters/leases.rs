@@ -1,6 +1,6 @@
-//! Leases run out while a leader with a nearly full disk refuses writes.
+//! Leases run out while a leader refuses requests.
 
-use super::trio::{PATIENCE, addresses, options, settled, wait_for};
+use super::trio::{PATIENCE, RUNTIME, addresses, options, settled, wait_for};
 use slotcask::WriteOptions;
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::{Cluster, Error};
@@ -38,4 +38,22 @@ fn refused_writes_keep_no_lease_alive() {
     let leases = settled(|| member.leases().list()).unwrap();
     let long_ones = leases.iter().filter(|lease| lease.ttl == HOUR).map(|lease| lease.id);
     assert_eq!(long_ones.collect::<Vec<_>>(), [long]);
+}
+
+#[test]
+fn unanswered_requests_keep_no_lease_alive() {
+    let (dir, own) = (tempfile::tempdir().unwrap(), addresses(1));
+    let member = Cluster::open(dir.path(), &options(&own, &own[0])).unwrap();
+    member.wait_ready(PATIENCE).unwrap();
+    let hosts = settled(|| member.cask("hosts")).unwrap();
+    wait_for("a key with a lease", || {
+        let lease = member.leases().grant(Duration::from_secs(2)).unwrap();
+        hosts.put_with("one", "up", &WriteOptions::new().lease(lease)).ok()
+    });
+    wait_for("the end of the lease", || {
+        // This member has no application, so it repeats the request until it gives up.
+        let refused = RUNTIME.block_on(member.run("request"));
+        assert!(matches!(refused, Err(Error::NotLeader { .. })), "{refused:?}");
+        settled(|| hosts.get("one")).unwrap().is_none().then_some(())
+    });
 }
