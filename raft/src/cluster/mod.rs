@@ -259,6 +259,8 @@ impl Cluster {
     /// [`Cluster::run_read`]: [`Error::TimedOut`] if this member lags by a quarter of a second, [`Error::NotReady`] if a
     /// [shared setting](ClusterOptions::shared_setting) differs from the leader's, and errors of the store.
     pub fn read(&self) -> Running<Reading> {
+        // Tokio reads the clock of the current runtime, and the caller's may be paused.
+        let _inside = self.link.runtime.enter();
         match self.link.member.check_settings() {
             Ok(()) => Box::pin(self.link.member.router.read(false)),
             Err(error) => Box::pin(std::future::ready(Err(error))),

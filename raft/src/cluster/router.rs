@@ -95,8 +95,7 @@ impl Router {
     /// Runs a request, retrying as long as it definitely had no effect. Returns the answer, and the index of an entry
     /// that includes its effects.
     pub(crate) fn run(&self, trip: Trip, job: Job) -> impl Future<Output = Result<(Bytes, u64)>> {
-        let now = Instant::now();
-        self.resume(trip, job, (now, now), None)
+        self.resume(trip, job, Instant::now(), None)
     }
 
     /// Hands a request to the evaluator of this member from the calling thread. Unlike [`Router::run`], this needs no task
@@ -104,8 +103,8 @@ impl Router {
     pub(crate) fn run_here(self: Arc<Self>, runtime: Handle, job: Job) -> Running {
         // Tokio reads the clock of the current runtime, and the caller's may be paused.
         let inside = runtime.enter();
-        let began = Instant::now();
-        let (late, submitted) = (self.timers.start(began), self.evaluator.submit(job.clone()));
+        let late = self.timers.start(Instant::now());
+        let submitted = self.evaluator.submit(job.clone());
         drop(inside);
         Box::pin(async move {
             let awaited = {
@@ -121,21 +120,21 @@ impl Router {
                 return Ok(answer);
             }
             let task = {
-                let (node, times) = (Arc::clone(&self.node), (began, awaited));
-                let rest = async move { self.resume(Trip::Once, job, times, Some(first)).await };
+                let node = Arc::clone(&self.node);
+                let rest = async move { self.resume(Trip::Once, job, awaited, Some(first)).await };
                 Task(runtime.spawn(node.guarded(rest)))
             };
             Ok(task.result("run a request").await?.0)
         })
     }
 
-    /// As [`Router::run`], for a request that may have had a `first` attempt since it `began`. No retry runs before
-    /// the request is `awaited`, so the time for retries counts from then.
+    /// As [`Router::run`], for a request that may have had a `first` attempt. No retry runs before the request is
+    /// `awaited`, so the limits for retries count from then.
     async fn resume(
         &self,
         trip: Trip,
         job: Job,
-        (began, awaited): (Instant, Instant),
+        awaited: Instant,
         mut first: Option<Outcome>,
     ) -> Result<(Bytes, u64)> {
         let (until, mut encoded) = (awaited + PATIENCE, None);
@@ -161,7 +160,7 @@ impl Router {
                 }
             }
         };
-        let left = self.timers.limit.saturating_sub(began.elapsed());
+        let left = self.timers.limit.saturating_sub(awaited.elapsed());
         timeout(left, retried).await.unwrap_or_else(|_| Err(unknown()))
     }
 

@@ -9,7 +9,7 @@ use slotcask_raft::{Cluster, Error};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::runtime::Builder;
 
@@ -157,6 +157,32 @@ fn a_request_that_is_awaited_late_is_still_retried() {
     let refused = RUNTIME.block_on(gated.member.run("fail"));
     assert!(matches!(refused, Err(Error::NotLeader { .. })), "{refused:?}");
     assert_eq!(RUNTIME.block_on(late).unwrap(), "fail once");
+}
+
+#[test]
+fn a_refused_request_that_is_awaited_after_its_timeout_is_still_retried() {
+    let mut gated = gated(|options| options.request_timeout(Duration::from_secs(4)));
+    gated.opens.take();
+    wait_for("the lead", || gated.member.leads_in());
+    let late = gated.member.run("fail once");
+    // This request lasts until its timeout.
+    RUNTIME.block_on(gated.member.run("read")).unwrap_err();
+    assert_eq!(RUNTIME.block_on(late).unwrap(), "fail once");
+}
+
+#[test]
+fn a_read_without_a_majority_ignores_the_paused_clock_of_its_caller() {
+    let mut trio = Trio::new();
+    (1..3).for_each(|at| trio.stop(at));
+    let paused = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    paused.block_on(tokio::time::advance(100 * PATIENCE));
+    let _inside = paused.enter();
+    let (mut read, mut context) = (trio.member(0).read(), Context::from_waker(Waker::noop()));
+    let refused = wait_for("the end of the read", || match read.as_mut().poll(&mut context) {
+        Poll::Ready(result) => Some(result.map(drop)),
+        Poll::Pending => None,
+    });
+    assert!(matches!(refused, Err(Error::NotLeader { .. })), "{refused:?}");
 }
 
 #[test]
