@@ -84,6 +84,10 @@ impl LoadingHost for Starting {
         self.role.as_ref().map_or(self.leader.is_none(), |role| matches!(role, Role::Leads { .. }))
     }
 
+    fn awaits_copy(&self) -> bool {
+        !self.is_master() || self.member.is_some() && self.role.is_none()
+    }
+
     fn replication(&self, text: &mut String) {
         match &self.role {
             Some(role) => role_info::info(role, text),

@@ -203,3 +203,26 @@ fn a_member_that_waits_for_its_cluster_refuses_replicaof() {
     let answer = Client::to(server.address).ask("REPLICAOF NO ONE");
     assert!(answer.starts_with("-ERR this server is a member"), "{answer}");
 }
+
+#[test]
+fn a_server_that_awaits_its_copy_asks_users_to_come_back() {
+    let place = Place::new();
+    let secret = place.file("secret", "a secret that members share");
+    let members = [(); 3].map(|()| free_address().to_string());
+    let all = members.join(",");
+    let member = ["--cluster", &all, "--advertise", &members[0], "--cluster-secret-file", &secret];
+    for (name, role) in [("member", &member[..]), ("follower", &["--leader-addr", &members[1]])] {
+        let options = [role, &["--secret-file", &secret]].concat();
+        let server = Opening::start(place.path(name).to_str().unwrap(), &options);
+        let mut client = Client::to(server.address);
+        for (command, answer) in [
+            ("AUTH app word", "-LOADING "),
+            ("HELLO 3 AUTH app word", "-LOADING "),
+            ("AUTH default word", "-WRONGPASS "),
+            ("ECHO a", "-NOAUTH "),
+        ] {
+            let found = client.ask(command);
+            assert!(found.starts_with(answer), "{name}, {command}: {found}");
+        }
+    }
+}

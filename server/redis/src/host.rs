@@ -78,6 +78,9 @@ pub trait LoadingHost: Debug + Send + Sync {
     /// Returns whether `HELLO` reports a master.
     fn is_master(&self) -> bool;
 
+    /// Returns whether the store, and thus its users, may still arrive from a leader.
+    fn awaits_copy(&self) -> bool;
+
     /// Appends the fields of `INFO replication`.
     fn replication(&self, text: &mut String);
 

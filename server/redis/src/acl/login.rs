@@ -76,6 +76,8 @@ pub struct Failures {
     pub(super) count: u8,
     /// The last one has not been delayed yet.
     pub is_due: bool,
+    /// The last one named a user other than `default`.
+    pub is_named: bool,
 }
 
 impl Failures {
@@ -227,6 +229,7 @@ impl Users {
         }
         drop(login);
         (failures.count, failures.is_due) = (failures.count.saturating_add(1), true);
+        failures.is_named = name != DEFAULT.as_bytes();
         self.log.add(&Denial::new(Reason::Auth, command, name), &describe());
         if self.may_log() {
             // An unknown name may be a password in the wrong place.

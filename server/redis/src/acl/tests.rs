@@ -105,6 +105,6 @@ fn a_damaged_row_allows_nothing() {
 
 #[test]
 fn the_delay_of_failed_logins_doubles_up_to_a_second() {
-    let delay = |count| Failures { count, is_due: true }.take_delay().as_millis();
+    let delay = |count| Failures { count, is_due: true, is_named: false }.take_delay().as_millis();
     assert_eq!([1, 2, 6, 7, 255].map(delay), [25, 50, 800, 1000, 1000]);
 }

@@ -96,6 +96,10 @@ pub fn run(
     let error = match done {
         Ok(()) if !replies.is_too_long() => return,
         Ok(()) => CommandError::AnswerTooLong { max },
+        // The password may be right. The host's refusal is not for strangers: it can name other members.
+        Err(CommandError::WrongSecret) if session.failed_logins.is_named && host.awaits_copy() => {
+            CommandError::text("LOADING the users have not arrived from the leader yet")
+        }
         Err(error) => error,
     };
     replies.take_back();
