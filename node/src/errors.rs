@@ -3,9 +3,10 @@
 use crate::text::shown;
 use slotcask::{Error, Follower};
 use slotcask_foreign::database;
-use slotcask_format::file_name::{SUPERBLOCK, UNFINISHED};
+use slotcask_format::file_name::{LOCK, SUPERBLOCK, UNFINISHED};
 use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_io::{IoError, IoErrorKind};
+use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -265,6 +266,14 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         Error::NotAStore { path, .. } if path.join(SUPERBLOCK).is_file() => {
             (Exit::Usage, "name another directory")
         }
+        Error::NotAStore { path, .. } if has_files(path) => (
+            Exit::Usage,
+            "name the directory of a store; a new store or backup needs a new or empty directory",
+        ),
+        Error::NotAStore { path, .. } if is_half_an_address(path) => (
+            Exit::Usage,
+            "the address of a server has the form HOST:PORT; `slotcask create DIR` makes a store there",
+        ),
         Error::NotAStore { .. } => (Exit::Usage, "`slotcask create DIR` makes a store there"),
         Error::HalfCreated { .. } => (
             Exit::Usage,
@@ -339,6 +348,17 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         Error::Io(error) => io_meaning(error),
         _ => (Exit::Io, "run it again; `slotcask check DIR` verifies the store"),
     }
+}
+
+fn has_files(dir: &Path) -> bool {
+    dir.read_dir().is_ok_and(|entries| entries.flatten().any(|entry| entry.file_name() != LOCK))
+}
+
+/// Returns whether the name of a missing directory is a port without a host, or a host without a port.
+fn is_half_an_address(dir: &Path) -> bool {
+    let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let is_host = name == "localhost" || name.parse::<IpAddr>().is_ok();
+    (is_host || name.parse::<u16>().is_ok()) && !dir.exists()
 }
 
 fn io_meaning(error: &IoError) -> (Exit, &'static str) {

@@ -47,6 +47,10 @@ pub fn run(args: &RekeyArgs, output: &mut Output) -> Result<Exit, Failure> {
         Error::Io(cause) if cause.kind == IoErrorKind::NotFound => {
             Failure::usage(cause.to_string(), "keep the old key, and then run this again")
         }
+        // The usual advice is to work on a copy, which would leave the old key in use.
+        Error::Locked { .. } => {
+            Failure { help: "stop the process that has it open".to_owned(), ..error.into() }
+        }
         _ => error.into(),
     })?;
     let skipped: Vec<_> = report.skipped.iter().map(|path| path.display().to_string()).collect();

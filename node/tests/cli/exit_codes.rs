@@ -18,6 +18,16 @@ fn not_a_store_is_2() {
 }
 
 #[test]
+fn the_advice_for_a_missing_store_fits_its_path() {
+    let place = Place::with_table(4, 4);
+    for name in ["6379", "127.0.0.1", "localhost"] {
+        slotcask(&["status", &place.path(name)]).fails(2).says("HOST:PORT");
+    }
+    std::fs::create_dir_all(place.path("used/other")).unwrap();
+    slotcask(&["backup", &place.db(), &place.path("used")]).fails(2).says("new or empty directory");
+}
+
+#[test]
 fn no_such_table_is_2() {
     let place = Place::with_table(4, 4);
     slotcask(&["get", &place.db(), "other", "abcd"]).fails(2).says("other");
