@@ -1,6 +1,9 @@
-//! Planted bugs, for checking that the tests would catch real bugs. A build with `--cfg slotcask_mutants` contains all
-//! planted bugs, and a test activates one by name at run time. In every other build, [`active`] is `false` at compile
-//! time.
+//! Planted bugs, for checking that the tests would catch real bugs. A test activates one by name at run time.
+//!
+//! Only the build of `cargo test --workspace` contains them: they need debug assertions and the feature `mutants`, which
+//! only the tests of the unpublished explorer enable. In every other build, [`active`] is `false` at compile time.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// Planted bugs of large tables, each with its effect.
 pub const LARGE: &[(&str, &str)] = &[
@@ -486,54 +489,79 @@ pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     CORE.iter().chain(CASK).chain(REPLICATION).copied()
 }
 
-#[cfg(slotcask_mutants)]
-static PICKED: std::sync::Mutex<Option<String>> = std::sync::Mutex::new(None);
+/// All lists of planted bugs.
+pub const LISTS: &[&[(&str, &str)]] = &[
+    CORE,
+    CASK,
+    REPLICATION,
+    LEASE,
+    RAFT,
+    CONSENSUS,
+    MEMBER,
+    FOUNDING,
+    TRANSACT,
+    SNAPSHOT,
+    MEMORY,
+    AHEAD,
+    PAGES,
+    SORTED,
+    LOAD,
+    WATCH,
+    COLLECTIONS,
+    LAYERS,
+    ENCRYPTION,
+    ARCHIVE,
+    LARGE,
+];
 
-/// Activates the planted bug with this name, or none. Available only in builds with
-/// `--cfg slotcask_mutants`.
-#[cfg(slotcask_mutants)]
+/// Whether this build contains the planted bugs.
+pub const ARE_BUILT: bool = cfg!(all(feature = "mutants", debug_assertions));
+
+const NONE: usize = usize::MAX;
+
+/// The active bug, as `row * LISTS.len() + list`. A lock or a stronger ordering here could hide races from the tests.
+static PICKED: AtomicUsize = AtomicUsize::new(NONE);
+static WAS_REACHED: AtomicBool = AtomicBool::new(false);
+
+/// Activates the planted bug with this name for the whole process, or none.
+///
+/// # Panics
+///
+/// Panics if no list has the name, or if this build has no planted bugs.
 pub fn pick(name: Option<&str>) {
-    *PICKED.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = name.map(str::to_owned);
+    let picked = name.map_or(NONE, |name| {
+        if !ARE_BUILT {
+            panic!("this build has no planted bugs: use `cargo test --workspace`");
+        }
+        let found = LISTS.iter().enumerate().find_map(|(list, bugs)| {
+            Some(bugs.iter().position(|(known, _)| *known == name)? * LISTS.len() + list)
+        });
+        found.unwrap_or_else(|| panic!("no planted bug is named {name}"))
+    });
+    PICKED.store(picked, Relaxed);
+    WAS_REACHED.store(false, Relaxed);
+}
+
+/// Returns whether the code of the active bug has run since [`pick`]. If not, a failure has another cause.
+#[must_use]
+pub fn was_reached() -> bool {
+    WAS_REACHED.load(Relaxed)
 }
 
 /// Returns whether the planted bug `name` is active.
-#[cfg(slotcask_mutants)]
+#[cfg(all(feature = "mutants", debug_assertions))]
 #[must_use]
 pub fn active(name: &str) -> bool {
-    debug_assert!(
-        [
-            CORE,
-            CASK,
-            REPLICATION,
-            LEASE,
-            RAFT,
-            CONSENSUS,
-            MEMBER,
-            FOUNDING,
-            TRANSACT,
-            SNAPSHOT,
-            MEMORY,
-            AHEAD,
-            PAGES,
-            SORTED,
-            LOAD,
-            WATCH,
-            COLLECTIONS,
-            LAYERS,
-            ENCRYPTION,
-            ARCHIVE,
-            LARGE
-        ]
-        .concat()
-        .iter()
-        .any(|(known, _)| *known == name),
-        "unknown mutant {name}"
-    );
-    PICKED.lock().unwrap_or_else(std::sync::PoisonError::into_inner).as_deref() == Some(name)
+    let picked = PICKED.load(Relaxed);
+    let is_active = picked != NONE && LISTS[picked % LISTS.len()][picked / LISTS.len()].0 == name;
+    if is_active && !was_reached() {
+        WAS_REACHED.store(true, Relaxed);
+    }
+    is_active
 }
 
 /// Always returns false, because this build has no planted bugs.
-#[cfg(not(slotcask_mutants))]
+#[cfg(not(all(feature = "mutants", debug_assertions)))]
 #[must_use]
 #[inline(always)]
 pub const fn active(_name: &str) -> bool {
