@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 /// Directories with `unsafe` code. The last one belongs to the benchmarks, not to the product.
 const ALLOWED: [&str; 4] = ["base/io/", "base/index/", "server/ring/", "bench/lmdb/"];
 
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap()
 }
 
 /// Paths and texts of the workspace's Rust files, and of the documents in its root.
 fn sources() -> Vec<(String, String)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = Path::new(ROOT);
     let mut found = Vec::new();
     let mut dirs: Vec<PathBuf> = vec![root.to_owned()];
     while let Some(dir) = dirs.pop() {
@@ -44,7 +46,7 @@ fn holds_unsafe(text: &str) -> bool {
 
 #[test]
 fn the_list_is_that_of_the_files() {
-    let page = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("SAFETY.md"));
+    let page = read(&Path::new(ROOT).join("SAFETY.md"));
     let listed: BTreeSet<&str> = page
         .lines()
         .filter_map(|line| line.strip_prefix("| `"))

@@ -1,12 +1,12 @@
 //! Measures the peak memory of opening a store, and fails if it exceeds 1.15 times the memory afterwards.
 //!
-//! `cargo run --release --example opening_memory -- 10000000 [FILTER]`
+//! `cargo run --release -p slotcask-bench --bin cost opening 10000000 [FILTER]`
 //!
 //! For each kind of table and each history, one process writes that many keys and ends without closing the store. A
 //! second process opens the store, writes a row and closes it, and a third opens it again. `FILTER` selects the rows
 //! whose names contain it. The stores lie in the directory for temporary files. Below a few million keys, the buffers
 //! of an opening alone may exceed the bound.
-#![expect(clippy::disallowed_methods, reason = "it measures real time")]
+#![forbid(unsafe_code)]
 
 use slotcask::{CaskOptions, Durability, Options, Result, Store, TableOptions, WriteOptions};
 use std::process::{Command, ExitCode};
@@ -17,8 +17,7 @@ const KINDS: [&str; 4] = ["fixed", "ordered-fixed", "cask", "ordered-cask"];
 /// `changed` overwrites a third of the keys and then deletes another third. `expiring` gives every key a time to live.
 const HISTORIES: [&str; 3] = ["plain", "changed", "expiring"];
 
-fn main() -> Result<ExitCode> {
-    let args: Vec<String> = std::env::args().skip(1).collect();
+pub fn main(args: &[String]) -> Result<ExitCode> {
     let number = |text: &str| text.parse().expect("the number of keys is a number");
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["write", path, kind, history, keys] => write(path, kind, history, number(keys))?,
@@ -26,7 +25,7 @@ fn main() -> Result<ExitCode> {
         [keys] => return Ok(compare(number(keys), "")),
         [keys, filter] => return Ok(compare(number(keys), filter)),
         _ => {
-            eprintln!("usage: opening_memory KEYS [FILTER]");
+            eprintln!("usage: cost opening KEYS [FILTER]");
             return Ok(ExitCode::from(2));
         }
     }
@@ -35,7 +34,11 @@ fn main() -> Result<ExitCode> {
 
 fn compare(keys: u64, filter: &str) -> ExitCode {
     let run = |args: &[&str]| {
-        let output = Command::new(std::env::current_exe().unwrap()).args(args).output().unwrap();
+        let output = Command::new(std::env::current_exe().unwrap())
+            .arg("opening")
+            .args(args)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     };

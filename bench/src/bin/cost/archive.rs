@@ -1,11 +1,11 @@
 //! Measures what an archive in a directory costs.
 //!
-//! `cargo run --release --features archive --example archive_cost [speed [ROUNDS] | memory [ROWS]]`
+//! `cargo run --release -p slotcask-bench --bin cost archive [speed [ROUNDS] | memory [ROWS]]`
 //!
 //! `speed` runs each row with and without the archive, in alternating order, and reports the medians and the median of
 //! the rounds' ratios. `memory` compares the peaks of separate processes, and fails if one needs more than 256 MiB beside
 //! the store. Keys have 16 bytes, and values 100 random ones. All files lie in the directory for temporary files.
-#![expect(clippy::disallowed_methods, reason = "it measures real time and memory")]
+#![forbid(unsafe_code)]
 
 use slotcask::archive::{Archive, ArchiveOptions, Archiver, RestoreOptions};
 use slotcask::{CaskTable, Durability, Options, Store, WriteOptions};
@@ -21,8 +21,7 @@ const SLICE: Duration = Duration::from_secs(3);
 const HOUR: Duration = Duration::from_secs(3600);
 const BESIDE_MAX_MIB: f64 = 256.0;
 
-fn main() -> Result {
-    let args: Vec<String> = std::env::args().skip(1).collect();
+pub fn main(args: &[String]) -> Result {
     let number = |default| args.get(1).map_or(Ok(default), |text| text.parse());
     match args.first().map_or("speed", String::as_str) {
         "speed" => speed(tempfile::tempdir()?.path(), number(9)?),
@@ -148,7 +147,7 @@ fn speed(dir: &Path, rounds: u64) -> Result {
 fn memory(dir: &Path, rows: u64) -> Result {
     let peak = |part: &str| -> Result<f64> {
         let output = Command::new(std::env::current_exe()?)
-            .args([part, &rows.to_string()])
+            .args(["archive", part, &rows.to_string()])
             .arg(dir)
             .output()?;
         assert!(output.status.success(), "{part}: {}", String::from_utf8_lossy(&output.stderr));

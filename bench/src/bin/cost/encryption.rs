@@ -1,11 +1,11 @@
 //! Measures an encrypted store beside a plain one.
 //!
-//! `cargo run --release --features encryption --example encryption_cost [ROUNDS]`
+//! `cargo run --release -p slotcask-bench --bin cost encryption [ROUNDS]`
 //!
 //! Each round runs a row on both stores, in alternating order. A row reports the median rates, and the median of the
 //! rounds' ratios. Keys have 16 bytes and values 100. The stores lie in the directory for temporary files.
 #![expect(clippy::big_endian_bytes, reason = "a bulk load needs ascending keys")]
-#![expect(clippy::disallowed_methods, reason = "it measures real time")]
+#![forbid(unsafe_code)]
 
 use slotcask::{CaskOptions, CaskTable, Durability, EncryptionKeys, Options, Result, Store};
 use std::hint::black_box;
@@ -15,8 +15,8 @@ use std::time::Instant;
 const ROWS: u64 = 1_000_000;
 const VALUE: [u8; 100] = [7; 100];
 
-fn main() -> Result<()> {
-    let rounds = std::env::args().nth(1).and_then(|count| count.parse().ok()).unwrap_or(15);
+pub fn main(args: &[String]) -> Result<()> {
+    let rounds = args.first().and_then(|count| count.parse().ok()).unwrap_or(15);
     let dir = std::env::temp_dir().join(format!("slotcask-encryption-cost-{}", std::process::id()));
     std::fs::create_dir(&dir).expect("a new directory for temporary files");
     let answer = measure(&dir, rounds);

@@ -1,12 +1,12 @@
 //! Measures the overhead of typed maps, updates and transactions over the underlying calls on bytes.
 //!
-//! `cargo run --release --example typed_cost`
+//! `cargo run --release -p slotcask-bench --bin cost typed`
 //!
 //! Each row compares two ways to do the same work on the same table, run alternately. The row reports the 10th
 //! percentile of the rounds, because the fastest rounds are the least disturbed by other programs. Writes are
 //! `Buffered`, so that disk time hides no difference.
 #![expect(clippy::big_endian_bytes, reason = "the keys of maps are stored so")]
-#![expect(clippy::disallowed_methods, reason = "it measures real time")]
+#![forbid(unsafe_code)]
 
 use slotcask::{CaskOptions, Durability, MapTable, Options, Result, WriteOptions};
 use std::hint::black_box;
@@ -15,8 +15,8 @@ use std::time::Instant;
 /// Number of keys per table. Each round uses a thousand of them.
 const KEYS: u64 = 20_000;
 
-fn main() -> Result<()> {
-    let rounds = std::env::args().nth(1).and_then(|count| count.parse().ok()).unwrap_or(401);
+pub fn main(args: &[String]) -> Result<()> {
+    let rounds = args.first().and_then(|count| count.parse().ok()).unwrap_or(401);
     let path = std::env::temp_dir().join(format!("slotcask-typed-cost-{}", std::process::id()));
     let answer = compare(&path, rounds);
     let _ = std::fs::remove_dir_all(&path);
