@@ -2,13 +2,13 @@
 
 use crate::targets::{
     archive, bolt, compressed, double_write, etcd, extension, file_name, flush, frame, hint,
-    history, key, layer, layer_file, log_scan, lua, manifest, page_map, raft, range_delete, rdb,
-    reader, record, schema, segment, slot, slot_file, slot_load, sorted, sorted_file, superblock,
-    typed_key,
+    history, inspected, key, layer, layer_file, log_scan, lua, manifest, page_map, raft,
+    range_delete, rdb, reader, record, schema, segment, slot, slot_file, slot_load, sorted,
+    sorted_file, superblock, typed_key,
 };
 use slotcask_format::layout::Layout;
-use slotcask_node::fuzzing as server;
 use slotcask_raft::fuzzing as cluster;
+use slotcask_redis::fuzzing as server;
 use slotcask_replication::wire;
 
 /// Result of decoding an input. The fuzzer continues from accepted inputs.
@@ -367,7 +367,7 @@ pub const TARGETS: &[Target] = &[
     listed!("receipt", server::receipt),
     listed!("user_row", server::user_row),
     listed!("user_file", server::user_file),
-    listed!("inspected", server::inspected),
+    listed!("inspected", inspected::inspected),
     listed!("cjson", lua::cjson),
     listed!("cmsgpack", lua::cmsgpack),
     listed!("struct", lua::structs),

@@ -1,5 +1,5 @@
-//! The `slotcask` binary, which runs one command on a directory or serves it. This library exists for the binary and
-//! for the fuzz targets, and has no stable API.
+//! The `slotcask` binary, which runs one command on a directory or serves it. This library exists for the binary, and
+//! has no stable API.
 //!
 //! Each command is a file in `commands/`. It prints through `output`, and returns failures from `errors`, which also
 //! has the exit codes. `shell` runs the commands.
@@ -33,9 +33,6 @@ mod text;
 mod tls;
 mod types;
 mod watch_client;
-
-#[cfg(feature = "fuzzing")]
-pub mod fuzzing;
 
 /// Runs the command in the arguments of the process.
 #[must_use]

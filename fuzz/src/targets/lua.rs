@@ -1,7 +1,7 @@
 //! Scripts, and the decoders that scripts reach: cjson, cmsgpack, `struct` and patterns.
 
 use crate::target::Outcome;
-use slotcask_node::fuzzing;
+use slotcask_redis::fuzzing;
 use std::time::Duration;
 
 /// Time limit of a script. Patterns and scripts can take any time, and the limit must end them.

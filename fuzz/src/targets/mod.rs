@@ -11,6 +11,7 @@ pub mod flush;
 pub mod frame;
 pub mod hint;
 pub mod history;
+pub mod inspected;
 pub mod key;
 pub mod layer;
 pub mod layer_file;

@@ -1,13 +1,9 @@
-//! Entry points for fuzz targets. Each returns whether it accepted the input, and panics if an accepted input violates a
-//! property.
+//! Input that the servers inspect, but never store.
 
 use rustls::pki_types::CertificateDer;
 use slotcask_foreign::{Start, options, start_of};
 use slotcask_net::tls::validity;
 use slotcask_net::tls::x509::{Leaf, common_name, revoked, serial};
-pub use slotcask_redis::fuzzing::{
-    forwarded, hyperloglog, notes, receipt, resp, script, stored_value, user_file, user_row,
-};
 
 /// Input that the binary only inspects: certificates, revocation lists, files of other products, and the header
 /// `grpc-timeout`. A rewritten certificate must keep its issuer, its number and its dates.
