@@ -4,6 +4,7 @@
 //! ```sh
 //! slotcask-guard check FILE DIRECTORY    # compares with the values in FILE; works in DIRECTORY
 //! slotcask-guard record FILE DIRECTORY   # writes FILE
+//! slotcask-guard planted FILE DIRECTORY  # as `check`, but `fixed: put` does 5 % more work
 //! slotcask-guard run DIRECTORY           # runs the operations, and prints their counts without instructions
 //! ```
 //!
@@ -25,11 +26,14 @@ type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 fn main() -> Outcome<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["run", dir] => print!("{}", operations::run(Path::new(dir))?),
-        ["record", file, dir] => std::fs::write(file, measure(Path::new(dir))?.to_string())?,
-        ["check", file, dir] => {
+        [verb @ ("run" | "run-planted"), dir] => {
+            print!("{}", operations::run(Path::new(dir), verb != "run")?)
+        }
+        ["record", file, dir] => std::fs::write(file, measure("run", Path::new(dir))?.to_string())?,
+        [verb @ ("check" | "planted"), file, dir] => {
+            let run = if verb == "check" { "run" } else { "run-planted" };
             let recorded: Counts = std::fs::read_to_string(file)?.parse()?;
-            let (report, is_within) = measure(Path::new(dir))?.compare(&recorded);
+            let (report, is_within) = measure(run, Path::new(dir))?.compare(&recorded);
             print!("{report}");
             if !is_within {
                 println!(
@@ -40,7 +44,8 @@ fn main() -> Outcome<ExitCode> {
         }
         _ => {
             return Err(
-                "usage: slotcask-guard check|record FILE DIRECTORY, or run DIRECTORY".into()
+                "usage: slotcask-guard check|planted|record FILE DIRECTORY, or run DIRECTORY"
+                    .into(),
             );
         }
     }
@@ -48,7 +53,7 @@ fn main() -> Outcome<ExitCode> {
 }
 
 /// Runs the operations under callgrind, which writes one profile after each.
-fn measure(dir: &Path) -> Outcome<Counts> {
+fn measure(run: &str, dir: &Path) -> Outcome<Counts> {
     let profiles = dir.join("profile");
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--quiet", "--collect-atstart=no"])
@@ -58,7 +63,7 @@ fn measure(dir: &Path) -> Outcome<Counts> {
         )
         .arg(format!("--callgrind-out-file={}", profiles.display()))
         .arg(std::env::current_exe()?)
-        .args(["run".as_ref(), dir.as_os_str()])
+        .args([run.as_ref(), dir.as_os_str()])
         .output()
         .map_err(|error| {
             format!("cannot start valgrind, which counts the instructions: {error}")

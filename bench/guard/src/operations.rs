@@ -34,10 +34,10 @@ fn open(dir: &Path, cache: u64) -> Result<Store> {
     options.value_cache(cache).open_in(meter::env(), dir)
 }
 
-/// Runs all operations in new stores under `dir`.
-pub fn run(dir: &Path) -> Result<Counts> {
+/// Runs all operations in new stores under `dir`. With `is_planted`, one row does 5 % more work than it reports.
+pub fn run(dir: &Path, is_planted: bool) -> Result<Counts> {
     let mut counts = Counts::default();
-    fixed(&mut counts, &dir.join("fixed"))?;
+    fixed(&mut counts, &dir.join("fixed"), is_planted)?;
     cask(&mut counts, &dir.join("cask"))?;
     ordered(&mut counts, &dir.join("ordered"))?;
     maps(&mut counts, &dir.join("maps"))?;
@@ -57,13 +57,14 @@ fn synced<T>(store: &Store, calls: u64, call: impl FnMut(u64) -> Result<T>) -> R
     store.sync()
 }
 
-fn fixed(counts: &mut Counts, dir: &Path) -> Result<()> {
+fn fixed(counts: &mut Counts, dir: &Path, is_planted: bool) -> Result<()> {
     let store = &open(dir, 0)?;
     let table = store.create_table("table", TableOptions::fixed(16, 64))?;
     let map: FixedMap<Key, [u8; 64]> = FixedMap::of(table.clone())?;
-    let puts = || synced(store, ROWS, |n| map.put(&key(n), &[1; 64]));
-    counts.measure("fixed: load", ROWS, puts)?;
-    counts.measure("fixed: put", ROWS, puts)?;
+    let puts = |rows| synced(store, rows, |n| map.put(&key(n), &[1; 64]));
+    counts.measure("fixed: load", ROWS, || puts(ROWS))?;
+    let loss = || if is_planted { puts(ROWS / 20) } else { Ok(()) };
+    counts.measure("fixed: put", ROWS, || puts(ROWS).and_then(|()| loss()))?;
     counts.measure("fixed: get", ROWS, || each(ROWS, |n| map.get(&key(n))))?;
     counts.measure("fixed: miss", ROWS, || each(ROWS, |n| map.get(&key(ROWS + n))))?;
     let (buffered, sync) = (WriteOptions::new(), WriteOptions::new().durability(Durability::Sync));
