@@ -8,6 +8,8 @@ mod conditional;
 mod crowded_shard;
 mod error_page;
 mod example_programs;
+#[cfg(feature = "replication")]
+mod example_tour;
 mod expired_rows;
 mod expiry;
 mod first_slice;
