@@ -7,7 +7,6 @@ rounds' ratios, and above 1 where slotcask is better. Needs redis-benchmark. ben
 
 import argparse
 import json
-import signal
 import subprocess
 import sys
 import tempfile
@@ -19,8 +18,10 @@ from statistics import median
 from typing import Any
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / ".ci"))
-from servers import Cluster, free_port, wait_for
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests"))
+from harness.ports import reserve_port
+from harness.processes import exit_on_signals, kill, spawn
+from harness.servers import Cluster, wait_for
 from turns import alternate, json_row, program, ratio
 
 WORKLOADS = {
@@ -62,21 +63,21 @@ def page(address: str, path: str) -> bytes:
 @contextmanager
 def started(name: str, members: int) -> Iterator[list[str]]:
     """Starts fresh members. Yields their addresses for clients."""
-    clients, peers = ([f"127.0.0.1:{free_port()}" for _ in range(members)] for _ in range(2))
+    clients, peers = ([f"127.0.0.1:{reserve_port()}" for _ in range(members)] for _ in range(2))
     arguments = etcd_arguments if name == "etcd" else slotcask_arguments
-    with tempfile.TemporaryDirectory(dir=options.dir) as place, open(f"{place}/log", "ab") as log, ExitStack() as stack:
+    with tempfile.TemporaryDirectory(dir=options.dir) as place, ExitStack() as stack:
         Path(place, "secret").touch(0o600)
         Path(place, "secret").write_text("a secret that members share")
         processes = []
         for at, client in enumerate(clients):
             # Both servers would read options from the environment.
             command = [getattr(options, name), *arguments(at, client, peers)]
-            processes.append(stack.enter_context(subprocess.Popen(command, cwd=place, env={}, stdout=log, stderr=log)))
-            stack.callback(processes[-1].kill)
+            processes.append(spawn(f"{place}/members", *command, cwd=place, env={}))
+            stack.callback(kill, processes[-1])
 
         def is_healthy() -> bool:
             if any(process.poll() is not None for process in processes):
-                sys.exit(f"{name} has ended:\n{Path(log.name).read_text(errors='replace')}")
+                sys.exit(f"{name} has ended:\n{Path(place, 'members.log').read_text(errors='replace')}")
             return all(page(client, "/health") for client in clients)
 
         wait_for(f"{name} to answer", is_healthy)
@@ -130,7 +131,7 @@ parser.add_argument("--time", default="2s", help="duration of a run of `slotcask
 parser.add_argument("--dir", default=".", help="a directory on the device to measure")
 parser.add_argument("--json", help="a file for the figures of all rounds")
 options = parser.parse_args()
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+exit_on_signals()
 measured = list(rows())
 if options.json:
     Path(options.json).write_text(json.dumps({"rows": measured}))

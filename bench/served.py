@@ -8,7 +8,6 @@ above 1 where slotcask is better. Needs redis-benchmark and redis-cli. bench/REA
 import argparse
 import csv
 import json
-import signal
 import subprocess
 import sys
 import tempfile
@@ -18,8 +17,9 @@ from pathlib import Path
 from statistics import median
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / ".ci"))
-from servers import Server, ask
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests"))
+from harness.processes import exit_on_signals, stop
+from harness.servers import Server
 from turns import alternate, json_row, program, ratio
 
 TESTS = "ping_inline ping_mbulk set get incr lpush rpush lpop rpop sadd hset spop zadd zpopmin lrange_100 lrange_300 lrange_500 lrange_600 mset"
@@ -110,7 +110,7 @@ def row_default():
                 if test.startswith("lrange") or (name == "kvrocks" and test in ("spop", "zpopmin")):
                     requests = max(requests // 20, options.clients * pipeline)
                 if test in POPS:
-                    ask(server.port, f"DEL {POPS[test][1]}")
+                    server.try_ask("DEL", POPS[test][1])
                     fill(server, *POPS[test], requests + options.clients * pipeline)
                 return benchmark(server, requests, pipeline, "-t", test, *(["-r", options.keys] if options.keys else []))
 
@@ -152,8 +152,7 @@ def row_memory():
                 fill(server, kind, "large", options.elements)
                 grown[name] = resident(server) - empty
                 if name == "slotcask":
-                    server.process.terminate()
-                    server.process.wait(600)
+                    stop(server.process, 600)
                     server.start()
                     server.wait()
                     grown["reopened"] = resident(server) - empty
@@ -176,7 +175,7 @@ def row_queue():
             benchmark(server, options.pops // 20, 16, "RPUSH", "queue", "x" * 100)
             rates.append(benchmark(server, options.pops // 20, 16, "LPOP", "queue")[0])
             sizes.append(disk())
-        while ask(server.port, "LPOP queue 10000").startswith("*") and ask(server.port, "EXISTS queue") == ":1":
+        while server.try_ask("LPOP", "queue", 10_000) and server.try_ask("EXISTS", "queue"):
             pass
         time.sleep(options.rest)
         first, last = median(rates[:3]), median(rates[-3:])
@@ -208,7 +207,7 @@ parser.add_argument("--json", help="a file for the figures of all rounds")
 options, results, json_rows = parser.parse_args(), {}, []
 if unknown := set(options.rows.split(",")) - set(ROWS):
     parser.error(f"there are no rows {', '.join(unknown)}; choose from {', '.join(ROWS)}")
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+exit_on_signals()
 for row in options.rows.split(","):
     globals()[f"row_{row}"]()
 if options.json:

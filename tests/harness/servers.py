@@ -1,21 +1,18 @@
-"""Starts servers on free ports of the loopback interface, for the Python scripts of this folder and of bench/."""
+"""Servers and clusters on reserved ports of 127.0.0.1, for the scripts of tests/ and bench/."""
 
-import os
-import socket
-import subprocess
 import time
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any, Self, TypeVar
 
-PATIENCE = 120
+from . import resp
+from .ports import reserve_port
+from .processes import kill, spawn
+
+T = TypeVar("T")
 
 
-def free_port():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return listener.getsockname()[1]
-
-
-def wait_for(what, look, seconds=PATIENCE):
+def wait_for(what: str, look: Callable[[], T | None], seconds: float = 120) -> T:
     """Polls until `look` returns a true value, and returns it."""
     end = time.monotonic() + seconds
     while not (found := look()):
@@ -25,57 +22,52 @@ def wait_for(what, look, seconds=PATIENCE):
     return found
 
 
-def ask(port, command):
-    """Sends an inline command on a new connection. Returns a string or a line, or nothing if no server answers."""
-    try:
-        with socket.create_connection(("127.0.0.1", port), timeout=10) as connection, connection.makefile("rb") as answers:
-            connection.sendall(command.encode() + b"\r\n")
-            line = answers.readline()
-            return (answers.read(max(0, int(line[1:]))) if line.startswith(b"$") else line).decode().strip()
-    except OSError:
-        return ""
-
-
 class Server:
     """A process of slotcask, or of Redis if the binary is named `redis-server`."""
 
-    def __init__(self, binary, directory, *options, store=None):
+    def __init__(self, binary: str, directory: Path, *options: str, store: Path | None = None) -> None:
         """Starts the server. The directory `store` is moved to become its store."""
-        self.directory, self.port = Path(directory), free_port()
-        self.directory.mkdir(parents=True)
+        self.binary, self.directory, self.port = binary, directory, reserve_port()
+        self.address = ("127.0.0.1", self.port)
+        directory.mkdir(parents=True)
         if store:
-            store.rename(self.directory / "db")
-        self.binary = binary
+            store.rename(directory / "db")
         self.command = [binary, *self.arguments(), *options]
         self.start()
 
-    def arguments(self):
+    def arguments(self) -> list[str]:
         if Path(self.binary).name == "redis-server":
             return ["--bind", "127.0.0.1", "--port", str(self.port), "--save", ""]
         return ["serve", "db", "--listen", f"127.0.0.1:{self.port}"]
 
-    def start(self):
-        # The server would read variables such as SLOTCASK_SEED as its options.
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("SLOTCASK_")}
-        with open(self.directory / "log", "ab") as log:
-            self.process = subprocess.Popen(self.command, cwd=self.directory, env=environment, stdout=log, stderr=log)
+    def start(self) -> None:
+        self.process = spawn(self.directory / "server", *self.command, cwd=self.directory)
 
-    def log(self):
-        return (self.directory / "log").read_text(errors="replace")
+    def log(self) -> str:
+        return (self.directory / "server.log").read_text(errors="replace")
 
-    def wait(self):
-        def answers():
+    def try_ask(self, *words: object) -> Any:
+        """Returns None for an error reply, and if the server does not answer."""
+        try:
+            return resp.ask(self.address, *words, timeout=10)
+        except OSError:
+            return None
+
+    def leads(self) -> bool:
+        return "role:master" in (self.try_ask("INFO", "replication") or "")
+
+    def wait(self) -> None:
+        def answers() -> bool:
             if self.process.poll() is not None:
                 raise RuntimeError(f"the server has ended:\n{self.log()}")
-            return ask(self.port, "DBSIZE").startswith(":")
+            return isinstance(self.try_ask("DBSIZE"), int)
 
         wait_for("the server to answer", answers)
 
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+    def kill(self) -> None:
+        kill(self.process)
 
-    def __enter__(self):
+    def __enter__(self) -> Self:
         try:
             self.wait()
         except BaseException:
@@ -83,39 +75,41 @@ class Server:
             raise
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         self.kill()
 
 
-class Cluster:
-    """Three members of a cluster, each with a port for Sentinel clients."""
+class Group:
+    """A cluster with one member for each list of options. A single list gives a plain server."""
 
-    def __init__(self, binary, directory):
-        secret = Path(directory) / "secret"
-        secret.parent.mkdir(parents=True)
-        secret.write_text("a secret that members share")
-        secret.chmod(0o600)
-        peers = [f"127.0.0.1:{free_port()}" for _ in range(3)]
-        self.sentinels = [free_port() for _ in peers]
-        shared = ["--cluster", ",".join(peers), "--cluster-secret-file", str(secret)]
+    def __init__(self, binary: str, directory: Path, options: list[list[str]], store: Path | None = None) -> None:
+        """Starts the members. The first one gets `store`."""
+        directory.mkdir(parents=True)
+        if len(options) > 1:
+            secret = directory / "secret"
+            secret.touch(0o600)
+            secret.write_text("a secret that members share")
+            peers = [f"127.0.0.1:{reserve_port()}" for _ in options]
+            shared = ["--cluster", ",".join(peers), "--cluster-secret-file", str(secret)]
+            options = [[*own, *shared, "--advertise", peer] for own, peer in zip(options, peers, strict=True)]
         self.members = [
-            Server(binary, secret.parent / f"member-{at}", *shared, "--advertise", peer, "--sentinel", f"127.0.0.1:{self.sentinels[at]}")
-            for at, peer in enumerate(peers)
+            Server(binary, directory / f"member-{at}", *own, store=store if at == 0 else None)
+            for at, own in enumerate(options)
         ]
 
-    def leader(self):
-        leaders = lambda: [member for member in self.members if "role:master" in ask(member.port, "INFO replication")]
-        return wait_for("a leader", leaders)[0]
+    def leader(self) -> Server:
+        return wait_for("a leader", lambda: [member for member in self.members if member.leads()])[0]
 
-    def kill_leader(self):
+    def kill_leader(self) -> None:
         """Kills the leader, waits for the next one, and starts the killed member again."""
         killed = self.leader()
         killed.kill()
-        self.leader()
+        if len(self.members) > 1:
+            self.leader()
         killed.start()
         killed.wait()
 
-    def __enter__(self):
+    def __enter__(self) -> Self:
         try:
             for member in self.members:
                 member.wait()
@@ -124,6 +118,14 @@ class Cluster:
             raise
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         for member in self.members:
             member.kill()
+
+
+class Cluster(Group):
+    """Three members, each with a port for Sentinel clients."""
+
+    def __init__(self, binary: str, directory: Path) -> None:
+        self.sentinels = [reserve_port() for _ in range(3)]
+        super().__init__(binary, directory, [["--sentinel", f"127.0.0.1:{port}"] for port in self.sentinels])

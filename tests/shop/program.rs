@@ -1,4 +1,5 @@
-//! An embedded program that uses the library's features together. `.ci/together/embedded.py` runs it under faults.
+//! An embedded program that uses the library's features together.
+//! `tests/scenarios/together/embedded.py` runs it under faults.
 //!
 //! `shop STORE ARCHIVE KEY_FILE ADDRESS` answers one line for each line that it gets at `ADDRESS`: `ok` with a result,
 //! or `error` with a reason. It aborts if the library gives a wrong answer.

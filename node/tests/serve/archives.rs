@@ -1,4 +1,4 @@
-//! Servers with an archive in a directory, and the verbs that read it. `.ci/archive` does the same with S3.
+//! Servers with an archive in a directory, and the verbs that read it. `tests/scenarios/archive` does the same with S3.
 
 use crate::clusters::Trio;
 use crate::common::{Place, Server, json, run, serve, slotcask, wait_for};

@@ -1,5 +1,5 @@
 //! The required feature `redis_types`: which stores get it, and which followers and members delay it.
-//! `.ci/upgrade` checks the same with the binary of an earlier release.
+//! `tests/scenarios/upgrade` checks the same with the binary of an earlier release.
 
 use crate::clusters::Trio;
 use crate::common::{PATIENCE, Place, Server, leader_and_follower, run, wait_for};

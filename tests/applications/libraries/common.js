@@ -1,4 +1,4 @@
-// What the Node programs of this folder share. `.ci/applications` starts them with the server's port in PORT.
+// What the Node programs of this folder share. `run` starts them with the server's port in PORT.
 const { setTimeout: sleep } = require("node:timers/promises");
 
 exports.JOBS = 200;

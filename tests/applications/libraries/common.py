@@ -1,4 +1,4 @@
-"""What the Python programs of this folder share. `.ci/applications` starts them with the server's port in PORT."""
+"""What the Python programs of this folder share. `run` starts them with the server's port in PORT."""
 
 import os
 import subprocess

@@ -1,21 +1,23 @@
 """Installs and runs the programs of this folder, each against a fresh server: run.py BINARY [NAME..]."""
 
+import fcntl
 import os
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
 import time
 from collections import Counter
-from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent))
-from servers import Cluster, Server, wait_for
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
+from harness.processes import exit_on_signals, session, side_by_side
+from harness.servers import Cluster, Server, wait_for
 
-TOOLS = HERE.parents[1] / "target/tools/apps"
+HERE = Path(__file__).resolve().parent
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+TOOLS = Path(os.environ.get("SLOTCASK_TOOLS") or CACHE / "slotcask").resolve() / "apps"
 SECONDS = 600
 # Each program's packages have a directory of their own, because they need different releases of the client library.
 PROGRAMS = {
@@ -49,9 +51,9 @@ def install(name):
         if file.endswith(".py"):
             subprocess.run([sys.executable, "-m", "venv", "--without-pip", place], check=True)
             pip = [sys.executable, "-m", "pip", "--python", python, "--disable-pip-version-check"]
-            subprocess.run([*pip, "install", "--quiet", "--no-compile", *packages.split()], check=True)
+            subprocess.run([*pip, "install", "--quiet", "--no-compile", *packages.split()], check=True, timeout=SECONDS)
         else:
-            subprocess.run(["npm", "install", "--silent", "--prefix", place, *packages.split()], check=True)
+            subprocess.run(["npm", "install", "--silent", "--prefix", place, *packages.split()], check=True, timeout=SECONDS)
         installed.write_text(packages)
     interpreter = {"py": python, "js": "node", "rb": "ruby"}[file.rsplit(".")[1]]
     variables = {"PYTHONPATH": HERE, "PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": TOOLS / "compiled"}
@@ -59,19 +61,8 @@ def install(name):
     return [interpreter, HERE / file], os.environ | variables
 
 
-@contextmanager
 def running(command, directory, environment):
-    """Starts a program, and kills it with its workers after the block."""
-    with open(directory / "output", "ab") as output:
-        process = subprocess.Popen(command, cwd=directory, env=environment, stdout=output, stderr=output, start_new_session=True)
-    try:
-        yield process
-    finally:
-        try:
-            os.killpg(process.pid, signal.SIGKILL)
-        except ProcessLookupError:
-            pass
-        process.wait()
+    return session(directory / "output", *command, cwd=directory, env=environment)
 
 
 def run_plainly(binary, command, environment, directory):
@@ -104,27 +95,34 @@ def run_with_kills(binary, command, environment, directory):
     return summary
 
 
+def run_program(binary: str, name: str) -> None:
+    with tempfile.TemporaryDirectory() as scratch:
+        output = Path(scratch) / "output.log"
+        output.touch()
+        try:
+            TOOLS.mkdir(parents=True, exist_ok=True)
+            with open(TOOLS / f"{name.removesuffix('-failover')}.lock", "w") as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                command, environment = install(name)
+            start, run = time.monotonic(), run_with_kills if name.endswith("-failover") else run_plainly
+            summary = run(binary, command, environment, Path(scratch))
+            print(f"{name:17} ok {time.monotonic() - start:4.0f} s  {summary}", flush=True)
+        except (AssertionError, OSError, RuntimeError, subprocess.SubprocessError) as error:
+            last_lines = output.read_text(errors="replace").splitlines()[-40:]
+            sys.exit("\n    ".join([f"{name:17} FAILED: {error}", *last_lines]))
+
+
 def main(binary, *names):
     if unknown := set(names) - set(PROGRAMS):
         sys.exit(f"there is no application {', '.join(unknown)}; choose from {', '.join(PROGRAMS)}")
     names = [name for name in names or PROGRAMS if not (name.endswith("-failover") and binary.endswith("redis-server"))]
-    failed = 0
-    for name in names:
-        with tempfile.TemporaryDirectory() as scratch:
-            output = Path(scratch) / "output"
-            output.touch()
-            try:
-                command, environment = install(name)
-                start = time.monotonic()
-                summary = (run_with_kills if name.endswith("-failover") else run_plainly)(binary, command, environment, Path(scratch))
-                print(f"{name:17} ok {time.monotonic() - start:4.0f} s  {summary}", flush=True)
-            except (AssertionError, OSError, RuntimeError, subprocess.SubprocessError) as error:
-                failed += 1
-                print(f"{name:17} FAILED: {error}", *output.read_text(errors="replace").splitlines()[-40:], sep="\n    ", flush=True)
+    # Most programs wait for their timers. A failover keeps the processors busy, so it runs alone.
+    failed = side_by_side((partial(run_program, binary, name) for name in names if not name.endswith("-failover")), 3)
+    failed += side_by_side((partial(run_program, binary, name) for name in names if name.endswith("-failover")), 1)
     print(f"{len(names) - failed} passed, {failed} failed")
     return failed > 0
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    exit_on_signals()
     sys.exit(main(*sys.argv[1:]))

@@ -3,18 +3,18 @@
 import os
 import re
 import shutil
-import signal
-import subprocess
 import sys
 import tempfile
 import time
 from collections import Counter
 from pathlib import Path
 
-HERE = Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent))
-from servers import Server, ask
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
+from harness import ports
+from harness.processes import exit_on_signals, session
+from harness.servers import Server
 
+HERE = Path(__file__).resolve().parent
 UNITS = """type/string type/incr type/hash type/set type/zset type/list type/list-2 type/list-3 type/stream type/stream-cgroups
     sort geo hyperloglog keyspace scan multi scripting pubsub tracking bitops bitfield expire dump protocol other info-command
     acl acl-v2 auth""".split()
@@ -54,29 +54,22 @@ def run(unit, server, suite):
     tags = " ".join(f"-{tag}" for tag in TAGS)
     command = ["tclsh", "tests/test_helper.tcl", "--host", "127.0.0.1", "--port", str(server.port), "--single", f"unit/{unit}"]
     command += ["--durable", "--ignore-encoding", "--ignore-digest", "--no-latency", "--tags", tags]
-    command += ["--baseport", str(10000 + server.port % 10000)]
     if only := os.environ.get("SLOTCASK_SUITE_ONLY"):
         command += ["--only", f"/{only}"]
-    log = server.directory / "suite"
-    with open(log, "wb") as output:
-        environment = os.environ | {"SUITE_REASONS": str(suite / "reasons.tsv")}
-        if unit in OWN_SERVERS:
-            environment["SUITE_BINARY"] = str(server.binary)
-        tests = subprocess.Popen(command, cwd=suite, env=environment, stdout=output, stderr=output, start_new_session=True)
+    log = server.directory / "suite.log"
+    environment = os.environ | {"SUITE_REASONS": str(suite / "reasons.tsv"), "SUITE_PORTS": ports.__file__}
+    if unit in OWN_SERVERS:
+        environment["SUITE_BINARY"] = str(server.binary)
     start = moved = time.time()
     commands = 0
-    try:
+    with session(server.directory / "suite", *command, cwd=suite, env=environment) as tests:
         while tests.poll() is None and time.time() < start + UNIT_SECONDS:
             if time.time() > max(moved, log.stat().st_mtime) + TEST_SECONDS:
-                found = re.search(r"total_commands_processed:(\d+)", ask(server.port, "INFO stats"))
+                found = re.search(r"total_commands_processed:(\d+)", server.try_ask("INFO", "stats") or "")
                 before, commands, moved = commands, int(found[1]) if found else 0, time.time()
                 for kind in ("normal", "pubsub") if 0 <= commands - before < 10 else ():
-                    ask(server.port, f"CLIENT KILL TYPE {kind}")
+                    server.try_ask("CLIENT", "KILL", "TYPE", kind)
             time.sleep(0.1)
-    finally:
-        if tests.poll() is None:
-            os.killpg(tests.pid, signal.SIGKILL)
-            tests.wait()
     return re.sub(r"\x1b\[[0-9;]*m", "", log.read_text(errors="replace"))
 
 
@@ -141,5 +134,5 @@ def main(source, binary, *units):
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    exit_on_signals()
     sys.exit(main(*sys.argv[1:]))

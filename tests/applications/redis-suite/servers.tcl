@@ -1,6 +1,9 @@
 
 # Appended after prelude.tcl. With SUITE_BINARY, each `start_server` starts that binary with the settings of its group.
 
+# Replaces the suite's own search, whose port another process could take.
+proc find_available_port {args} { exec python3 $::env(SUITE_PORTS) [pid] 1 }
+
 if {[info exists ::env(SUITE_BINARY)]} {
     # Returns the command line, and the commands that apply the other settings.
     proc suite_settings {dir port overrides} {
@@ -31,9 +34,7 @@ if {[info exists ::env(SUITE_BINARY)]} {
     proc start_server {options code} {
         set overrides [expr {[dict exists $options overrides] ? [dict get $options overrides] : {}}]
         set dir [tmpdir own]
-        set listener [socket -server {} -myaddr 127.0.0.1 0]
-        set port [lindex [fconfigure $listener -sockname] 2]
-        close $listener
+        set port [find_available_port]
         lassign [suite_settings $dir $port $overrides] words commands
         set pid [exec {*}$words >& $dir/log &]
         try {

@@ -7,10 +7,14 @@ Each fault occurs at least once, even if that takes longer than --seconds.
 Needs kube-apiserver, node with bullmq and ioredis in NODE_PATH, libfaketime, openssl, ip, unshare, and 3 GB of memory.
 """
 
+import sys
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 from archive import faketime
 from checks import check
+from harness.processes import run
 from linearizable import check_canaries
-from machine import run
 from runner import command_line, running
 from scenario import Scenario
 

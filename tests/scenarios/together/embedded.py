@@ -5,10 +5,12 @@ The program in tests/shop has indexes, a queue, large tables, expiry, a watch, e
 Each fault occurs at least once, even if that takes longer than --seconds. Needs ip and unshare.
 """
 
+import sys
 import time
 from collections import Counter
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 from checks import BEGAN, check, say, soon
 from runner import Schedule, absolute, command_line, running
 from shop_pair import Pair

@@ -5,8 +5,8 @@ from bisect import bisect
 from pathlib import Path
 
 from checks import check, guards, soon
+from harness.processes import spawn
 from ledgers import SLACK, Ledger
-from machine import spawn
 from members import HOSTS
 from wire import TIMEOUT, Redis, password_of
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from checks import check, guards, soon
 from client import Client
+from harness.processes import run, spawn
 from ledgers import SLOTS, Ledger
-from machine import run, spawn
 from members import HOSTS
 from wire import ETCD, Etcd, Https, password_of
 

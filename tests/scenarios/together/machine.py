@@ -1,44 +1,20 @@
-"""Processes, disks and links, in namespaces that end with the script. The only interface is a private loopback."""
+"""Disks and links, in namespaces that end with the script. The only interface is a private loopback."""
 
 import os
-import signal
-import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from checks import soon
+from harness.processes import enter_namespaces, run
 
-NAMESPACES = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
-INSIDE = "TOGETHER_IN_NAMESPACES"
 MIB = 1 << 20
 DISK_SIZE = 768 * MIB
-Process = subprocess.Popen[bytes]
-
-
-def run(*command: object) -> str:
-    """Returns the output of a command. Raises OSError if it fails."""
-    done = subprocess.run(list(map(str, command)), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=600)
-    if done.returncode != 0:
-        raise OSError(f"{' '.join(map(str, command))}: {done.stdout}{done.stderr}")
-    return done.stdout
-
-
-def spawn(name: str, *command: object) -> Process:
-    with open(f"{name}.log", "ab") as log:
-        return subprocess.Popen(list(map(str, command)), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
 def isolate(seconds_max: float) -> None:
     """Runs the script again as process 1 of new namespaces, and returns only there."""
-    # Process 1 ignores signals without a handler. Outside, the exception makes `subprocess.run` kill the namespaces.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    if os.getpid() != 1 or INSIDE not in os.environ:
-        # A server would read variables such as SLOTCASK_SEED as its options.
-        variables = {name: value for name, value in os.environ.items() if not name.startswith("SLOTCASK_")}
-        command = [*NAMESPACES, sys.executable, "-B", *sys.argv]
-        sys.exit(subprocess.run(command, env=variables | {INSIDE: "1"}, timeout=seconds_max).returncode)
+    enter_namespaces(seconds_max)
     run("ip", "link", "set", "lo", "up")
     # The rules of `cut` must come before the one that delivers local packets.
     run("ip", "rule", "add", "priority", 100, "lookup", "local")

@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from checks import PATIENCE, check, guards, soon
-from machine import Disk, Process, run, spawn
+from harness.processes import Process, kill, run, spawn, stop
+from machine import Disk
 from wire import ETCD, PEERS, REDIS, SENTINEL, Redis
 
 HOSTS = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
@@ -42,13 +43,11 @@ class Server:
 
     def kill(self) -> None:
         self.must_run = False
-        self.process.kill()
-        self.process.wait(PATIENCE)
+        kill(self.process, PATIENCE)
 
     def stop(self) -> None:
         self.must_run = False
-        self.process.terminate()
-        check(self.process.wait(PATIENCE) == 0, f"{self.name} ended with {self.process.returncode} after SIGTERM")
+        check(stop(self.process, PATIENCE) == 0, f"{self.name} ended with {self.process.returncode} after SIGTERM")
 
     def wipe(self) -> None:
         shutil.rmtree(self.directory)

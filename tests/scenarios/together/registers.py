@@ -5,9 +5,10 @@ import time
 from abc import abstractmethod
 
 from client import Client, Connection
+from harness.resp import NoEffect
 from linearizable import Operation
 from members import Cluster
-from wire import Etcd, NoEffect, Redis, b64, pairs_of
+from wire import Etcd, Redis, b64, pairs_of
 
 
 class Register(Client[Connection]):

@@ -4,7 +4,7 @@ import secrets
 from pathlib import Path
 
 from checks import check, refused, soon
-from machine import run
+from harness.processes import run
 from members import HOSTS, TRIAL_HOST, Cluster, Server
 from wire import Etcd, Redis, b64, password_of
 

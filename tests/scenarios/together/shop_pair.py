@@ -11,7 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from checks import PATIENCE, check, hold, soon
-from machine import Disk, cut, run, spawn
+from harness.processes import run, spawn, stop
+from machine import Disk, cut
 from shops import CUSTOMERS, Customers, Order, Shop
 
 INHERITED = 1000
@@ -46,8 +47,7 @@ class Pair:
         server = spawn("earlier", earlier, "serve", old, "--listen=127.0.0.1:6379", f"--replicate={self.leader.peer}")
         self.follow()
         self.follower.ask("current")
-        server.terminate()
-        check(server.wait(PATIENCE) == 0, "the earlier server has failed")
+        check(stop(server, PATIENCE) == 0, "the earlier server has failed")
         self.leader.wipe()
         self.promote()
         for client in self.clients:

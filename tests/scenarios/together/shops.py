@@ -11,7 +11,8 @@ from typing import Any, NamedTuple, TextIO
 
 from checks import PATIENCE, check, guards, soon
 from client import Client
-from machine import Disk, spawn
+from harness.processes import kill, spawn
+from machine import Disk
 
 CUSTOMERS = 4
 
@@ -51,8 +52,7 @@ class Shop:
     def kill(self) -> None:
         check(self.process.poll() is None, f"{self.name} has ended")
         self.is_running = False
-        self.process.kill()
-        self.process.wait(PATIENCE)
+        kill(self.process, PATIENCE)
 
     def wipe(self) -> None:
         shutil.rmtree(self.directory)

@@ -12,7 +12,8 @@ from statistics import median
 from typing import Protocol
 
 from checks import check, say
-from machine import MIB, Disk, Process
+from harness.processes import Process
+from machine import MIB, Disk
 
 # The allowed growth of the median, from the third quarter of the run to the fourth.
 ALLOWED = {"memory, MiB": 16, "descriptors": 16, "threads": 4, "threads of pools": 16, "disk, MiB": 32, "fullest disk, MiB": 32}

@@ -4,9 +4,10 @@ import base64
 import functools
 import http.client
 import json
-import socket
 import ssl
 from typing import Any
+
+from harness.resp import Connection, NoEffect
 
 REDIS, ETCD, SENTINEL, PEERS = 6379, 2379, 26379, 7070
 # Clients have their own address, so they reach both sides of a partition.
@@ -14,42 +15,14 @@ SOURCE = ("127.0.0.1", 0)
 TIMEOUT = 20
 
 
-class NoEffect(OSError):
-    """An error after which the manual promises that the request had no effect."""
-
-
 def password_of(user: str) -> str:
     return f"made-up-password-of-{user}"
 
 
-class Redis:
+class Redis(Connection):
     def __init__(self, host: str, user: str) -> None:
-        self.socket = socket.create_connection((host, REDIS), TIMEOUT, SOURCE)
-        self.replies = self.socket.makefile("rb")
+        super().__init__((host, REDIS), TIMEOUT, SOURCE)
         self.ask("AUTH", user, password_of(user))
-
-    def ask(self, *words: object) -> Any:
-        parts = [str(word).encode() for word in words]
-        self.socket.sendall(b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(it), it) for it in parts))
-        return self.reply()
-
-    def reply(self) -> Any:
-        line = self.replies.readline().decode()
-        if not line.endswith("\r\n"):
-            raise OSError("the connection was closed")
-        kind, text = line[0], line[1:-2]
-        if kind == "-":
-            raise NoEffect(text) if text.startswith("TRYAGAIN") else OSError(text)
-        if kind == "*":
-            return [self.reply() for _ in range(int(text))]
-        if kind != "$":
-            return int(text) if kind == ":" else text
-        if text == "-1":
-            return None
-        value = self.replies.read(int(text) + 2)
-        if len(value) < int(text) + 2:
-            raise OSError("the connection was closed")
-        return value[:-2].decode()
 
 
 @functools.cache

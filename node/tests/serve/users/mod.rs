@@ -1,4 +1,5 @@
-//! Users and their permissions. `.ci/redis-suite` compares their rules and errors with those of Redis.
+//! Users and their permissions.
+//! `tests/applications/redis-suite/run` compares their rules and errors with those of Redis.
 
 mod copies;
 mod every_command;
