@@ -27,6 +27,7 @@ mod put_options;
 mod read_only;
 mod snapshot_costs;
 mod snapshots;
+mod test_targets;
 mod thread_end;
 mod tickets;
 mod transaction_costs;

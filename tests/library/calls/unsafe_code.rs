@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 /// Directories with `unsafe` code. The last one belongs to the benchmarks, not to the product.
 const ALLOWED: [&str; 4] = ["base/io/", "base/index/", "server/ring/", "bench/lmdb/"];
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap()
 }
 
 /// Paths and texts of the workspace's Rust files, and of the documents in its root.
-fn sources() -> Vec<(String, String)> {
+pub fn sources() -> Vec<(String, String)> {
     let root = Path::new(ROOT);
     let mut found = Vec::new();
     let mut dirs: Vec<PathBuf> = vec![root.to_owned()];

@@ -1,0 +1,4 @@
+//! The collections, each beside a model.
+
+mod models;
+mod streams;
