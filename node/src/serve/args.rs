@@ -120,6 +120,9 @@ pub struct ServeArgs {
     /// intervals. A failover takes about 16 times as long
     #[arg(long, env = "SLOTCASK_CLUSTER_HEARTBEAT", value_name = "TIME", default_value = "100ms", value_parser = parse_heartbeat)]
     pub cluster_heartbeat: Duration,
+    /// Time in which an existing cluster can claim an empty founder, up to 1m. Shorten it only in tests [default: 2500ms]
+    #[arg(long, env = "SLOTCASK_CLUSTER_FOUNDING_DELAY", value_name = "TIME", value_parser = parse_founding_delay)]
+    pub cluster_founding_delay: Option<Duration>,
     /// Address and port for Redis Sentinel clients, which ask there for the current leader; open to all without --sentinel-auth
     #[arg(long, env = "SLOTCASK_SENTINEL", value_name = "ADDRESS", value_parser = parse_address)]
     pub sentinel: Option<SocketAddr>,
@@ -287,6 +290,11 @@ fn parse_heartbeat(text: &str) -> Result<Duration, String> {
         10..=500 => Ok(interval),
         _ => Err("a heartbeat interval is between 10ms and 500ms".to_owned()),
     }
+}
+
+fn parse_founding_delay(text: &str) -> Result<Duration, String> {
+    let delay = crate::text::duration::parse(text)?;
+    if delay > Duration::from_secs(60) { Err("at most 1m".to_owned()) } else { Ok(delay) }
 }
 
 /// Parses the size of a member's log, which must have room for some of the largest entries.

@@ -112,6 +112,9 @@ impl Member {
             .timing(args.cluster_heartbeat, 4 * args.cluster_heartbeat);
         let mut options =
             options.store(store).log(RaftLogConfig::default().size_max(args.cluster_log_size));
+        if let Some(delay) = args.cluster_founding_delay {
+            options = options.founding_delay(delay);
+        }
         if let Some(address) = &args.advertise {
             options = options.advertise(address);
         }

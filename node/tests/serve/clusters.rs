@@ -1,7 +1,7 @@
 //! Three members of a cluster. For a long run, use `SLOTCASK_TEST_KILLS=20` and `SLOTCASK_TEST_RESTARTS=20`.
 
 use crate::addresses::free_address;
-use crate::common::{Client, Place, Server, json, run, slotcask, times, wait_for};
+use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, slotcask, times, wait_for};
 use crate::pages::{get, pages_of};
 use crate::relays::Relays;
 use std::sync::Arc;
@@ -85,6 +85,9 @@ impl Trio {
         command.args(["--cluster", &self.members.join(","), "--advertise", &self.members[at]]);
         if let Some(relays) = &self.relays {
             command.args(["--cluster-listen", &relays.addresses[at].1.to_string()]);
+        }
+        if self.servers.is_empty() {
+            command.args(FOUND_AT_ONCE);
         }
         Server::of(command.args(&self.options).arg("--cluster-secret-file").arg(secret))
     }

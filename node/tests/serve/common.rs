@@ -10,6 +10,9 @@ use tempfile::TempDir;
 /// Timeout for events that must occur.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
+/// Options for the first start of a cluster. Restarts, and the test of the tutorial, keep the default delay.
+pub const FOUND_AT_ONCE: [&str; 2] = ["--cluster-founding-delay", "0s"];
+
 /// A server on a free port. It is killed when dropped.
 pub struct Server {
     pub child: Child,
@@ -134,7 +137,7 @@ pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
             return found;
         }
         assert!(start.elapsed() < PATIENCE, "waited too long for {what}");
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(2));
     }
 }
 

@@ -21,7 +21,7 @@ pub fn until(what: &str, mut look: impl FnMut() -> bool) {
     let clock = SystemClock::new();
     while !look() {
         assert!(clock.monotonic() < PATIENCE, "waited too long for {what}");
-        std::thread::yield_now();
+        std::thread::sleep(std::time::Duration::from_millis(1));
     }
 }
 

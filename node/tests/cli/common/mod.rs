@@ -199,7 +199,7 @@ pub fn wait_until(what: &str, mut has_happened: impl FnMut() -> bool) {
     let start = std::time::Instant::now();
     while !has_happened() {
         assert!(start.elapsed() < std::time::Duration::from_secs(60), "still not: {what}");
-        std::thread::yield_now();
+        std::thread::sleep(std::time::Duration::from_millis(1));
     }
 }
 

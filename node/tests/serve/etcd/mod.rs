@@ -97,6 +97,9 @@ impl Servers {
         if self.members.len() > 1 {
             command.args(["--cluster", &self.members.join(","), "--advertise", &self.members[at]]);
             command.arg("--cluster-secret-file").arg(self.place.path("secret"));
+            if self.running.is_empty() {
+                command.args(crate::common::FOUND_AT_ONCE);
+            }
         }
         Process::of(&mut command)
     }

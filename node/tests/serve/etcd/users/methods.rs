@@ -166,9 +166,11 @@ pub async fn try_method(caller: &Caller<'_>, path: &'static str) -> Vec<(Need, V
 }
 
 async fn try_all(members: usize) {
-    let servers = Servers::start(members, quick(members));
+    // On a busy machine, this test outlasts a token with the default life.
+    let options = [quick(members), &["--etcd-auth-token-ttl", "1h"]].concat();
+    let servers = Servers::start(members, &options);
     let first = servers.client(0).await;
-    change(&first, GRANT, LeaseGrantRequest { id: LEASE, ttl: 600 }).await;
+    change(&first, GRANT, LeaseGrantRequest { id: LEASE, ttl: 3600 }).await;
     put(&first, "secret/key", "value", LEASE).await;
     enable(&first).await;
     let root = logged_in(&first, "root").await;
