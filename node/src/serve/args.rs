@@ -293,7 +293,7 @@ fn parse_heartbeat(text: &str) -> Result<Duration, String> {
 }
 
 fn parse_founding_delay(text: &str) -> Result<Duration, String> {
-    let delay = crate::text::duration::parse(text)?;
+    let delay = parse_duration(text)?;
     if delay > Duration::from_secs(60) { Err("at most 1m".to_owned()) } else { Ok(delay) }
 }
 

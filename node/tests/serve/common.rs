@@ -10,7 +10,7 @@ use tempfile::TempDir;
 /// Timeout for events that must occur.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Options for the first start of a cluster. Restarts, and the test of the tutorial, keep the default delay.
+/// Options for members that start together. One that joins running members, and the tutorial, keep the default delay.
 pub const FOUND_AT_ONCE: [&str; 2] = ["--cluster-founding-delay", "0s"];
 
 /// A server on a free port. It is killed when dropped.
