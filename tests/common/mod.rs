@@ -39,6 +39,7 @@ pub fn with_seeds(count: u64, live: impl Fn(u64)) {
     };
     for seed in seeds {
         println!("SLOTCASK_SEED={seed}");
+        crate::planted::begin_case();
         live(seed);
     }
 }

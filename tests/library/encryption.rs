@@ -1,6 +1,7 @@
 //! Encrypted stores. `base/crypt/` tests the files, and the explorer's `--encrypted` the crashes.
 
 use crate::common::{ENCRYPTED, ROOT, b, picture, picture_of_dir, tiny, world};
+use crate::planted;
 use slotcask::tools::{self, Severity};
 use slotcask::{CaskOptions, EncryptionKeys, Error, Options, Store, TableOptions};
 use slotcask_io::SimDisk;
@@ -88,14 +89,10 @@ fn a_store_and_its_backup_hide_their_rows_and_convert_both_ways() {
     }
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn a_planted_plain_backup_is_caught() {
-    crate::alone::alone(|| {
-        slotcask_format::mutants::pick(Some("backup_in_plain"));
-        let test = a_store_and_its_backup_hide_their_rows_and_convert_both_ways;
-        assert!(std::panic::catch_unwind(test).is_err());
-    });
+planted::searches! {
+    a_store_and_its_backup_hide_their_rows_and_convert_both_ways {
+        "backup_in_plain" => "files_with_marker(dir.path())",
+    }
 }
 
 #[test]

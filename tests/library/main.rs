@@ -4,6 +4,8 @@
 mod alone;
 #[path = "../common/mod.rs"]
 mod common;
+#[path = "../common/planted.rs"]
+mod planted;
 #[path = "../common/skip.rs"]
 mod skip;
 
@@ -20,3 +22,4 @@ mod models;
 #[cfg(all(feature = "archive", feature = "replication"))]
 mod pairs;
 mod processes;
+mod searches;

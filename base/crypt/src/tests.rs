@@ -1,5 +1,10 @@
 //! Tests on the simulated disk. Each planted bug names the test that must reveal it.
 
+#[path = "../../../tests/common/alone.rs"]
+mod alone;
+#[path = "../../../tests/common/planted.rs"]
+mod planted;
+
 mod cipher;
 mod crashes;
 mod files;
@@ -77,31 +82,34 @@ fn losses(disk: &SimDisk) -> impl Iterator<Item = SimDisk> {
     plans.into_iter().chain((0..150).map(CrashPlan::random)).map(|mut plan| disk.crash(&mut plan))
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn every_planted_bug_is_caught() {
-    use slotcask_format::mutants::{ENCRYPTION, pick};
-    for (name, what) in ENCRYPTION {
-        let test: fn() = match *name {
-            "header_not_synced" | "torn_header_is_damage" => {
-                crashes::a_new_file_opens_after_any_power_loss
-            }
-            "trust_found_header" => crashes::the_file_of_a_killed_process_is_reused_safely,
-            "lend_without_header" => files::the_reserve_makes_room_for_a_new_file,
-            "rewrap_without_sync" | "rewrap_fixed_order" => {
-                rotation::no_crash_of_a_rotation_loses_a_file
-            }
-            "zeros_decrypted" => files::reserved_space_reads_as_zeros_and_written_zeros_are_hidden,
-            "piece_decrypted_twice" => files::pieces_arrive_decrypted,
-            "stat_shows_header" => files::sizes_exclude_the_header,
-            "one_header" => files::one_copy_of_the_header_is_enough,
-            "same_file_key" => files::equal_files_have_no_ciphertext_in_common,
-            "backup_in_plain" => continue,
-            _ => panic!("no test is meant to reveal {name}"),
-        };
-        pick(Some(name));
-        let is_missed = std::panic::catch_unwind(test).is_ok();
-        pick(None);
-        assert!(!is_missed, "{name}: {what}");
+planted::searches! {
+    crashes::a_new_file_opens_after_any_power_loss {
+        "header_not_synced" => "KeyDamaged",
+        "torn_header_is_damage" => "KeyDamaged",
+    }
+    crashes::the_file_of_a_killed_process_is_reused_safely {
+        "trust_found_header" => "KeyDamaged",
+    }
+    rotation::no_crash_of_a_rotation_loses_a_file {
+        "rewrap_without_sync" => "readable(disk, &[2, 1])",
+        "rewrap_fixed_order" => "readable(disk, &[2, 1])",
+    }
+    files::the_reserve_makes_room_for_a_new_file {
+        "lend_without_header" => "DiskFull",
+    }
+    files::reserved_space_reads_as_zeros_and_written_zeros_are_hidden {
+        "zeros_decrypted" => "== expected",
+    }
+    files::pieces_arrive_decrypted {
+        "piece_decrypted_twice" => "there[..] ==",
+    }
+    files::sizes_exclude_the_header {
+        "stat_shows_header" => "sizes()",
+    }
+    files::one_copy_of_the_header_is_enough {
+        "one_header" => "KeyDamaged",
+    }
+    files::equal_files_have_no_ciphertext_in_common {
+        "same_file_key" => "all.chunks(16)",
     }
 }

@@ -2,6 +2,8 @@
 
 #[path = "../../../raft/tests/raft/clusters/addresses.rs"]
 mod addresses;
+#[path = "../../../tests/common/alone.rs"]
+mod alone;
 mod answer_memory;
 mod archives;
 mod backups;
@@ -42,6 +44,8 @@ mod options;
 mod pages;
 mod pairs;
 mod pipelines;
+#[path = "../../../tests/common/planted.rs"]
+mod planted;
 mod ports;
 mod power_cuts;
 mod promotion;

@@ -4,6 +4,7 @@
 //! For a long run, use `SLOTCASK_TEST_CUTS=100000` and several values of `SLOTCASK_SEED`.
 
 use crate::common::{parse_answer, times, wait_for};
+use crate::planted;
 use slotcask::watch::Watch;
 use slotcask::{Durability, Options, Store};
 use slotcask_io::sim::{CrashPlan, env_of};
@@ -178,6 +179,7 @@ fn explore(seed: u64, cuts_max: usize) -> Result<(), String> {
     disk.unwatch();
     let mut interrupted = 0;
     for at in 0..cuts_max.min(cuts.len()) {
+        planted::begin_case();
         let (fork, state) = cuts.swap_remove(random.below(cuts.len()));
         let store = open(&fork.crash(&mut CrashPlan::random(seed + at as u64)));
         let (report, command) = (check(&store), format!("seed {seed}, {:.40}", steps[state][0]));
@@ -215,13 +217,9 @@ fn collections_are_whole_after_every_cut() {
     assert_eq!(explore(times("SLOTCASK_SEED", 1) as u64, times("SLOTCASK_TEST_CUTS", 150)), Ok(()));
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn planted_bugs_of_collections_are_found() {
-    for (name, _) in slotcask_format::mutants::COLLECTIONS {
-        slotcask_format::mutants::pick(Some(name));
-        let found = (1..=5).find_map(|seed| explore(seed, 300).err());
-        slotcask_format::mutants::pick(None);
-        assert!(found.is_some(), "{name}");
+planted::searches! {
+    collections_are_whole_after_every_cut {
+        "build_without_owner" => "Orphans",
+        "sweep_owner_first" => "Orphans",
     }
 }

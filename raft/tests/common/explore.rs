@@ -26,9 +26,15 @@ pub struct Tally {
 /// # Errors
 /// The first violation, with instructions to reproduce it.
 pub fn explore(seed: u64, states: u64) -> Result<Tally, String> {
+    explore_with(seed, states, || ())
+}
+
+/// Like [`explore`], and calls `before_life` before each life.
+pub fn explore_with(seed: u64, states: u64, before_life: fn()) -> Result<Tally, String> {
     let mut seen = HashSet::new();
     let mut tally = Tally::default();
     while tally.states < states {
+        before_life();
         let seed = seed + tally.lives;
         life(seed, &mut seen, &mut tally).map_err(|what| format!("life {seed}: {what}"))?;
         tally.lives += 1;

@@ -251,13 +251,3 @@ fn install(to: &Handled) -> std::result::Result<Applied, String> {
     let received = to.finish_receiving().map_err(text)?;
     to.install(&received).map_err(text)
 }
-
-/// Runs all scenarios, to check that they find planted bugs.
-pub fn scenarios() -> std::result::Result<(), String> {
-    twice(&fresh().1)?;
-    let (_one, from) = fresh();
-    let (_two, to) = fresh();
-    from.apply_chunk(&commands(4, 60)).map_err(|error| error.to_string())?;
-    transfer(&from, &to)?;
-    (1..4).try_for_each(replay_after_power_loss)
-}

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 #[test]
-fn entries_that_are_given_again_change_nothing() {
+pub fn entries_that_are_given_again_change_nothing() {
     let (disk, handler) = fresh();
     twice(&handler).unwrap();
     // Entries after a gap are refused.
@@ -25,12 +25,15 @@ fn entries_that_are_given_again_change_nothing() {
 }
 
 #[test]
-fn a_store_is_the_same_everywhere_whenever_the_power_went() {
-    replay_after_power_loss(11).unwrap();
+pub fn a_store_is_the_same_everywhere_whenever_the_power_went() {
+    for seed in [1, 2, 3, 11] {
+        crate::planted::begin_case();
+        replay_after_power_loss(seed).unwrap();
+    }
 }
 
 #[test]
-fn a_snapshot_is_taken_in_and_takes_the_place_of_the_store() {
+pub fn a_snapshot_is_taken_in_and_takes_the_place_of_the_store() {
     let ((_one, from), (two, to)) = (fresh(), fresh());
     let entries = commands(4, 60);
     from.apply_chunk(&entries).unwrap();

@@ -4,6 +4,8 @@
 mod alone;
 #[path = "../common/mod.rs"]
 mod common;
+#[path = "../../../tests/common/planted.rs"]
+mod planted;
 
 #[cfg(feature = "cluster")]
 mod clusters;

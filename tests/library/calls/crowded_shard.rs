@@ -1,6 +1,7 @@
 //! Several threads write to one shard, so that the holder of the lock applies the puts of the others.
 
 use crate::common::{ROOT, b, tiny, world};
+use crate::planted;
 use slotcask::{CaskOptions, Durability, Error, Expiry, Store, TableOptions, WriteOptions};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind};
 use std::sync::Barrier;
@@ -35,6 +36,7 @@ fn crowd(store: &Store, rounds: u64, put: impl Fn(u64) + Sync) {
         });
         let threads: Vec<_> = threads.collect();
         for round in 0..rounds {
+            planted::begin_case();
             let mut is_first = true;
             let hold = |_: Option<&[u8]>| {
                 if std::mem::take(&mut is_first) {
@@ -51,7 +53,8 @@ fn crowd(store: &Store, rounds: u64, put: impl Fn(u64) + Sync) {
     assert_eq!(failed, 0);
 }
 
-fn each_put_once() {
+#[test]
+fn each_put_is_applied_once_and_visible_when_it_returns() {
     const ROUNDS: u64 = 30;
     let store = store();
     let fixed = store.create_table("fixed", TableOptions::fixed(8, 8).deadlines(true)).unwrap();
@@ -76,11 +79,6 @@ fn each_put_once() {
         assert_eq!(expiry.unwrap() != Some(Expiry::Never), expires);
     });
     assert_eq!(store.stats().unwrap().shards[0].puts, ROUNDS * (THREADS + 1));
-}
-
-#[test]
-fn each_put_is_applied_once_and_visible_when_it_returns() {
-    each_put_once();
 }
 
 #[test]
@@ -144,20 +142,12 @@ fn writers_at_full_speed_read_their_own_puts() {
     assert_eq!(store.stats().unwrap().shards[0].puts, 60_000);
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn every_planted_bug_of_posts_is_caught() {
-    crate::alone::alone(|| {
-        let tests: [(&str, fn()); 3] = [
-            ("post_loses_expiry", each_put_once),
-            ("post_is_applied_twice", each_put_once),
-            ("post_ignores_clear", no_writer_applies_a_put_to_a_table_whose_clear_was_interrupted),
-        ];
-        for (bug, test) in tests {
-            slotcask_format::mutants::pick(Some(bug));
-            let caught = std::panic::catch_unwind(test);
-            slotcask_format::mutants::pick(None);
-            assert!(caught.is_err(), "{bug} was missed");
-        }
-    });
+planted::searches! {
+    each_put_is_applied_once_and_visible_when_it_returns {
+        "post_loses_expiry" => "Expiry::Never",
+        "post_is_applied_twice" => ".puts",
+    }
+    no_writer_applies_a_put_to_a_table_whose_clear_was_interrupted {
+        "post_ignores_clear" => "cleared.put(",
+    }
 }

@@ -2,6 +2,7 @@
 //! describe a mistake that other implementations of time to live make.
 
 use crate::common::{ROOT, assert_says, b, crash, files_named, tiny};
+use crate::planted;
 use slotcask::changes::{Action, Next};
 use slotcask::{
     CaskOptions, CaskTable, Error, Expiry, LeaseId, Options, Store, Table, TableOptions,
@@ -462,33 +463,30 @@ fn a_deadline_that_would_name_a_lease_stays_a_deadline() {
     assert!(world.are_there(id));
 }
 
-/// Needs a separate build: see `docs/internals/TESTING.md`.
-#[cfg(slotcask_mutants)]
-#[test]
-fn planted_bugs_are_caught() {
-    use slotcask_format::mutants::{LEASE, pick};
-    crate::alone::alone(|| {
-        let scenarios: &[fn()] = &[
-            a_lease_lives_as_long_as_it_is_renewed_and_takes_its_keys_with_it,
-            a_restart_gives_a_lease_its_whole_time_and_no_key_outlives_it,
-            a_key_that_is_put_again_while_its_lease_ends_stays,
-            a_clock_that_is_set_ends_no_lease_and_keeps_none_alive,
-            a_lease_whose_time_has_passed_is_over_before_anybody_looks,
-            a_lease_is_not_taken_while_a_value_is_being_attached_to_it,
-            a_value_that_had_a_time_to_live_goes_with_the_lease_that_it_has_now,
-            all_keys_of_a_shard_go_in_one_batch_and_survive_merges_and_checkpoints_until_then,
-        ];
-        let fails = |scenario: &fn()| std::panic::catch_unwind(*scenario).is_err();
-        assert!(!scenarios.iter().any(fails), "a scenario fails without a planted bug");
-        let mut missed = Vec::new();
-        for (name, breaks) in LEASE {
-            pick(Some(name));
-            if !scenarios.iter().any(fails) {
-                missed.push((name, breaks));
-            }
-        }
-        pick(None);
-        println!("caught {} of {} planted", LEASE.len() - missed.len(), LEASE.len());
-        assert!(missed.is_empty(), "{missed:?}");
-    });
+planted::searches! {
+    a_lease_lives_as_long_as_it_is_renewed_and_takes_its_keys_with_it {
+        "lease_renewal_forgotten" => "there is no lease 1",
+    }
+    a_restart_gives_a_lease_its_whole_time_and_no_key_outlives_it {
+        "lease_row_stays" => "left: [Lease {",
+        "lease_loses_time" => "assert!(world.are_there(id)",
+    }
+    a_key_that_is_put_again_while_its_lease_ends_stays {
+        "lease_removes_blindly" => "world.cask.get(b(1))",
+    }
+    a_clock_that_is_set_ends_no_lease_and_keeps_none_alive {
+        "lease_ends_by_wall_clock" => "assert!(world.are_there(id)",
+    }
+    a_lease_whose_time_has_passed_is_over_before_anybody_looks {
+        "lease_revives" => "result.unwrap_err()",
+    }
+    a_lease_is_not_taken_while_a_value_is_being_attached_to_it {
+        "lease_ignores_pins" => "left: ([Ended {",
+    }
+    a_value_that_had_a_time_to_live_goes_with_the_lease_that_it_has_now {
+        "lease_slot_not_listed" => "one key of 1 is there",
+    }
+    all_keys_of_a_shard_go_in_one_batch_and_survive_merges_and_checkpoints_until_then {
+        "lease_unknown_to_shard" => "world.cask.iter().count()",
+    }
 }

@@ -1,8 +1,8 @@
 //! Transactions on one shard are serializable, atomic and durable. A checker verifies histories of real threads over 6
-//! keys and their ranges. Other tests force single conflicts, or cut the power at every disk call. A build with
-//! `--cfg slotcask_mutants` enables planted bugs one at a time, and the tests must find each.
+//! keys and their ranges. Other tests force single conflicts, or cut the power at every disk call.
 
 use crate::common::{ROOT, store, tiny};
+use crate::planted;
 use slotcask::{
     Batch, CaskOptions, Durability, Error, Map, Options, Store, Table, TableOptions, WriteOptions,
 };
@@ -167,14 +167,19 @@ impl Tables {
     }
 }
 
+#[test]
 fn threads_are_serializable() {
-    assert!(
-        is_serializable(&histories(false)),
-        "no order of the transactions explains what they saw"
-    );
+    for _ in 0..4 {
+        planted::begin_case();
+        assert!(
+            is_serializable(&histories(false)),
+            "no order of the transactions explains what they saw"
+        );
+    }
 }
 
 /// Tests the checker itself: it must notice range reads that bypass the transaction.
+#[test]
 fn ranges_that_are_not_compared_are_found() {
     assert!((0..20).any(|_| !is_serializable(&histories(true))), "the checker saw nothing wrong");
 }
@@ -190,7 +195,7 @@ fn histories(past: bool) -> Vec<Vec<Done>> {
         let (mut random, mut history) = (seed, Vec::new());
         for n in 0..1500 {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(2 * seed + 1);
-            let (mut steps, called) = (Vec::new(), tick());
+            let (mut steps, mut has_paused, called) = (Vec::new(), false, tick());
             let ran = tables.store.transact(|tx| {
                 steps.clear();
                 let mut bits = random >> 32;
@@ -216,6 +221,10 @@ fn histories(past: bool) -> Vec<Vec<Done>> {
                         }
                     }
                 }
+                if n % 8 == 0 && !std::mem::replace(&mut has_paused, true) {
+                    // Other threads commit meanwhile, even if all share one processor.
+                    std::thread::sleep(Duration::from_micros(50));
+                }
                 Ok(())
             });
             ran.unwrap();
@@ -235,29 +244,34 @@ fn histories(past: bool) -> Vec<Vec<Done>> {
 }
 
 /// Increments are not lost if other writers change the value between read and write.
+#[test]
 fn no_update_is_lost() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options::new().shards(1).log_size(16 << 20).durability(Durability::Buffered);
     let tables = Tables::new(options.open(dir.path()).unwrap()).unwrap();
-    std::thread::scope(|scope| {
-        for _ in 0..4 {
-            scope.spawn(|| {
-                for _ in 0..10_000 {
-                    let count = |tx: &slotcask::Transaction| {
-                        let count = tables.get(tx, 0)?.unwrap_or(0);
-                        tables.set(tx, 0, Some(count + 1))
-                    };
-                    tables.store.transact(count).unwrap();
-                }
-            });
-        }
-    });
-    let count = tables.store.transact(|tx| tables.get(tx, 0)).unwrap();
-    assert_eq!(count, Some(40_000));
+    for round in 1..=20 {
+        planted::begin_case();
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| {
+                    for _ in 0..1000 {
+                        let count = |tx: &slotcask::Transaction| {
+                            let count = tables.get(tx, 0)?.unwrap_or(0);
+                            tables.set(tx, 0, Some(count + 1))
+                        };
+                        tables.store.transact(count).unwrap();
+                    }
+                });
+            }
+        });
+        let count = tables.store.transact(|tx| tables.get(tx, 0)).unwrap();
+        assert_eq!(count, Some(round * 4000));
+    }
 }
 
 /// If another thread changes a value between a transaction's read and its commit, the closure runs again and sees the
 /// change.
+#[test]
 fn a_change_runs_it_again() {
     let (store, _disk) = store(1, 1);
     let tables = Tables::new(store).unwrap();
@@ -281,6 +295,7 @@ fn a_change_runs_it_again() {
 }
 
 /// A new key in a range that was read also reruns the closure. A new key after the pairs that were read does not.
+#[test]
 fn a_new_key_in_a_range_runs_it_again() {
     let (store, _disk) = store(2, 1);
     let tables = Tables::new(store).unwrap();
@@ -309,6 +324,7 @@ fn a_new_key_in_a_range_runs_it_again() {
 
 /// All reads of one run belong to the same state. Otherwise a read returns a conflict before the closure can act on its
 /// results.
+#[test]
 fn a_closure_sees_one_state() {
     let (store, _disk) = store(3, 1);
     let tables = Tables::new(store).unwrap();
@@ -332,6 +348,7 @@ fn a_closure_sees_one_state() {
     assert_eq!((sum.unwrap(), runs), (Some(2), 2));
 }
 
+#[test]
 fn it_reads_what_it_wrote() {
     let (store, _disk) = store(4, 1);
     let tables = Tables::new(store).unwrap();
@@ -378,6 +395,7 @@ fn transfer(disk: &SimDisk, acknowledged: &mut Option<u64>) -> slotcask::Result<
     Ok(())
 }
 
+#[test]
 fn a_power_failure_leaves_all_or_nothing() {
     let whole = SimDisk::new(SimOptions::default());
     transfer(&whole, &mut None).unwrap();
@@ -408,6 +426,7 @@ fn a_power_failure_leaves_all_or_nothing() {
 }
 
 /// Evaluation and commit as separate steps. A commit after a conflict writes nothing.
+#[test]
 fn a_late_commit_is_refused() {
     let (store, _disk) = store(5, 1);
     let tables = Tables::new(store.clone()).unwrap();
@@ -434,6 +453,7 @@ fn a_late_commit_is_refused() {
 }
 
 /// No value expires between two reads of one run.
+#[test]
 fn a_closure_has_one_time() {
     let clock = Arc::new(SimClock::new());
     let env = Env { clock: clock.clone(), ..env_of(1, &SimDisk::new(SimOptions::default())) };
@@ -454,6 +474,7 @@ fn a_closure_has_one_time() {
 
 /// A long transaction no longer compares its earlier reads. It still notices each kind of change to them, at its next
 /// read or at its commit, and no other change.
+#[test]
 fn a_long_transaction_notices_what_changes_its_reads() {
     fn check<V: slotcask::Value + Default + slotcask::AsValue<V>>() {
         // The log is large, because a merge that moves a record may also run the closure again.
@@ -508,52 +529,36 @@ fn a_long_transaction_notices_what_changes_its_reads() {
     check::<String>();
 }
 
-const CHECKS: [(&str, fn()); 12] = [
-    ("a_closure_has_one_time", a_closure_has_one_time),
-    (
-        "a_long_transaction_notices_what_changes_its_reads",
-        a_long_transaction_notices_what_changes_its_reads,
-    ),
-    ("a_late_commit_is_refused", a_late_commit_is_refused),
-    ("a_change_runs_it_again", a_change_runs_it_again),
-    ("a_new_key_in_a_range_runs_it_again", a_new_key_in_a_range_runs_it_again),
-    ("a_closure_sees_one_state", a_closure_sees_one_state),
-    ("it_reads_what_it_wrote", it_reads_what_it_wrote),
-    ("a_power_failure_leaves_all_or_nothing", a_power_failure_leaves_all_or_nothing),
-    ("no_update_is_lost", no_update_is_lost),
-    ("threads_are_serializable", threads_are_serializable),
-    ("ranges_that_are_not_compared_are_found", ranges_that_are_not_compared_are_found),
-    ("the_checker_refuses_what_it_must", the_checker_refuses_what_it_must),
-];
-
-#[test]
-fn every_check_passes() {
-    for (name, check) in CHECKS {
-        println!("{name}");
-        check();
+planted::searches! {
+    a_change_runs_it_again {
+        "transact_trusts_reads" => "seen, [before, between]",
+        "transact_compares_presence" => "seen, [before, between]",
+        "transact_forgets_missing" => "seen, [before, between]",
+    }
+    a_new_key_in_a_range_runs_it_again {
+        "transact_forgets_ranges" => "seen.len(), runs",
+    }
+    threads_are_serializable {
+        "transact_forgets_ranges" => "no order of the transactions",
+    }
+    no_update_is_lost {
+        "transact_compares_early" => "assert_eq!(count,",
+    }
+    a_closure_has_one_time {
+        "transact_time_runs" => "left: (None, None)",
+    }
+    a_long_transaction_notices_what_changes_its_reads {
+        "transact_read_set_forgets_ranges" => "change 2",
+    }
+    it_reads_what_it_wrote {
+        "transact_reads_past_writes" => "tx.get(&tables.map, &1)",
+    }
+    a_power_failure_leaves_all_or_nothing {
+        "transact_answers_early" => "cut at",
     }
 }
 
-#[cfg(slotcask_mutants)]
 #[test]
-fn every_planted_bug_is_caught() {
-    use slotcask_format::mutants::{TRANSACT, pick};
-    crate::alone::alone(|| {
-        for (bug, breaks) in TRANSACT {
-            pick(Some(bug));
-            let caught = CHECKS.iter().find(|(_, check)| std::panic::catch_unwind(check).is_err());
-            pick(None);
-            println!("{bug}: {}", caught.map_or("missed", |(name, _)| name));
-            assert!(caught.is_some(), "{bug} was missed: {breaks}");
-        }
-        // The histories alone must reveal phantom reads.
-        pick(Some("transact_forgets_ranges"));
-        let caught = (0..20).any(|_| !is_serializable(&histories(false)));
-        pick(None);
-        assert!(caught, "keys that came into a range were missed");
-    });
-}
-
 fn the_checker_refuses_what_it_must() {
     use Step::{Range, Read, Write};
     let done = |called, returned, steps: &[Step]| Done { called, returned, steps: steps.to_vec() };

@@ -1,11 +1,11 @@
 //! Tests of the pages of ordered cask tables. Random workloads with tiny memory limits compare gets, ranges and
 //! snapshots with a `BTreeMap`, while rows are put, deleted, expired, evicted and merged. Threads read rows while a
-//! writer splits, packs and evicts their pages. A build with `--cfg slotcask_mutants` enables planted bugs one at a
-//! time, and these tests must find each.
+//! writer splits, packs and evicts their pages.
 //!
 //! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
 use crate::common::{ROOT, Random, seed_count, tiny, with_seeds};
+use crate::planted;
 use slotcask::{
     CaskOptions, CaskTable, Durability, Options, OrderedTable, Range, Snapshot, Store, WriteOptions,
 };
@@ -274,7 +274,8 @@ fn numbered(number: u64) -> [u8; 8] {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes()
 }
 
-fn open_large_values() {
+#[test]
+fn an_opening_reads_only_the_keys_of_large_values() {
     let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::new(SimClock::new()));
     let open = |disk: &SimDisk| {
         let env = Env { clock: clock.clone(), ..env_of(1, disk) };
@@ -315,13 +316,9 @@ fn open_large_values() {
     assert!(matches!(open(&damaged(b"key 020")), Err(slotcask::Error::Corrupt { .. })));
 }
 
-#[test]
-fn an_opening_reads_only_the_keys_of_large_values() {
-    open_large_values();
-}
-
 /// Eviction removes rows by hash, so evicted rows stay in the table's pages for a while.
-fn evict_rows() {
+#[test]
+fn evicted_rows_are_gone_from_gets_and_ranges() {
     let disk = SimDisk::new(SimOptions::default());
     let store = options(1, 4 << 20).open_in(env_of(1, &disk), ROOT).unwrap();
     let table = store.create_cask("c", &ordered().rows_max(100)).unwrap();
@@ -334,11 +331,6 @@ fn evict_rows() {
     let found = (0..1000).filter(|number| table.contains(numbered(*number)).unwrap());
     assert_eq!(found.count(), left.len());
     assert_eq!(table.delete_prefix([]).unwrap(), left.len() as u64);
-}
-
-#[test]
-fn evicted_rows_are_gone_from_gets_and_ranges() {
-    evict_rows();
 }
 
 /// A writer increments counters in some rows, and puts and deletes other rows between them. Readers must always find
@@ -409,24 +401,54 @@ fn readers_find_their_rows_while_pages_change() {
     race(12_000);
 }
 
-#[cfg(slotcask_mutants)]
+/// While a get reads a value from disk, the value is replaced, and the new one is evicted too.
 #[test]
-fn every_planted_bug_is_caught() {
-    use slotcask_format::mutants::{PAGES, pick};
-    crate::alone::alone(|| {
-        for (bug, breaks) in PAGES {
-            pick(Some(bug));
-            let caught = std::panic::catch_unwind(|| match *bug {
-                "page_return_ignores_location" => (0..50).for_each(|round| race(12_000 + round)),
-                "page_trusts_stale_row" => evict_rows(),
-                "head_trusts_key" => open_large_values(),
-                _ => live(LIVES),
-            });
-            pick(None);
-            assert!(caught.is_err(), "{bug} was missed: {breaks}");
-            println!("caught {bug}");
+fn a_value_that_is_replaced_during_its_read_does_not_return() {
+    let disk = SimDisk::new(SimOptions::default());
+    let (store, table) = open(&disk, options(1, 8 << 10));
+    let writer = table.clone();
+    let put_and_evict = move |value: &str| {
+        writer.put("key", value).unwrap();
+        for number in 0..500 {
+            writer.put(numbered(number), [7; 100]).unwrap();
+            if number % 50 == 49 {
+                store.sync().unwrap();
+            }
         }
-    });
+    };
+    for _ in 0..4 {
+        planted::begin_case();
+        put_and_evict("old");
+        let replace = put_and_evict.clone();
+        disk.pause_at(disk.calls(), move || replace("new"));
+        table.get("key").unwrap().unwrap();
+        assert!(!disk.unpause(), "nothing was read");
+        assert_eq!(table.get("key").unwrap().unwrap(), b"new", "the old value has returned");
+    }
+}
+
+planted::searches! {
+    pages_are_as_a_map {
+        "page_prefix_stays" => "table.pop_first()",
+        "page_move_loses_expiry" => "a limit of keys",
+        "page_evicted_reads_empty" => "range().take(count)",
+        "page_pack_keeps_separator" => "range().take(count)",
+        "page_copy_ignores_changes" => "Some(&value), self.rows.get(&key)",
+        "page_snapshot_ignores_sequence" => "range().take(count)",
+        "group_stays_on_page" => "range().take(count)",
+        "run_ignores_snapshots" => "range().take(count)",
+        "pop_takes_expired" => "table.pop_first()",
+        "merge_loses_last_run" => "the file is not there",
+    }
+    a_value_that_is_replaced_during_its_read_does_not_return {
+        "page_return_ignores_location" => "the old value has returned",
+    }
+    evicted_rows_are_gone_from_gets_and_ranges {
+        "page_trusts_stale_row" => "table.scan()",
+    }
+    an_opening_reads_only_the_keys_of_large_values {
+        "head_trusts_key" => "key 020",
+    }
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Tests of sorted files, which merges and `CaskTable::load` write for ordered tables. Tables are compared with a
-//! `BTreeMap`. They have no value cache, so every value comes from a file. A build with `--cfg slotcask_mutants`
-//! enables planted bugs one at a time, and these tests must find each.
+//! `BTreeMap`. They have no value cache, so every value comes from a file.
 
 mod counted;
 mod crashes;
@@ -10,6 +9,7 @@ mod merges;
 mod readers;
 
 use crate::common::{ROOT, Random, tiny};
+use crate::planted;
 use slotcask::{CaskOptions, CaskTable, Durability, Options, Store, tools};
 use slotcask_io::sim::{SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
@@ -216,32 +216,40 @@ impl World {
     }
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn every_planted_bug_is_caught() {
-    use slotcask_format::mutants::{SORTED, pick};
-    crate::alone::alone(|| {
-        for (bug, breaks) in SORTED {
-            let test: fn() = match *bug {
-                "believe_block" => damage::a_damaged_block_fails_only_its_own_rows,
-                "block_seed_without_offset" => damage::a_block_at_another_offset_is_refused,
-                "keys_used_before_verified" => damage::a_damaged_key_list_loses_no_row,
-                "merge_loses_sorted_file" => merges::a_merge_sorts_former_segments,
-                "load_skips_directory_sync" | "load_not_redone" => {
-                    crashes::a_power_cut_at_any_step_of_a_load_keeps_old_or_new_values
-                }
-                "load_ignores_writes" => loads::a_write_between_plan_and_commit_keeps_its_order,
-                "load_ignores_snapshots" => readers::a_snapshot_does_not_see_a_load,
-                "load_keeps_history" => readers::a_watch_cannot_resume_from_before_a_load,
-                "load_owes_no_sequences" => readers::a_backup_can_have_more_rows_than_sequences,
-                "load_is_durable_early" => crashes::a_durable_read_waits_for_the_load_record,
-                _ => loads::loaded_rows_replace_older_ones,
-            };
-            pick(Some(bug));
-            let caught = std::panic::catch_unwind(test);
-            pick(None);
-            assert!(caught.is_err(), "{bug} was missed: {breaks}");
-            println!("caught {bug}");
-        }
-    });
+planted::searches! {
+    damage::a_damaged_block_fails_only_its_own_rows {
+        "believe_block" => "!checked.is_sound()",
+    }
+    damage::a_block_at_another_offset_is_refused {
+        "block_seed_without_offset" => "!checked.is_sound()",
+    }
+    damage::a_damaged_key_list_loses_no_row {
+        "keys_used_before_verified" => "checksum of the block of rows",
+    }
+    merges::a_merge_sorts_former_segments {
+        "merge_loses_sorted_file" => "0 bytes for",
+    }
+    crashes::a_power_cut_at_any_step_of_a_load_keeps_old_or_new_values {
+        "load_skips_directory_sync" => "severity: Damage",
+        "load_not_redone" => "no cut fell between two files",
+    }
+    crashes::a_durable_read_waits_for_the_load_record {
+        "load_is_durable_early" => "assert_eq!(after_crash,",
+    }
+    loads::a_write_between_plan_and_commit_keeps_its_order {
+        "load_ignores_writes" => "the version went back",
+    }
+    loads::loaded_rows_replace_older_ones {
+        "key_list_names_next_row" => "get row:",
+        "load_not_listed" => "rows of an iteration",
+    }
+    readers::a_snapshot_does_not_see_a_load {
+        "load_ignores_snapshots" => "view.scan()",
+    }
+    readers::a_watch_cannot_resume_from_before_a_load {
+        "load_keeps_history" => "resume(store, table, &before).is_none()",
+    }
+    readers::a_backup_can_have_more_rows_than_sequences {
+        "load_owes_no_sequences" => "live records, but has used only",
+    }
 }

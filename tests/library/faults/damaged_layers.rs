@@ -1,5 +1,6 @@
 //! `check`, `repair` and `salvage` with large tables, whole and damaged.
 
+use crate::planted;
 use slotcask::tools::{Finding, SalvageReport, check, repair, salvage};
 use slotcask::{LargeOptions, LargeTable, Options, Store, WriteOptions};
 use slotcask_io::sim::env_of;
@@ -95,15 +96,10 @@ fn check_reads_every_layer_file() {
     }
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn the_planted_bug_of_check_is_caught() {
-    crate::alone::alone(|| {
-        slotcask_format::mutants::pick(Some("check_skips_layers"));
-        let caught = std::panic::catch_unwind(check_reads_every_layer_file);
-        slotcask_format::mutants::pick(None);
-        assert!(caught.is_err(), "check_skips_layers was missed");
-    });
+planted::searches! {
+    check_reads_every_layer_file {
+        "check_skips_layers" => "found.len() == 1",
+    }
 }
 
 #[test]

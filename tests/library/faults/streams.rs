@@ -2,6 +2,7 @@
 //! middle of a merge. The usual flush has 4 KiB here, and that of a stream 32 KiB.
 
 use crate::common::{ROOT, b, crash_keeping_all, files_named, tiny};
+use crate::planted;
 use slotcask::{
     CaskOptions, CaskTable, Durability, Error, Options, Result, Store, Table, TableOptions,
     WriteOptions,
@@ -124,7 +125,8 @@ fn with_threads(disk: &SimDisk) -> Tables {
     Tables::open(options().background(true).flush_interval(Duration::from_millis(20)), env).unwrap()
 }
 
-fn lose_power_everywhere() {
+#[test]
+fn a_power_loss_at_any_call_keeps_the_first_writes() {
     let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::new(SimClock::new()));
     let tables = with_clock(&disk, &clock);
     let (durable, cuts) = (Arc::new(AtomicU64::new(0)), Arc::new(Mutex::new(Vec::new())));
@@ -152,11 +154,6 @@ fn lose_power_everywhere() {
         image.inject(full.on_path("spare"));
         assert!(Tables::open(options(), env_of(2, &image)).unwrap().count() >= *durable, "{seed}");
     }
-}
-
-#[test]
-fn a_power_loss_at_any_call_keeps_the_first_writes() {
-    lose_power_everywhere();
 }
 
 #[test]
@@ -222,10 +219,13 @@ fn a_stream_takes_no_space_on_a_small_disk() {
     assert!(streamed >= plain * 9 / 10, "{streamed} rows instead of {plain}");
 }
 
-fn end_of_stream_becomes_durable(patience: Duration) {
+#[test]
+fn the_end_of_a_stream_is_flushed_without_a_sync() {
+    let patience = planted::patience(PATIENCE);
     let disk = SimDisk::new(SimOptions::default());
     let tables = with_threads(&disk);
-    for round in 0..5 {
+    for round in 0..20 {
+        planted::begin_case();
         (0..1000).for_each(|n| tables.plain.put(b(n), value(n)).unwrap());
         let ticket = tables.plain.write("last", b(round)).unwrap();
         let is_durable = |_| {
@@ -234,11 +234,6 @@ fn end_of_stream_becomes_durable(patience: Duration) {
         };
         assert!((0..patience.as_millis()).any(is_durable), "the last write is never flushed");
     }
-}
-
-#[test]
-fn the_end_of_a_stream_is_flushed_without_a_sync() {
-    end_of_stream_becomes_durable(PATIENCE);
 }
 
 /// A clock that delays the flusher, and so each flush that it writes.
@@ -262,7 +257,9 @@ impl Clock for Slow {
     }
 }
 
-fn rest_after_a_slow_flush(patience: Duration) {
+#[test]
+fn a_log_comes_to_rest_after_its_last_flush_was_slow() {
+    let patience = planted::patience(PATIENCE);
     let disk = SimDisk::new(SimOptions::default());
     let clock = Arc::new(Slow { clock: SystemClock::new(), delays: AtomicU64::new(0) });
     let env = Env { clock: clock.clone(), ..env_of(1, &disk) };
@@ -274,18 +271,17 @@ fn rest_after_a_slow_flush(patience: Duration) {
         clock.delays.load(SeqCst) > 0
     };
     assert!((0..1000).any(reaches_flusher), "the flusher writes nothing");
-    // The empty flush that proves the last one is queued while that one is written.
-    let ticket = tables.plain.write("last", "").unwrap();
-    let rests = |_| {
-        std::thread::sleep(Duration::from_millis(10));
-        ticket.poll().unwrap() && !tables.store.poll().unwrap()
-    };
-    assert!((0..patience.as_millis() / 10).any(rests), "the shard keeps finding work");
-}
-
-#[test]
-fn a_log_comes_to_rest_after_its_last_flush_was_slow() {
-    rest_after_a_slow_flush(PATIENCE);
+    for _ in 0..16 {
+        planted::begin_case();
+        (0..100).for_each(|n| tables.plain.put(b(n), value(n)).unwrap());
+        // The empty flush that proves the last one is queued while that one is written.
+        let ticket = tables.plain.write("last", "").unwrap();
+        let rests = |_| {
+            std::thread::sleep(Duration::from_millis(10));
+            ticket.poll().unwrap() && !tables.store.poll().unwrap()
+        };
+        assert!((0..patience.as_millis() / 10).any(rests), "the shard keeps finding work");
+    }
 }
 
 #[test]
@@ -326,7 +322,8 @@ impl Clock for Gate {
     }
 }
 
-fn close_during_a_merge() {
+#[test]
+fn a_close_ends_the_merge_of_the_copying_thread() {
     let disk = SimDisk::new(SimOptions::default());
     let ((reached, is_reached), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel::<()>());
     let (clock, calls, may_go_on) = (SystemClock::new(), AtomicU64::new(0), Mutex::new(may_go_on));
@@ -358,11 +355,6 @@ fn close_during_a_merge() {
 }
 
 #[test]
-fn a_close_ends_the_merge_of_the_copying_thread() {
-    close_during_a_merge();
-}
-
-#[test]
 fn removals_that_wait_for_no_merge_free_a_full_disk() {
     let disk =
         SimDisk::new(SimOptions { capacity_bytes: Some(32 * SEGMENT), ..SimOptions::default() });
@@ -378,22 +370,17 @@ fn removals_that_wait_for_no_merge_free_a_full_disk() {
     assert!(again > first / 2, "{again} rows fit instead of {first}");
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn every_planted_bug_of_streams_is_caught() {
-    crate::alone::alone(|| {
-        let tests: [(&str, fn()); 4] = [
-            ("stream_leaves_empty_flush", || rest_after_a_slow_flush(Duration::from_secs(3))),
-            ("stream_outgrows_spare", lose_power_everywhere),
-            ("stream_keeps_its_end", || end_of_stream_becomes_durable(Duration::from_secs(2))),
-            ("merge_outlives_its_end", close_during_a_merge),
-        ];
-        for (bug, test) in tests {
-            slotcask_format::mutants::pick(Some(bug));
-            // Some bugs need a race between threads, which a busy machine produces in one run of five.
-            let is_caught = (0..100).any(|_| std::panic::catch_unwind(test).is_err());
-            slotcask_format::mutants::pick(None);
-            assert!(is_caught, "{bug} was missed");
-        }
-    });
+planted::searches! {
+    a_power_loss_at_any_call_keeps_the_first_writes {
+        "stream_outgrows_spare" => "spare: No space left",
+    }
+    the_end_of_a_stream_is_flushed_without_a_sync {
+        "stream_keeps_its_end" => "the last write is never flushed",
+    }
+    a_log_comes_to_rest_after_its_last_flush_was_slow {
+        "stream_leaves_empty_flush" => "the shard keeps finding work",
+    }
+    a_close_ends_the_merge_of_the_copying_thread {
+        "merge_outlives_its_end" => "files were changed after the close",
+    }
 }

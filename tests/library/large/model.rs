@@ -4,6 +4,7 @@
 
 use super::{Pairs, rows};
 use crate::common::{ROOT, Random, crash, tiny, with_seeds, world};
+use crate::planted;
 use slotcask::{
     Compression, LargeOptions, LargeRange, LargeTable, Result, Snapshot, Store, Transaction,
     WriteOptions,
@@ -271,7 +272,7 @@ impl Life {
                     let found = self.table.at(snapshot).range(span.clone()).unwrap().descending();
                     assert!(
                         found.map(Result::unwrap).eq(model.range(&span).into_iter().rev()),
-                        "{span:?}"
+                        "a snapshot's range {span:?}"
                     );
                 }
             }
@@ -353,21 +354,28 @@ fn a_large_table_agrees_with_a_sorted_map_across_kills() {
     with_seeds(10, live);
 }
 
-#[cfg(slotcask_mutants)]
+/// Random workloads rarely clear a range while nothing else changes a transaction's read.
 #[test]
-fn every_planted_bug_of_snapshots_and_transactions_is_caught() {
-    use slotcask_format::mutants::pick;
-    crate::alone::alone(|| {
-        for bug in [
-            "snapshot_forgets_replaced",
-            "snapshot_stops_at_newer",
-            "check_trusts_spilled",
-            "check_forgets_marks",
-        ] {
-            pick(Some(bug));
-            let caught = (1..=100).any(|seed| std::panic::catch_unwind(|| live(seed)).is_err());
-            pick(None);
-            assert!(caught, "{bug} was missed");
-        }
-    });
+fn a_commit_fails_if_a_cleared_range_covers_its_read() {
+    for (cleared, may_commit) in [("a".."c", false), ("c".."e", true)] {
+        let store = tiny(1).open_in(world(1).0, ROOT).unwrap();
+        let (table, key) = (store.large("t").unwrap(), b"b".to_vec());
+        table.put(&key, "old").unwrap();
+        let transaction = store.begin(&WriteOptions::new()).unwrap();
+        let value = transaction.get(&table, &key).unwrap().unwrap();
+        transaction.put(&table, &key, &value).unwrap();
+        table.clear_range(cleared).unwrap();
+        assert_eq!(store.commit(transaction).unwrap(), may_commit);
+    }
+}
+
+planted::searches! {
+    a_commit_fails_if_a_cleared_range_covers_its_read {
+        "check_forgets_marks" => "left: true",
+    }
+    a_large_table_agrees_with_a_sorted_map_across_kills {
+        "snapshot_forgets_replaced" => "a snapshot's range",
+        "snapshot_stops_at_newer" => "at(snapshot).get(&key)",
+        "check_trusts_spilled" => "a commit overlooked",
+    }
 }

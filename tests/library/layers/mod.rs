@@ -4,7 +4,6 @@
 mod copies;
 mod edges;
 mod model;
-#[cfg(slotcask_mutants)]
 mod planted;
 mod renames;
 #[path = "../../common/layers/mod.rs"]

@@ -148,7 +148,7 @@ impl Life {
     }
 }
 
-pub fn live(seed: u64) {
+fn live(seed: u64) {
     let (random, disk, clock) = (Random(seed), world(seed).1, Arc::default());
     let mut life = Life { random, disk, clock, model: Model::default(), before: Model::default() };
     let rows: Vec<_> = (0..IDS as u32).map(|id| (id, own_user(id, seed))).collect();
@@ -198,7 +198,7 @@ pub fn live(seed: u64) {
 }
 
 #[test]
-fn indexes_and_rows_agree_through_expiry_builds_and_power_losses() {
+pub fn indexes_and_rows_agree_through_expiry_builds_and_power_losses() {
     with_seeds(6, live);
 }
 

@@ -1,31 +1,24 @@
 //! The tests catch each planted bug of indexes, queues and migrations.
 
+use super::model;
 use super::shared::{indexes, migrations, queues};
-use slotcask_format::mutants::{LAYERS, pick};
+use crate::planted;
 
-#[test]
-fn every_planted_bug_is_caught() {
-    crate::alone::alone(|| {
-        for (name, what) in LAYERS {
-            let model = || (1..=6).for_each(super::model::live);
-            let tests: &[fn()] = match *name {
-                "entry_outlives_row" => {
-                    &[model, indexes::entries_have_the_expiry_time_or_lease_of_their_row]
-                }
-                "build_before_guard" => {
-                    &[model, indexes::a_duplicate_names_both_rows_and_writes_nothing]
-                }
-                "ack_ignores_attempt" => &[queues::a_late_acknowledgement_writes_nothing],
-                "cursor_commits_alone" => {
-                    &[migrations::a_migration_of_rows_that_fails_half_way_resumes]
-                }
-                _ => panic!("no test is meant to reveal {name}"),
-            };
-            pick(Some(name));
-            let missed: Vec<_> =
-                tests.iter().map(|test| std::panic::catch_unwind(test).is_ok()).collect();
-            pick(None);
-            assert!(!missed.contains(&true), "{name}: {what}: {missed:?}");
-        }
-    });
+planted::searches! {
+    model::indexes_and_rows_agree_through_expiry_builds_and_power_losses {
+        "entry_outlives_row" => "expires at another time than its entry",
+        "build_before_guard" => "has no entry for the key",
+    }
+    indexes::entries_have_the_expiry_time_or_lease_of_their_row {
+        "entry_outlives_row" => "expires at another time than its entry",
+    }
+    indexes::a_duplicate_names_both_rows_and_writes_nothing {
+        "build_before_guard" => "has no entry for the key",
+    }
+    queues::a_late_acknowledgement_writes_nothing {
+        "ack_ignores_attempt" => "Error::JobLost",
+    }
+    migrations::a_migration_of_rows_that_fails_half_way_resumes {
+        "cursor_commits_alone" => "assertion failed: new.iter()",
+    }
 }

@@ -1,11 +1,11 @@
 //! Tests reads of unordered cask tables from the log's memory. Random workloads with tiny memory limits put, delete,
 //! merge and reopen; each read must return the last value, and memory must stay within its limit. Threads read while
-//! others write and merge. Other tests count disk reads. A build with `--cfg slotcask_mutants` enables planted bugs one
-//! at a time, and the tests must find each.
+//! others write and merge. Other tests count disk reads.
 //!
 //! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
 use crate::common::{ROOT, Random, b, seed_count, tiny, with_seeds};
+use crate::planted;
 use slotcask::{CaskOptions, CaskTable, Compression, Durability, Options, Snapshot, Store};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
@@ -123,18 +123,14 @@ impl Life {
     }
 }
 
-/// Runs `count` random workloads, and panics at the first failure.
-fn live(count: u64) {
-    with_seeds(count, |seed| Life::begin(seed).run());
-}
-
 #[test]
 fn each_read_gives_the_last_value() {
-    live(seed_count(LIVES));
+    with_seeds(seed_count(LIVES), |seed| Life::begin(seed).run());
 }
 
 /// Records that were accepted stay readable when their flush fails.
-fn fail_a_flush() {
+#[test]
+fn what_could_not_be_written_stays_readable() {
     let disk = SimDisk::new(SimOptions::default());
     let options = tiny(1).durability(Durability::Buffered).value_cache(0);
     let store = options.open_in(env_of(1, &disk), ROOT).unwrap();
@@ -146,13 +142,9 @@ fn fail_a_flush() {
     assert!((0..20).all(is_there));
 }
 
-#[test]
-fn what_could_not_be_written_stays_readable() {
-    fail_a_flush();
-}
-
 /// Records that were read stay cached when newer writes evict their part of the log from memory.
-fn keep_what_is_read() {
+#[test]
+fn what_is_read_outlives_its_part_of_the_log() {
     let disk = SimDisk::new(SimOptions::default());
     let options = tiny(1).durability(Durability::Buffered).value_cache(256 << 10);
     let store = options.open_in(env_of(1, &disk), ROOT).unwrap();
@@ -167,11 +159,6 @@ fn keep_what_is_read() {
     let before = reads(&disk);
     (0..50).for_each(|key| assert_eq!(table.get(b(key)).unwrap(), Some(vec![1; 100])));
     assert_eq!(reads(&disk), before);
-}
-
-#[test]
-fn what_is_read_outlives_its_part_of_the_log() {
-    keep_what_is_read();
 }
 
 /// A merge reads records from memory, as a get does, and keeps its copies in memory.
@@ -242,20 +229,16 @@ fn readers_beside_a_writer_see_no_old_value() {
     });
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn every_planted_bug_is_found() {
-    use slotcask_format::mutants::{MEMORY, pick};
-    crate::alone::alone(|| {
-        for (bug, breaks) in MEMORY {
-            pick(Some(bug));
-            let found = std::panic::catch_unwind(|| {
-                fail_a_flush();
-                keep_what_is_read();
-                live(60);
-            });
-            pick(None);
-            assert!(found.is_err(), "{bug} was missed: {breaks}");
-        }
-    });
+planted::searches! {
+    each_read_gives_the_last_value {
+        "image_of_another_file" => "written for another place",
+        "image_mixes_flushes" => "expected magic",
+        "image_without_padding" => "checksum of the flush",
+    }
+    what_could_not_be_written_stays_readable {
+        "image_of_failed_flush_goes" => "corrupt at",
+    }
+    what_is_read_outlives_its_part_of_the_log {
+        "image_leaves_nothing" => "reads(&disk), before",
+    }
 }

@@ -1,11 +1,11 @@
 //! Tests read-ahead in scans of cask tables. Random workloads put, delete, merge and reopen while scans run in both
 //! directions, on the table and on snapshots. A scan must return the current value of each key, and must not miss a key
-//! that existed throughout. Other tests count disk reads. A build with `--cfg slotcask_mutants` enables planted bugs
-//! one at a time, and the workloads must find each.
+//! that existed throughout. Other tests count disk reads.
 //!
 //! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
 use crate::common::{ROOT, Random, seed_count, tiny, with_seeds};
+use crate::planted;
 use slotcask::{CaskOptions, CaskTable, Durability, Options, OrderedTable, Range, Store};
 use slotcask_io::sim::{OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
@@ -170,28 +170,16 @@ impl<T: OrderedTable> Reading<T> {
     }
 }
 
-/// Runs `count` random workloads, and panics at the first failure.
-fn live(count: u64) {
-    with_seeds(count, |seed| Life::begin(seed).run());
-}
-
 #[test]
 fn scans_that_read_ahead_show_what_is_there() {
-    live(seed_count(LIVES));
+    with_seeds(seed_count(LIVES), |seed| Life::begin(seed).run());
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn every_planted_bug_is_caught() {
-    use slotcask_format::mutants::{AHEAD, pick};
-    crate::alone::alone(|| {
-        for (bug, breaks) in AHEAD {
-            pick(Some(bug));
-            let caught = std::panic::catch_unwind(|| live(200)).is_err();
-            pick(None);
-            assert!(caught, "{bug} was missed: {breaks}");
-        }
-    });
+planted::searches! {
+    scans_that_read_ahead_show_what_is_there {
+        "ahead_trusts_old_place" => "the value of",
+        "ahead_skips_unflushed" => "was passed over",
+    }
 }
 
 /// Returns the number of rows of a scan, and the number of disk reads that it needed.

@@ -1,12 +1,12 @@
 //! Snapshots show one moment of all tables, whatever happens to the store meanwhile. Random workloads put, delete,
 //! remove ranges, let values expire, take checkpoints and merge, while snapshots and iterators are opened and closed.
 //! Each read is compared with a copy that the test made when the snapshot began. Every third workload clears tables, and
-//! has so little memory for snapshots that many end: a read must then fail or still be right. A build with `--cfg slotcask_mutants`
-//! enables planted bugs one at a time, and the workloads must find each.
+//! has so little memory for snapshots that many end: a read must then fail or still be right.
 //!
 //! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
 
 use crate::common::{ROOT, Random, seed_count, tiny, with_seeds};
+use crate::planted;
 use slotcask::{
     CaskOptions, CaskTable, Durability, Error, Map, MapTable, Result, Snapshot, Store, Table,
     TableOptions, WriteOptions,
@@ -328,26 +328,21 @@ fn pick<'a, T>(random: &mut Random, from: &'a [T]) -> Option<&'a T> {
     from.get(at)
 }
 
-/// Runs `count` random workloads, and panics at the first failure.
-fn live(count: u64) {
-    with_seeds(count, |seed| Life::begin(seed).run());
-}
-
 #[test]
 fn snapshots_show_one_moment() {
-    live(seed_count(LIVES));
+    with_seeds(seed_count(LIVES), |seed| Life::begin(seed).run());
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn every_planted_bug_is_caught() {
-    use slotcask_format::mutants::{SNAPSHOT, pick};
-    crate::alone::alone(|| {
-        for (bug, breaks) in SNAPSHOT {
-            pick(Some(bug));
-            let caught = std::panic::catch_unwind(|| live(1000)).is_err();
-            pick(None);
-            assert!(caught, "{bug} was missed: {breaks}");
-        }
-    });
+planted::searches! {
+    snapshots_show_one_moment {
+        "snapshot_forgets_past" => "] instead of [",
+        "snapshot_forgets_removed" => "] instead of [",
+        "snapshot_slots_turn_live" => "] instead of [",
+        "snapshot_records_turn_live" => "] instead of [",
+        "snapshot_keys_turn_live" => "] instead of [",
+        "snapshot_gap_too_wide" => "] instead of [",
+        "snapshot_notes_once" => "] instead of [",
+        "snapshot_file_reused" => "corrupt at",
+        "snapshot_splits_batch" => "] instead of [",
+    }
 }

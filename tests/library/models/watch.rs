@@ -5,6 +5,7 @@
 //! `SLOTCASK_WATCH_EVENTS` sets the minimum number of events.
 
 use crate::common::{ROOT, Random, tiny};
+use crate::planted;
 use slotcask::watch::{Event, EventKind, Pairs, Position, Previous, Watch, Watcher};
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, WriteOptions};
 use slotcask_io::sim::{CrashPlan, SimClock, env_of};
@@ -14,7 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-#[cfg(not(slotcask_mutants))]
 const EVENTS: u64 = 20_000;
 const KEYS: u64 = 60;
 const TABLES: [&str; 3] = ["fixed", "ordered", "cask"];
@@ -387,18 +387,17 @@ fn is_told_what_changes_in_the_middle() -> Checked {
 }
 
 #[test]
-#[cfg(not(slotcask_mutants))]
 fn a_scan_and_its_watch_hold_what_changes_in_its_middle() {
     is_told_what_changes_in_the_middle().unwrap();
 }
 
 #[test]
-#[cfg(not(slotcask_mutants))]
 fn copies_that_are_kept_by_watching_are_the_tables() {
     let asked = std::env::var("SLOTCASK_WATCH_EVENTS").ok();
     let least = asked.map_or(EVENTS, |events| events.parse().unwrap());
     let mut sums = [0; 5];
     for seed in 0.. {
+        planted::begin_case();
         let mut life = Life::begin(seed);
         life.run().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         let own = [life.events, life.expired, life.resumed, life.compacted, life.known];
@@ -415,20 +414,36 @@ fn copies_that_are_kept_by_watching_are_the_tables() {
 }
 
 #[test]
-#[cfg(slotcask_mutants)]
-fn every_planted_bug_of_the_store_is_caught() {
-    use slotcask_format::mutants::{WATCH, pick};
-    crate::alone::alone(|| {
-        let mut missed = Vec::new();
-        for (name, _) in WATCH.iter().filter(|(name, _)| name.starts_with("store_")) {
-            pick(Some(name));
-            let lives = || (0..100).find_map(|seed| Life::begin(seed).run().err());
-            match is_told_what_changes_in_the_middle().err().or_else(lives) {
-                Some(violation) => println!("{name}: {violation:.120}"),
-                None => missed.push(name),
-            }
-        }
-        pick(None);
-        assert!(missed.is_empty(), "missed: {missed:?}");
-    });
+fn a_copy_loses_the_values_that_expire_just_before_a_merge() {
+    let mut life = Life::begin(0);
+    let (store, brief) = (life.store(), WriteOptions::new().ttl(Duration::from_secs(5)));
+    let cask = store.open_cask("cask").unwrap();
+    for number in 0..2 * KEYS {
+        cask.put_with(key_of(number % KEYS), [1; 100], &brief).unwrap();
+    }
+    store.rotate().unwrap();
+    store.checkpoint().unwrap();
+    // Until its first write, a reopened store cannot log what a merge removes.
+    store.close().unwrap();
+    life.reopen(life.disk.after_kill());
+    life.copy().unwrap();
+    (life.copies[0].table, life.copies[0].prefix) = ("cask", Vec::new());
+    life.scan(0).unwrap();
+    life.clock.advance(Duration::from_secs(6));
+    assert!(life.store().merge().unwrap());
+    life.compare(true).unwrap();
+    assert_eq!(life.expired, KEYS);
+}
+
+planted::searches! {
+    a_copy_loses_the_values_that_expire_just_before_a_merge {
+        "store_merge_expires_silently" => "the copy has Some",
+    }
+    a_scan_and_its_watch_hold_what_changes_in_its_middle {
+        "store_scan_is_not_settled" => "of the scan is not told",
+    }
+    copies_that_are_kept_by_watching_are_the_tables {
+        "store_expires_by_hash" => "a key that expired has no name",
+        "store_forgets_what_was_replaced" => "Absent is not Some",
+    }
 }

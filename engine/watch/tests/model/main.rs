@@ -4,8 +4,12 @@
 //!
 //! `SLOTCASK_WATCH_EVENTS` sets the minimum number of compared events.
 
+#[path = "../../../../tests/common/alone.rs"]
+mod alone;
 #[path = "../common/mod.rs"]
 mod common;
+#[path = "../../../../tests/common/planted.rs"]
+mod planted;
 
 mod client;
 
@@ -14,7 +18,6 @@ use common::{Done, Random, Store};
 use slotcask_watch::{Ask, CancelReason, Hub, KeyRange, Scope};
 use std::time::Duration;
 
-#[cfg(not(slotcask_mutants))]
 const EVENTS: u64 = 150_000;
 const SHARDS: u8 = 3;
 const TABLES: u64 = 3;
@@ -203,12 +206,12 @@ impl Life {
 }
 
 #[test]
-#[cfg(not(slotcask_mutants))]
 fn watchers_are_told_what_happened() {
     let asked = std::env::var("SLOTCASK_WATCH_EVENTS").ok();
     let events = asked.map_or(EVENTS, |events| events.parse().unwrap());
     let mut told = [0; 4];
     for seed in 0.. {
+        planted::begin_case();
         let mut life = Life::begin(seed);
         life.run().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         told.iter_mut().zip(life.told).for_each(|(sum, own)| *sum += own);
@@ -223,18 +226,18 @@ fn watchers_are_told_what_happened() {
     assert!(compacted > 0 && diverged > 0 && before > 0, "{told:?}");
 }
 
-#[test]
-#[cfg(slotcask_mutants)]
-fn every_planted_bug_is_caught() {
-    use slotcask_format::mutants::{WATCH, pick};
-    let mut missed = Vec::new();
-    for (name, what) in WATCH.iter().filter(|(name, _)| !name.starts_with("store_")) {
-        pick(Some(name));
-        match (0..300).find_map(|seed| Some((seed, Life::begin(seed).run().err()?))) {
-            Some((seed, violation)) => println!("{name}: seed {seed}: {violation:.120}"),
-            None => missed.push((name, what)),
-        }
+planted::searches! {
+    watchers_are_told_what_happened {
+        "watch_drops_when_full" => "was told instead of",
+        "watch_resumes_too_late" => "was told instead of",
+        "watch_repeats_batch" => "an event of shards []",
+        "watch_splits_batch" => "a batch came in parts",
+        "watch_begins_late" => "was told instead of",
+        "watch_skips_what_is_gone" => "progress to",
+        "watch_progress_of_those_behind" => "progress to",
+        "watch_ends_at_first_drop" => "was never told",
+        "watch_range_delete_misses_ranges" => "was told instead of",
+        "watch_remembers_cleared" => "is not what Entry",
+        "watch_queue_without_end" => "events wait where",
     }
-    pick(None);
-    assert!(missed.is_empty(), "{} of {} missed: {missed:?}", missed.len(), WATCH.len());
 }

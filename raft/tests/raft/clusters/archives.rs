@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "an outage replaces the directory of the archive")]
 
 use super::trio::{PATIENCE, Trio, addresses, options, wait_for};
+use crate::planted;
 use slotcask::archive::{ArchiveOptions, Error, Phase, RestoreOptions, Time};
 use slotcask::{Store, WriteOptions};
 use slotcask_format::file_name::LOCK;
@@ -254,16 +255,10 @@ fn a_member_that_once_had_a_gap_continues_the_archive_of_its_successor() {
     assert_eq!(archive.list().unwrap().spans.len(), spans);
 }
 
-/// Changes the planted bug of the whole process, so it must run alone.
-#[cfg(slotcask_mutants)]
-#[test]
-fn the_planted_bug_of_a_clusters_archive_is_caught() {
-    crate::alone::alone(|| {
-        slotcask_format::mutants::pick(Some("archive_uncommitted_entry"));
-        let panic =
-            std::panic::catch_unwind(an_entry_without_a_majority_is_not_archived).unwrap_err();
-        assert!(panic.downcast_ref::<String>().is_some_and(|text| text.contains("left: 2")));
-    });
+planted::searches! {
+    an_entry_without_a_majority_is_not_archived {
+        "archive_uncommitted_entry" => "left: 2" | "the log after it lacks the entry",
+    }
 }
 
 #[test]

@@ -6,11 +6,7 @@ use slotcask_raft::cluster::Change;
 use std::time::Duration;
 
 #[test]
-fn members_find_each_other_after_their_names_led_astray() {
-    exchange_addresses();
-}
-
-pub fn exchange_addresses() {
+pub fn members_find_each_other_after_their_names_led_astray() {
     let mut trio = Trio::relayed();
     (0..3).for_each(|at| trio.stop(at));
     trio.relays().redirect(1);

@@ -2,6 +2,7 @@
 
 use super::relays::Link;
 use super::trio::{PATIENCE, RUNTIME, Skewed, Trio, addresses, options, settled, wait_for};
+use crate::planted;
 use bytes::Bytes;
 use slotcask::{CacheLimits, Store, WriteOptions};
 use slotcask_raft::cluster::{Application, ClusterOptions, Evaluated, Running};
@@ -125,6 +126,7 @@ fn a_read_hides_a_value_only_after_its_removal_is_logged() {
     let Gated { member, .. } = &gated(|options| options.clock(clock.clone()));
     let (table, hour) = (member.cask("table").unwrap(), Duration::from_secs(3600));
     for round in 1..=20 {
+        planted::begin_case();
         table.put_with("key", "", &WriteOptions::new().ttl(hour)).unwrap();
         assert!(table.expiry("key").unwrap().unwrap().left().unwrap() <= hour);
         clock.1.fetch_add(2 * hour.as_millis() as i64, Ordering::Relaxed);
@@ -236,23 +238,14 @@ fn a_read_of_a_stopped_member_ends() {
     assert!(matches!(RUNTIME.block_on(member.read()), Err(Error::Stopped)));
 }
 
-#[cfg(slotcask_mutants)]
-#[test]
-fn every_planted_bug_is_caught() {
-    use slotcask_format::mutants::{MEMBER, pick};
-    crate::alone::alone(|| {
-        let scenarios: [fn(); 3] = [
-            the_store_of_a_member_refuses_every_change,
-            a_member_that_lacks_a_write_does_not_read_without_it,
-            a_read_hides_a_value_only_after_its_removal_is_logged,
-        ];
-        let fails = |scenario: &fn()| std::panic::catch_unwind(*scenario).is_err();
-        assert!(!scenarios.iter().any(fails), "a scenario fails without a planted bug");
-        for ((name, what), scenario) in MEMBER.iter().zip(scenarios.iter().cycle()) {
-            pick(Some(name));
-            let is_caught = fails(scenario);
-            pick(None);
-            assert!(is_caught, "{name}: {what}");
-        }
-    });
+planted::searches! {
+    the_store_of_a_member_refuses_every_change {
+        "member_store_takes_writes" => "0: Ok(())",
+    }
+    a_member_that_lacks_a_write_does_not_read_without_it {
+        "member_reads_before_applying" => "!matches!(&found",
+    }
+    a_read_hides_a_value_only_after_its_removal_is_logged {
+        "member_reads_expired" => "left: Some([])" | "status().expired",
+    }
 }

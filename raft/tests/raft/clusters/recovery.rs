@@ -5,6 +5,7 @@
 
 use super::trio::{PATIENCE, RUNTIME, Trio, addresses, options, settled, wait_for};
 use crate::common::Random;
+use crate::planted;
 use slotcask::FencingToken;
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::cluster::{Change, Lock, reset};
@@ -241,24 +242,16 @@ fn a_reset_member_does_not_serve_beside_its_running_cluster() {
     assert!(trio.members.iter().flatten().all(|member| member.status().trouble.is_none()));
 }
 
-/// Changes the planted bug of the whole process, so it must run alone.
-#[cfg(slotcask_mutants)]
-#[test]
-fn every_planted_bug_of_members_is_caught() {
-    use slotcask_format::mutants::{FOUNDING, pick};
-    crate::alone::alone(|| {
-        let hunt = || {
-            explore(1);
-            super::networks::exchange_addresses();
-        };
-        hunt();
-        let is_missed = |(name, _): &&(&str, &str)| {
-            pick(Some(name));
-            let caught = std::panic::catch_unwind(hunt).is_err();
-            pick(None);
-            !caught
-        };
-        let missed: Vec<_> = FOUNDING.iter().filter(is_missed).collect();
-        assert!(missed.is_empty(), "{missed:#?}");
-    });
+planted::searches! {
+    every_order_of_recovery_steps_leaves_one_cluster {
+        "founder_ignores_contact" => "a second cluster" | "too long for an empty member that waits",
+        "second_cluster_ignores_claim" => "too long for belongs to another cluster",
+        "old_members_outlive_reset" => "too long for its cluster was replaced",
+        "leader_awaits_join" => "too long for one cluster with three voters",
+        "add_trusts_the_list" => "the member is down" | "an empty voter",
+        "reset_continues_term" => "token > self.token",
+    }
+    super::networks::members_find_each_other_after_their_names_led_astray {
+        "connection_trusts_name" => "too long for two wrong members each",
+    }
 }

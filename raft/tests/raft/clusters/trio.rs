@@ -215,7 +215,10 @@ pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = look() {
             return found;
         }
-        assert!(clock.monotonic() < PATIENCE, "waited too long for {what}");
+        assert!(
+            clock.monotonic() < crate::planted::patience(PATIENCE),
+            "waited too long for {what}"
+        );
         // Yield the processor to the members.
         std::thread::sleep(Duration::from_millis(2));
     }

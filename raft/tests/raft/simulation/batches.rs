@@ -283,7 +283,7 @@ async fn agree(world: &World, sums: &[Sum]) -> Result<u64, String> {
 }
 
 /// A new leader cannot commit its first entry. It must refuse requests instead of holding them.
-pub async fn stuck_leader(seed: u64) -> Result<(), String> {
+async fn stuck_leader(seed: u64) -> Result<(), String> {
     let mut world = found(seed).await?;
     tokio::time::sleep(Duration::from_secs(1)).await;
     let leader = |world: &World| {
@@ -308,7 +308,7 @@ pub async fn stuck_leader(seed: u64) -> Result<(), String> {
 }
 
 #[test]
-fn a_leader_that_cannot_commit_refuses_requests() {
+pub fn a_leader_that_cannot_commit_refuses_requests() {
     super::for_seeds(1, |seed| super::simulate(stuck_leader(seed)));
 }
 

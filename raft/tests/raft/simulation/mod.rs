@@ -14,7 +14,6 @@ mod history;
 mod life;
 mod machine;
 mod network;
-#[cfg(slotcask_mutants)]
 mod planted;
 mod troubles;
 mod witness;
@@ -42,6 +41,7 @@ fn simulate<T>(life: impl Future<Output = T>) -> T {
 /// Simulates a life for each seed, and returns their results. Panics if one fails.
 fn for_seeds<T>(count: u64, live: impl Fn(u64) -> Result<T, String>) -> Vec<T> {
     let lived = |seed| {
+        crate::planted::begin_case();
         live(seed).unwrap_or_else(|what| {
             panic!("SLOTCASK_SEED={seed} SLOTCASK_SEEDS=1 repeats it: {what}")
         })

@@ -1,50 +1,58 @@
-//! The simulation finds every planted bug of Raft nodes. Requires a build with `RUSTFLAGS="--cfg slotcask_mutants"`.
+//! The simulation catches every planted bug of Raft nodes.
 
-use super::troubles::Trouble;
-use slotcask_format::mutants::{CONSENSUS, pick};
+use super::{batches, troubles};
+use crate::planted;
 
-/// The trouble that reveals a planted bug.
-fn trouble_of(name: &str) -> Trouble {
-    match name {
-        "offer_answered_without_openraft" => Trouble::DeposedSender,
-        "node_ignores_panics" => Trouble::Panic,
-        "backlog_read_at_once" => Trouble::Backlog,
-        "purge_waits_for_slow_member" => Trouble::SlowMember,
-        "purge_ignores_disk" => Trouble::SmallDisk,
-        "full_log_stops_node" => Trouble::FullLog,
-        "leader_without_majority_goes_on" => Trouble::PartialPartition,
-        "leader_without_majority_retries" => Trouble::OneWayPartition,
-        "damaged_leader_stays" => Trouble::DamagedLeader,
-        "stalled_leader_stays" => Trouble::StalledLeader,
-        "copy_sent_during_install" => Trouble::SlowInstall,
-        "heartbeat_interval_is_its_timeout" | "vote_takes_two_round_trips" => Trouble::Distance,
-        "empty_snapshot_stops_node" => Trouble::EarlySnapshot,
-        "copy_fills_disk" => Trouble::NoRoomForCopy,
-        "lost_log_votes" => Trouble::LostDisk,
-        _ => panic!("no trouble is meant to reveal {name}"),
+planted::searches! {
+    troubles::the_offer_of_a_copy_confirms_no_deposed_leader {
+        "offer_answered_without_openraft" => "the old leader gave a stale value",
     }
-}
-
-fn hunt(name: &str, seed: u64) -> Result<(), String> {
-    match name {
-        "stuck_leader_holds_requests" => super::simulate(super::batches::stuck_leader(seed)),
-        _ => trouble_of(name).run(seed),
+    troubles::a_panic_stops_its_node {
+        "node_ignores_panics" => "a panic went unnoticed",
     }
-}
-
-#[test]
-fn every_planted_bug_is_caught() {
-    crate::alone::alone(|| {
-        let mut missed = Vec::new();
-        for (name, what) in CONSENSUS {
-            pick(Some(name));
-            let caught = super::seeds(3).find_map(|seed| hunt(name, seed).err());
-            pick(None);
-            match caught {
-                Some(how) => println!("{name}: {}", how.lines().next().unwrap_or_default()),
-                None => missed.push(format!("{name}: {what}")),
-            }
-        }
-        assert!(missed.is_empty(), "{missed:#?}");
-    });
+    troubles::a_backlog_is_read_in_parts {
+        "backlog_read_at_once" => "the whole backlog was read at once",
+    }
+    troubles::a_slow_member_stops_no_write {
+        "purge_waits_for_slow_member" => "the Raft log of the leader is full",
+    }
+    troubles::logs_fit_small_disks {
+        "purge_ignores_disk" => "No space left on device",
+    }
+    troubles::a_full_log_has_its_own_error {
+        "full_log_stops_node" => "the log is full",
+    }
+    troubles::a_half_connected_leader_lets_the_majority_elect_another {
+        "leader_without_majority_goes_on" => "works as a leader after",
+    }
+    troubles::a_leader_that_gets_no_answers_lets_the_majority_elect_another {
+        "leader_without_majority_retries" => "works as a leader after",
+    }
+    troubles::a_damaged_leader_hands_over {
+        "damaged_leader_stays" => "works as a leader after",
+    }
+    troubles::a_leader_whose_store_hangs_hands_over {
+        "stalled_leader_stays" => "works as a leader after",
+    }
+    troubles::a_slow_installation_needs_one_copy {
+        "copy_sent_during_install" => "copies were offered",
+    }
+    troubles::distant_members_confirm_reads_while_idle {
+        "heartbeat_interval_is_its_timeout" => "a read has failed",
+    }
+    troubles::distant_members_serve_and_elect {
+        "vote_takes_two_round_trips" => "works as a leader after",
+    }
+    troubles::a_new_node_may_take_a_snapshot {
+        "empty_snapshot_stops_node" => "raft is shutting down",
+    }
+    troubles::a_node_without_room_refuses_a_copy {
+        "copy_fills_disk" => "the node has stopped",
+    }
+    troubles::a_node_with_a_lost_disk_elects_no_leader {
+        "lost_log_votes" => "it takes part",
+    }
+    batches::a_leader_that_cannot_commit_refuses_requests {
+        "stuck_leader_holds_requests" => "without a first entry answered Err(Elapsed",
+    }
 }

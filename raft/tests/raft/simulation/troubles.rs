@@ -34,11 +34,12 @@ const BALLAST: usize = 30_000;
 const KEY: u64 = 1000;
 
 #[derive(Debug, Clone, Copy)]
-pub enum Trouble {
+enum Trouble {
     SlowMember,
     PartialPartition,
     OneWayPartition,
     Distance,
+    IdleDistance,
     DamagedLeader,
     StalledLeader,
     SmallDisk,
@@ -54,7 +55,7 @@ pub enum Trouble {
 
 impl Trouble {
     /// Simulates a cluster with this trouble.
-    pub fn run(self, seed: u64) -> Checked {
+    fn run(self, seed: u64) -> Checked {
         match self {
             // A store that hangs blocks its thread, which would stop the simulated time.
             Self::StalledLeader => {
@@ -103,6 +104,11 @@ impl Trouble {
             Self::PartialPartition => cluster.partial_partition(&leader, &others).await,
             Self::OneWayPartition => cluster.one_way_partition(&leader, &others).await,
             Self::Distance => cluster.distance(&leader, &others).await,
+            Self::IdleDistance => {
+                // Without other writes, only the answers to heartbeats can confirm a read.
+                cluster.stop_clients().await?;
+                cluster.distance(&leader, &others).await
+            }
             Self::DamagedLeader => cluster.damaged_leader(&leader, &others).await,
             Self::StalledLeader => cluster.stalled_leader(&leader, &others).await,
             Self::SmallDisk => flood(&leader, 5 << 20).await,
@@ -449,7 +455,7 @@ impl Cluster {
 macro_rules! tests {
     ($($name:ident: $trouble:ident,)*) => {$(
         #[test]
-        fn $name() {
+        pub fn $name() {
             super::for_seeds(1, |seed| Trouble::$trouble.run(seed));
         }
     )*};
@@ -460,6 +466,7 @@ tests! {
     a_half_connected_leader_lets_the_majority_elect_another: PartialPartition,
     a_leader_that_gets_no_answers_lets_the_majority_elect_another: OneWayPartition,
     distant_members_serve_and_elect: Distance,
+    distant_members_confirm_reads_while_idle: IdleDistance,
     a_damaged_leader_hands_over: DamagedLeader,
     a_leader_whose_store_hangs_hands_over: StalledLeader,
     logs_fit_small_disks: SmallDisk,
