@@ -4,9 +4,11 @@
 //! model at its time, and every time that an archiver has reported must stay restorable until retention takes it.
 
 mod backend;
+pub mod directed;
 mod follower;
 mod model;
 mod node;
+pub mod steps;
 mod world;
 
 pub use backend::Memory;
@@ -19,6 +21,7 @@ pub use world::Counts;
 pub fn run(seeds: u64, first: u64, large: bool) -> (Counts, Option<String>) {
     let mut counts = Counts::default();
     let violation = (first..first + seeds).find_map(|seed| {
+        counts.worlds += 1;
         let verdict = catch_unwind(AssertUnwindSafe(|| world::live(seed, large, &mut counts)));
         let what = verdict.unwrap_or_else(|_| Err("a panic".into())).err()?;
         Some(format!("seed {seed}: {what}"))

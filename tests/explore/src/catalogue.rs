@@ -3,6 +3,7 @@
 use slotcask::{LargeOptions, Options, Store, TableKind, TableOptions};
 use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{SimDisk, SimOptions};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 const ROOT: &str = "/s";
 /// Rows of the loaded table. They fill several files on each shard.
@@ -62,7 +63,8 @@ pub fn run(large: bool) -> (u64, Option<String>) {
         let _ = live(&disk);
         for mut plan in [CrashPlan::keep_all(), CrashPlan::keep_none(), CrashPlan::random(stop)] {
             opened += 1;
-            if let Err(what) = judge(&disk.crash(&mut plan)) {
+            let judged = catch_unwind(AssertUnwindSafe(|| judge(&disk.crash(&mut plan))));
+            if let Err(what) = judged.unwrap_or_else(|_| Err("a panic".to_owned())) {
                 return (
                     opened,
                     Some(format!("two shards, cut at event {stop}, {plan:?}: {what}")),

@@ -10,6 +10,7 @@ use crate::verdict::{self, Opened, judge};
 use slotcask_io::SimDisk;
 use slotcask_io::sim::{CrashPlan, NamePlan, Profile, SizePlan, WritePlan};
 use std::collections::{BTreeSet, HashSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 /// Limits and settings of an exploration.
@@ -93,24 +94,47 @@ pub(crate) fn plans(disk: &SimDisk, random: &mut Random, profile: Profile) -> Ve
 }
 
 /// Runs the directed sequences and all sequences of up to three operations. After each sequence has finished, cuts the
-/// power and checks the remaining data. Returns the first violation.
+/// power and checks the remaining data. Stops at the first violation, or after `count` sequences.
 #[must_use]
-pub fn ends(budget: &Budget) -> Option<String> {
+pub fn ends(budget: &Budget, count: usize) -> Tally {
+    let mut explorer = Explorer::new(budget);
     let strings = (0..EXHAUSTIVE).map(|number| script(number, budget.tables));
-    for script in directed(budget.tables).chain(strings) {
-        let (Cut { disk, model }, _life) = match end_of(&script, budget.profile, budget.protected) {
-            Ok(end) => end,
-            Err(error) => {
-                return Some(describe(&script, 0, "no fault", &error.to_string(), budget));
-            }
-        };
-        for mut plan in [CrashPlan::keep_all(), CrashPlan::keep_none()] {
-            if let Err(what) = judge(&disk.crash(&mut plan), budget.protected, &model) {
-                return Some(describe(&script, disk.io_count(), "end of the life", &what, budget));
-            }
+    for script in directed(budget.tables).chain(strings).take(count) {
+        explorer.guarded(&script, |explorer| explorer.end(&script));
+        if !explorer.tally.violations.is_empty() {
+            break;
         }
     }
-    None
+    explorer.tally
+}
+
+/// Explores one in `sample` crash points, until the first violation or until it has `limit` states. A larger limit
+/// continues the same order of states. With `once`, recoveries are not interrupted.
+///
+/// The short sequences get half of the states, and the directed ones the other half. Random scripts follow both.
+#[must_use]
+pub fn bounded(budget: &Budget, limit: u64, sample: u64, once: bool) -> Tally {
+    let mut explorer = Explorer { limit, sample, once, ..Explorer::new(budget) };
+    let (mut short, mut directed) = (0..EXHAUSTIVE, directed(budget.tables));
+    let (mut short_states, mut random) = (0, EXHAUSTIVE.wrapping_add(budget.seed << 20));
+    while explorer.tally.states < limit && explorer.tally.violations.is_empty() {
+        let before = explorer.tally.states;
+        let is_short = 2 * short_states <= before;
+        let next = match is_short {
+            true => short.next().map(|number| script(number, budget.tables)),
+            false => directed.next(),
+        };
+        explorer.kills = budget.protected && !is_short && next.is_some();
+        let next = next.unwrap_or_else(|| {
+            random += 1;
+            script(random, budget.tables)
+        });
+        explorer.guarded(&next, |explorer| explorer.script(&next, None));
+        if is_short {
+            short_states += explorer.tally.states - before;
+        }
+    }
+    explorer.tally
 }
 
 /// Explores the directed sequences completely, with a power loss at every call. Stops at the first violation.
@@ -172,16 +196,26 @@ struct Explorer<'a> {
     tally: Tally,
     /// Kill the process at every crash point.
     kills: bool,
+    /// No further crash point is explored after this number of states.
+    limit: u64,
+    /// One in `sample` crash points is explored.
+    sample: u64,
+    /// Omit second crashes, which make up most states of a script.
+    once: bool,
     started: Instant,
 }
 
 impl<'a> Explorer<'a> {
     fn new(budget: &'a Budget) -> Self {
+        let is_sampled = budget.tables == Tables::Large && budget.time < SAMPLED_BELOW;
         Self {
             budget,
             seen: HashSet::new(),
             tally: Tally::default(),
             kills: false,
+            once: false,
+            limit: u64::MAX,
+            sample: if is_sampled { SAMPLE } else { 1 },
             started: Instant::now(),
         }
     }
@@ -196,6 +230,28 @@ impl<'a> Explorer<'a> {
 
     fn violation(&mut self, script: &Script, stop: u64, plan: &str, what: &str) {
         self.tally.violations.push(describe(script, stop, plan, what, self.budget));
+    }
+
+    /// Reports a panic of `explore` as a violation of the script.
+    fn guarded(&mut self, script: &Script, explore: impl FnOnce(&mut Self)) {
+        if catch_unwind(AssertUnwindSafe(|| explore(self))).is_err() {
+            self.tally.violations.push(format!("script {} {:?} panicked", script.seed, script.ops));
+        }
+    }
+
+    /// Cuts the power after the last operation of a script.
+    fn end(&mut self, script: &Script) {
+        self.tally.lives += 1;
+        let Budget { profile, protected, .. } = *self.budget;
+        let (Cut { disk, model }, _life) = match end_of(script, profile, protected) {
+            Ok(end) => end,
+            Err(error) => return self.violation(script, 0, "no fault", &error.to_string()),
+        };
+        for mut plan in [CrashPlan::keep_all(), CrashPlan::keep_none()] {
+            if let Err(what) = judge(&disk.crash(&mut plan), protected, &model) {
+                return self.violation(script, disk.io_count(), "end of the life", &what);
+            }
+        }
     }
 
     fn script(&mut self, script: &Script, only: Option<u64>) {
@@ -225,9 +281,10 @@ impl<'a> Explorer<'a> {
     /// Returns whether to explore a crash point. Workloads with large tables have many, so a short exploration takes a
     /// sample that depends on its seed, and may end within a script.
     fn takes(&self, script: &Script, stop: u64) -> bool {
-        let is_sampled = script.tables == Tables::Large && self.budget.time < SAMPLED_BELOW;
         let mut random = Random(self.budget.seed ^ script.seed << 16 ^ stop << 48);
-        !is_sampled || random.below(SAMPLE) == 0 && self.started.elapsed() < self.budget.time
+        self.tally.states < self.limit
+            && (self.sample == 1
+                || random.below(self.sample) == 0 && self.started.elapsed() < self.budget.time)
     }
 
     /// Tries all outcomes of a power loss at this event. The random choices depend only on the script and the event, so
@@ -284,6 +341,9 @@ impl<'a> Explorer<'a> {
         model: &Model,
         random: &mut Random,
     ) -> Result<(), String> {
+        if self.once {
+            return Ok(());
+        }
         let disk = before.fork();
         // The store is not closed, so the last crash point is right after the opening.
         let (mut cuts, opened) =

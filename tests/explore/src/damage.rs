@@ -297,6 +297,21 @@ impl Image {
         }
     }
 
+    /// Removes each segment, and zeroes the first sector of the last flush. Random faults seldom hit the end of the log.
+    fn lose_end(&self, tally: &mut Tally) {
+        for (path, _) in self.disk.files().iter().filter(|(path, _)| kind_of(path) == "segment") {
+            let damaged = self.disk.fork();
+            damaged.delete_file(path);
+            self.judge(&damaged, "segment", &format!("{} removed", path.display()), false, tally);
+        }
+        if self.unproven.is_none() {
+            let ((path, last), damaged) = (last_flush(&self.disk), self.disk.fork());
+            damaged.zero_sector(&path, last / 512);
+            let what = format!("the last flush of {} zeroed", path.display());
+            self.judge(&damaged, "segment", &what, false, tally);
+        }
+    }
+
     /// Moves, swaps, truncates or removes a part of the disk.
     pub fn misplace(&self, random: &mut Random, tally: &mut Tally) {
         let files = self.disk.files();
@@ -434,11 +449,15 @@ pub fn run(count: u64, seed: u64, misplace: bool, large: bool) -> Tally {
         for image in &images {
             image.twin_hints(&mut tally);
             image.cut_segment(&mut tally);
+            image.lose_end(&mut tally);
             image.swap_blocks(&mut tally);
+            if !tally.silent.is_empty() {
+                break;
+            }
         }
     }
     let mut rounds = 0;
-    while tally.tried < count && rounds < 4 * count && tally.silent.len() < 5 {
+    while tally.tried < count && rounds < 4 * count && tally.silent.is_empty() {
         rounds += 1;
         let image = &images[random.below(images.len() as u64) as usize];
         if misplace {

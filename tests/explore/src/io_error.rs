@@ -149,6 +149,9 @@ fn after_dead_sync(disk: &SimDisk, model: &Model, cask: bool) -> Result<(), Stri
 pub fn run(scripts: u64, lives_max: u64, tables: Tables) -> Tally {
     let mut tally = Tally::default();
     dead_syncs(&mut tally, tables);
+    if !tally.violations.is_empty() {
+        return tally;
+    }
     match tables {
         Tables::Fixed => full_disk(&mut tally),
         Tables::Cask => failed_loads(&mut tally),
@@ -168,7 +171,7 @@ pub fn run(scripts: u64, lives_max: u64, tables: Tables) -> Tally {
             for error in ERRORS {
                 for forever in [false, true] {
                     try_one(&script, at, error, forever, &mut tally);
-                    if tally.violations.len() >= 3 || tally.lives >= lives_max {
+                    if !tally.violations.is_empty() || tally.lives >= lives_max {
                         break 'all;
                     }
                 }

@@ -28,5 +28,6 @@ pub mod reader;
 pub mod replicate;
 pub mod resurrect;
 pub mod script;
+pub mod suite;
 pub mod tables;
 pub mod verdict;

@@ -4,26 +4,34 @@
 
 #[path = "../../../raft/tests/common/mod.rs"]
 mod raft_log;
+mod summary;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use serde_json::json;
 use slotcask_explore::crash::{self, Budget, Tally};
 use slotcask_explore::cuts::replay;
+use slotcask_explore::suite::{Size, Suite};
 use slotcask_explore::tables::Tables;
 use slotcask_explore::{
     archives, catalogue, copies, damage, interleave, io_error, kill, killed, lengths, manifest,
     mutants, pairs, race, reader, replicate, resurrect,
 };
+use slotcask_format::mutants::{ARE_BUILT, pick, was_reached};
 use slotcask_io::sim::Profile;
 use std::io::IsTerminal;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 /// Number of states from which an exploration with 512-byte sectors must hit every row of the recovery table that a
 /// crash can cause. This is not required with 4 KiB blocks: a small flush is then a single block, which leaves no trace
 /// if it is destroyed.
 const ROWS_FROM: u64 = 50_000;
+
+/// The first panic of any thread.
+static PANIC: OnceLock<String> = OnceLock::new();
 
 /// Explores slotcask under power loss, media faults, failing calls and kills. The exit code is 1 if there are
 /// violations.
@@ -44,6 +52,19 @@ struct Args {
     /// Run the workloads with large tables. They have tables of the other kinds too. A replay needs it too.
     #[arg(long, global = true)]
     large: bool,
+    /// Activate this planted bug in one exploration. Needs the build of `cargo test --workspace`.
+    #[arg(long, global = true, value_name = "BUG", value_parser = bug_of)]
+    plant: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+struct SuiteArgs {
+    /// Seed of the rows with random cases.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Number of rows that run at once. Default: one for each core.
+    #[arg(long)]
+    jobs: Option<NonZeroUsize>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -76,11 +97,31 @@ enum Lives {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Every exploration, with a fixed number of cases.
+    Suite {
+        /// Size of the explorations.
+        #[arg(long, value_enum, default_value = "quick")]
+        size: Size,
+        #[command(flatten)]
+        settings: SuiteArgs,
+    },
     /// Power loss at every I/O call, with every legal set of surviving writes, and again during the recovery.
     Crash {
         /// Minimum number of distinct states. All sequences of up to three operations are always explored.
         #[arg(long, default_value_t = 100_000)]
         states: u64,
+        /// Stop at this number of states, even within the short sequences. Uses one thread.
+        #[arg(long, conflicts_with_all = ["states", "seconds", "threads", "reproduce"])]
+        max_states: Option<u64>,
+        /// With --max-states, explore one in this many crash points.
+        #[arg(long, default_value_t = 1, requires = "max_states", value_parser = clap::value_parser!(u64).range(1..))]
+        sample: u64,
+        /// With --max-states, do not crash recoveries. The same number of states then covers many more sequences.
+        #[arg(long, requires = "max_states")]
+        once: bool,
+        /// Cut the power only at the end of a sequence, for this many of the directed and short sequences.
+        #[arg(long, conflicts_with_all = ["states", "seconds", "threads", "reproduce", "max_states"])]
+        ends: Option<usize>,
         /// Maximum time in seconds.
         #[arg(long, default_value_t = 3600)]
         seconds: u64,
@@ -218,6 +259,9 @@ enum Command {
         /// First seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
+        /// Run the directed cases instead of random simulations.
+        #[arg(long, conflicts_with_all = ["seeds", "seed"])]
+        directed: bool,
     },
     /// Manifests that lost their last records.
     Manifest {
@@ -261,21 +305,48 @@ enum Command {
         #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..))]
         threads: u64,
     },
-    /// Planted bugs, which the exploration must find. Needs a build with RUSTFLAGS="--cfg slotcask_mutants".
+    /// Planted bugs, which the rows of `suite` must catch. Needs the build of `cargo test --workspace`.
     Mutants {
         /// Try only every Nth bug.
         #[arg(long, default_value_t = 1)]
         every: usize,
         /// Try only the bug with this name.
-        #[arg(long)]
+        #[arg(long, value_parser = bug_of)]
         only: Option<String>,
-        /// Maximum time in seconds for each crash exploration.
-        #[arg(long, default_value_t = 20)]
-        seconds: u64,
+        /// Ignored: the sizes of the rows limit the search.
+        #[arg(long = "seconds", hide = true)]
+        _seconds: Option<u64>,
+        #[command(flatten)]
+        settings: SuiteArgs,
         /// List the bugs with their effect and the command that finds them. Works in any build.
         #[arg(long)]
         list: bool,
     },
+}
+
+impl Command {
+    /// Returns the name of the figure that counts the cases of an exploration.
+    const fn unit(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Crash { component: Lives::Raft, .. } => "states",
+            Self::Crash { ends: Some(_), .. } | Self::IoError { .. } | Self::Reader { .. } => {
+                "lives"
+            }
+            Self::Crash { .. } | Self::Killed { .. } => "distinct states",
+            Self::Bitflip { .. } | Self::Misplace { .. } => "faults",
+            Self::Kill { .. } => "cycles",
+            Self::Catalogue => "stores opened",
+            Self::Lengths => "lengths tried",
+            Self::Resurrect { .. } => "sequences",
+            Self::Replication { .. } => "worlds",
+            Self::Archives { directed: true, .. } => "cases",
+            Self::Copies { .. } | Self::Archives { .. } => "seeds",
+            Self::Manifest { .. } => "manifests cut",
+            Self::Race { .. } => "writes",
+            Self::Interleave { .. } | Self::Pairs { .. } => "places",
+            Self::Suite { .. } | Self::Mutants { .. } | Self::KillChild { .. } => return None,
+        })
+    }
 }
 
 /// Runs each part on its own thread.
@@ -309,8 +380,38 @@ fn pair_of(text: &str) -> Result<(u64, u64), String> {
     Ok((number(pair)?, number(place)?))
 }
 
+fn bug_of(name: &str) -> Result<String, &'static str> {
+    let is_known = mutants::all().any(|bug| bug.name == name);
+    is_known.then(|| name.to_owned()).ok_or("`mutants --list` has no such bug")
+}
+
+fn refuse(reason: &str) -> ExitCode {
+    eprintln!("{reason}");
+    ExitCode::from(2)
+}
+
 fn main() -> ExitCode {
     let args = Args::parse();
+    let needs_bugs =
+        args.plant.is_some() || matches!(args.command, Command::Mutants { list: false, .. });
+    if needs_bugs && !ARE_BUILT {
+        return refuse("this build has no planted bugs; use that of `cargo test --workspace`");
+    }
+    pick(args.plant.as_deref());
+    // Panics inside an explored store are reported as violations, together with their script.
+    std::panic::set_hook(Box::new(|info| {
+        PANIC.get_or_init(|| info.to_string());
+        if std::env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0") {
+            eprintln!("{info}");
+        }
+    }));
+    let (as_json, started) = (args.json, Instant::now());
+    std::panic::catch_unwind(|| run(args, started)).unwrap_or_else(|_| {
+        finish(as_json, json!({}), &["the exploration panicked".to_owned()], started)
+    })
+}
+
+fn run(args: Args, started: Instant) -> ExitCode {
     slotcask_explore::life::let_logs_stream(args.streams);
     if args.encrypted {
         slotcask_explore::encrypted::turn_on();
@@ -321,17 +422,22 @@ fn main() -> ExitCode {
         (_, true) => Tables::Cask,
         _ => Tables::Fixed,
     };
-    let started = Instant::now();
-    // Panics inside an explored store are reported as violations, together with their script.
-    std::panic::set_hook(Box::new(|info| {
-        if std::env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0") {
-            eprintln!("{info}");
+    let suite = |SuiteArgs { seed, jobs }| Suite {
+        explorer: std::env::current_exe().expect("the explorer has a path"),
+        seed,
+        encrypted: args.encrypted,
+        streams: args.streams,
+        jobs: jobs.or_else(|| std::thread::available_parallelism().ok()).map_or(1, usize::from),
+    };
+    let unit = args.command.unit();
+    let (mut figures, violations) = match args.command {
+        Command::Suite { .. } | Command::Mutants { .. } if large || args.plant.is_some() => {
+            return refuse("--large and --plant apply to single explorations");
         }
-    }));
-    let (figures, violations) = match args.command {
+        Command::Suite { size, settings } => summary::suite(&suite(settings), size),
         Command::Crash { component: Lives::Raft, .. }
         | Command::Lengths
-        | Command::Mutants { .. }
+        | Command::Archives { directed: true, .. }
             if large =>
         {
             eprintln!(
@@ -339,11 +445,15 @@ fn main() -> ExitCode {
             );
             return ExitCode::from(2);
         }
-        Command::Crash { states, seed, threads, component: Lives::Raft, .. } => {
-            run_raft(states, seed, threads.max(1))
+        Command::Crash { states, max_states, seed, threads, component: Lives::Raft, .. } => {
+            run_raft(max_states.unwrap_or(states), seed, threads.max(1))
         }
         Command::Crash {
             states,
+            max_states,
+            sample,
+            once,
+            ends,
             seconds,
             seed,
             threads,
@@ -363,7 +473,16 @@ fn main() -> ExitCode {
                 part: (0, 1),
                 tables: tables(component == Lives::Cask),
             };
-            run_crash(&budget, threads.max(1), reproduce.as_deref())
+            if let Some(count) = ends {
+                let tally = crash::ends(&budget, count);
+                (json!({"lives": tally.lives}), tally.violations)
+            } else {
+                let tally = match max_states {
+                    Some(limit) => crash::bounded(&budget, limit, sample, once),
+                    None => run_crash(&budget, threads.max(1), reproduce.as_deref()),
+                };
+                crash_figures(&budget, tally, started)
+            }
         }
         Command::Bitflip { flips, seed } => run_damage(flips, seed, false, large),
         Command::Misplace { faults, seed } => run_damage(faults, seed, true, large),
@@ -443,14 +562,21 @@ fn main() -> ExitCode {
             )
         }
         Command::Copies { seeds, seed, only } => {
-            let violation =
-                only.map_or_else(|| copies::run(seeds, seed, large), |only| only.run(seeds, seed));
-            (json!({"seeds": seeds}), violation.into_iter().collect())
+            let mut tried = 0;
+            let violation = (seed..seed + seeds).find_map(|seed| {
+                tried += 1;
+                only.map_or_else(|| copies::run(1, seed, large), |only| only.run(1, seed))
+            });
+            (json!({"seeds": tried}), violation.into_iter().collect())
         }
-        Command::Archives { seeds, seed } => {
+        Command::Archives { directed: true, .. } => {
+            let (cases, violation) = archives::directed::run();
+            (json!({"cases": cases}), violation.into_iter().collect())
+        }
+        Command::Archives { seeds, seed, .. } => {
             let (counts, violation) = archives::run(seeds, seed, large);
             let object = json!({
-                "seeds": seeds, "restores": counts.restores, "that split a change": counts.splits,
+                "seeds": counts.worlds, "restores": counts.restores, "that split a change": counts.splits,
                 "kills": counts.kills, "promotions": counts.promotions, "without a gap": counts.continued,
                 "gaps": counts.gaps, "faulty requests": counts.faults, "deleted objects": counts.deleted,
             });
@@ -493,45 +619,19 @@ fn main() -> ExitCode {
                 tallies.iter().filter_map(|tally| tally.violation.clone()).collect(),
             )
         }
-        Command::Mutants { list: true, .. } => {
-            print!("{}", mutants::table());
+        Command::Mutants { list: true, settings, .. } => {
+            summary::list(&suite(settings));
             return ExitCode::SUCCESS;
         }
-        Command::Mutants { every, only, seconds, .. } => {
-            if !mutants::pick(None) {
-                eprintln!(
-                    "this build has no planted bugs; build with RUSTFLAGS=\"--cfg slotcask_mutants\" and a target directory of its own"
-                );
-                return ExitCode::from(2);
-            }
-            let outcomes = mutants::run(every, only.as_deref(), seconds, |outcome| {
-                let by = outcome.caught_by.as_deref().unwrap_or("NOT CAUGHT");
-                let by: String = by.chars().take(140).collect();
-                eprintln!("{:28} {:5.1} s  {by}", outcome.name, outcome.elapsed.as_secs_f64());
-            });
-            let missed: Vec<String> = outcomes
-                .iter()
-                .filter(|outcome| outcome.caught_by.is_none())
-                .map(|outcome| format!("{} was not caught", outcome.name))
-                .collect();
-            let caught = |component| {
-                let of_it = || outcomes.iter().filter(|outcome| outcome.component == component);
-                let caught = of_it().filter(|outcome| outcome.caught_by.is_some()).count();
-                format!("{caught} / {}", of_it().count())
-            };
-            let all = format!("{} / {}", outcomes.len() - missed.len(), outcomes.len());
-            (
-                json!({
-                    "caught / planted": all,
-                    "durable core": caught("durable core"),
-                    "cask tables": caught("cask tables"),
-                    "large tables": caught("large tables"),
-                    "replication": caught("replication"),
-                }),
-                missed,
-            )
+        Command::Mutants { every, only, settings, .. } => {
+            let is_wanted = |bug: &mutants::Bug| only.as_ref().is_none_or(|only| only == bug.name);
+            let bugs: Vec<_> = mutants::all().filter(is_wanted).step_by(every.max(1)).collect();
+            summary::mutants(&suite(settings), &bugs)
         }
     };
+    if let Some(unit) = unit {
+        figures["cases"] = figures[unit].clone();
+    }
     finish(args.json, figures, &violations, started)
 }
 
@@ -541,6 +641,12 @@ fn finish(
     violations: &[String],
     started: Instant,
 ) -> ExitCode {
+    if let Some(panic) = PANIC.get() {
+        figures["panic"] = json!(panic);
+    }
+    if was_reached() {
+        figures["bug reached"] = json!(true);
+    }
     figures["violations"] = json!(violations.len());
     figures["seconds"] = json!((started.elapsed().as_secs_f64() * 10.0).round() / 10.0);
     if as_json {
@@ -561,12 +667,7 @@ fn finish(
     if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(1) }
 }
 
-fn run_crash(
-    budget: &Budget,
-    threads: u64,
-    reproduce: Option<&str>,
-) -> (serde_json::Value, Vec<String>) {
-    let started = Instant::now();
+fn run_crash(budget: &Budget, threads: u64, reproduce: Option<&str>) -> Tally {
     let mut tally = Tally::default();
     if let Some(case) = reproduce {
         let (script, event) = case.split_once(':').unwrap_or((case, ""));
@@ -610,6 +711,14 @@ fn run_crash(
             }
         });
     }
+    tally
+}
+
+fn crash_figures(
+    budget: &Budget,
+    mut tally: Tally,
+    started: Instant,
+) -> (serde_json::Value, Vec<String>) {
     let legal: Vec<&str> =
         slotcask_log::recovery::ROWS.iter().filter(|row| row.legal).map(|row| row.name).collect();
     let missing: Vec<&str> =

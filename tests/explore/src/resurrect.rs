@@ -172,9 +172,7 @@ pub fn run(longest: u32, threads: u64, only: Option<u64>, large: bool) -> (u64, 
                             violations.push(format!(
                                 "{what}; again: resurrect{flag} --reproduce {number}"
                             ));
-                            if violations.len() >= 10 {
-                                return;
-                            }
+                            return;
                         }
                     }
                 }

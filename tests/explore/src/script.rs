@@ -62,7 +62,7 @@ pub const DIRECTED: [&[Op]; 23] = {
 };
 
 /// Directed sequences without a cask table.
-pub const DIRECTED_FIXED: [&[Op]; 8] = {
+pub const DIRECTED_FIXED: [&[Op]; 9] = {
     use Op::{
         Batch, Checkpoint, Clear, Delete, Drop, Expire, Grow, Kill, Put, Reopen, Rotate, Sync,
     };
@@ -76,6 +76,7 @@ pub const DIRECTED_FIXED: [&[Op]; 8] = {
         &[Expire, Expire, Expire, Sync, Kill],
         &[Expire, Expire, Expire, Expire, Sync, Kill],
         &[Grow, Checkpoint, Clear, Put, Checkpoint, Kill],
+        &[Checkpoint, Delete, Checkpoint],
     ]
 };
 

@@ -27,6 +27,8 @@ pub struct State {
     pub is_down: bool,
     /// Puts of names that begin with this text take effect, but their answers are lost.
     pub loses_answers: Option<&'static str>,
+    /// Puts and deletes of the names that match fail without an effect.
+    pub refuses: fn(&str) -> bool,
     /// The source of faults.
     pub random: Random,
     /// Number of requests so far.
@@ -53,6 +55,7 @@ impl Default for State {
             faults,
             is_down,
             loses_answers,
+            refuses: |_| false,
             random: Random(1),
             requests,
             faulty,
@@ -97,6 +100,9 @@ impl State {
             self.ever.entry(name.to_owned()).or_insert_with(|| new.to_vec()) != new
         }) {
             self.rewritten = Some(name.to_owned());
+        }
+        if (self.refuses)(name) {
+            return Err(failure());
         }
         // The request is lost; its answer is lost; it is late; it is repeated later.
         let fates =

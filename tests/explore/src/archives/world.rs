@@ -16,6 +16,8 @@ const STEPS: u64 = 400;
 /// The coverage of the simulations.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Counts {
+    /// Simulations that began.
+    pub worlds: u64,
     /// Restores that equalled the model.
     pub restores: u64,
     /// Those whose time split a change of the catalogue.

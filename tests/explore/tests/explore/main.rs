@@ -8,6 +8,7 @@ mod found;
 mod interleaved;
 mod killed_again;
 mod meanwhile;
+mod measure;
 mod planted_bugs;
 mod replication;
 mod resurrection;

@@ -1,55 +1,13 @@
 //! Lost, damaged and foreign objects, wrong keys, and restores that cannot finish.
 
-use super::{archived, put, refusal, value_at};
-use slotcask::archive::{Error, Listing, Phase, RestoreOptions, Time};
-use slotcask::{EncryptionKeys, WriteOptions};
-use slotcask_explore::archives::{Node, Site};
+use super::{archived, count_up, findings, refusal, value_at};
+use slotcask::WriteOptions;
+use slotcask::archive::{Error, Listing, RestoreOptions, Time};
+use slotcask_explore::archives::Site;
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind};
 use slotcask_io::{Disk, SimDisk};
 use std::path::Path;
 use std::time::Duration;
-
-/// Archives `k = 0` to `k = count - 1`, each in a chunk of its own. Returns their times.
-fn count_up(site: &Site, node: &mut Node, count: usize) -> Vec<Time> {
-    let archive = |number: usize| {
-        put(node, "k", &number.to_string());
-        site.flush(node).unwrap()
-    };
-    (0..count).map(archive).collect()
-}
-
-fn findings(site: &mut Site) -> Vec<Error> {
-    site.archive().unwrap().verify(&mut |_| true).unwrap().findings
-}
-
-#[test]
-pub fn hole_is_refused() {
-    let (mut site, mut node, _) = archived(2);
-    let times = count_up(&site, &mut node, 12);
-    let whole = site.memory.state().objects.clone();
-    let chunks = site.memory.names("log/");
-    for lost in [2, 10] {
-        let name = &chunks[chunks.len() - 12 + lost];
-        for foreign in [None, Some(b"text".to_vec()), Some(whole[&chunks[0]].clone())] {
-            site.memory.state().objects = whole.clone();
-            site.memory.state().objects.remove(name);
-            site.memory.state().objects.extend(foreign.clone().map(|bytes| (name.clone(), bytes)));
-            match (refusal(&mut site, None), foreign) {
-                (Error::Missing { before, .. }, None)
-                | (Error::Damaged { before, .. }, Some(_)) => {
-                    assert_eq!(before, Some(times[lost - 1]));
-                }
-                other => panic!("{other:?}"),
-            }
-            assert_eq!(value_at(&mut site, Some(times[lost - 1])).unwrap(), (lost - 1).to_string());
-            assert_eq!(findings(&mut site).len(), 1);
-        }
-    }
-    // A new base serves the times after it.
-    node.writer.want_base();
-    site.pass(1000, &mut [&mut node]);
-    assert_eq!(value_at(&mut site, None).unwrap(), "11");
-}
 
 #[test]
 fn no_lost_object_lets_an_older_state_pass_for_the_newest() {
@@ -197,41 +155,6 @@ fn a_restore_is_complete_or_leaves_no_store() {
     let cancelled =
         site.restore_to(&disk, RestoreOptions::new().progress(|done, total| done < total));
     assert!(matches!(cancelled, Err(Error::Interrupted)) && disk.files().is_empty());
-}
-
-#[test]
-pub fn an_encrypted_store_has_an_encrypted_archive() {
-    let (old, new) = (EncryptionKeys::new([1; 32]), EncryptionKeys::new([2; 32]));
-    let mut site = Site::new(1, 1);
-    site.keys = Some(old.clone());
-    let mut node = site.create().unwrap();
-    for _ in 0..2 {
-        put(&node, "k", "MARKER");
-        site.flush(&mut node).unwrap();
-    }
-    assert!(
-        !site
-            .memory
-            .state()
-            .objects
-            .values()
-            .any(|it| it.windows(6).any(|bytes| bytes == b"MARKER"))
-    );
-    assert!(site.restore(None).unwrap().store.is_encrypted());
-    site.keys = None;
-    assert!(matches!(refusal(&mut site, None), Error::KeyNeeded { .. }));
-    let mut plain = site.create().unwrap();
-    plain.work();
-    assert_eq!(plain.status().phase, Phase::Refused);
-    site.keys = Some(new.clone());
-    assert!(matches!(refusal(&mut site, None), Error::WrongKey { .. }));
-
-    // After a rotation, the archive has objects of both keys.
-    site.keys = Some(new.or(&old));
-    let mut node = site.open(node.close().unwrap()).unwrap();
-    put(&node, "k", "rotated");
-    site.flush(&mut node).unwrap();
-    assert_eq!((value_at(&mut site, None).unwrap().as_str(), node.status().gaps), ("rotated", 0));
 }
 
 #[test]

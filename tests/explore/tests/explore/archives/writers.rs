@@ -1,29 +1,9 @@
 //! Who may write to an archive.
 
-use super::{DAY, archived, put, refusal, value_at};
-use slotcask::archive::{Error, NodeId, Phase, RestoreOptions};
-use slotcask::{Lock, Store};
-use slotcask_explore::archives::{Node, Site};
-use slotcask_io::Clock;
-use std::sync::{Arc, Mutex};
+use super::{DAY, archived, put, refusal, refused, take_over, value_at};
+use slotcask::archive::{Error, Phase, RestoreOptions};
+use slotcask_explore::archives::Site;
 use std::time::Duration;
-
-/// Runs the archiver of a store that the archive must refuse. Returns the id that a take-over needs.
-fn refused(site: &Site, node: &mut Node, words: &str) -> NodeId {
-    site.pass(10_000, &mut [node]);
-    let status = node.status();
-    assert_eq!(status.phase, Phase::Refused);
-    match status.error {
-        Some(Error::Taken { reason, node, .. }) if reason.contains(words) => node,
-        other => panic!("{other:?}"),
-    }
-}
-
-fn take_over(site: &mut Site, node: &mut Node) {
-    let id = refused(site, node, "");
-    site.archive().unwrap().take_over(id).unwrap();
-    site.flush(node).unwrap();
-}
 
 #[test]
 fn restored_store_archives_again() {
@@ -186,21 +166,6 @@ fn other_store_deletes_nothing() {
 }
 
 #[test]
-pub fn one_of_two_rivals_wins() {
-    let mut site = Site::new(1, 1);
-    let (mut own, rival) = (site.create().unwrap(), Arc::new(Mutex::new(site.create().unwrap())));
-    // The rival begins its line after the first store has found the archive empty.
-    let racing = Arc::clone(&rival);
-    site.memory.before_puts(move |_| racing.lock().unwrap().work());
-    own.work();
-    site.memory.before_puts(|_| {});
-    assert!(rival.lock().unwrap().status().line.is_some());
-    assert_eq!(own.status().line, None);
-    refused(&site, &mut own, "another store");
-    assert_eq!(site.memory.names("lines/").len(), 1);
-}
-
-#[test]
 fn stalled_writer_after_retention() {
     let (mut site, mut stalled, _) = archived(1);
     let stalled_line = stalled.status().line.unwrap();
@@ -251,36 +216,6 @@ fn a_named_line_has_the_writes_of_a_replaced_writer() {
     // A flush notices the take-over without waiting for `idle_interval`.
     assert!(site.flush(&mut node).is_err());
     assert_eq!(node.status().phase, Phase::Refused);
-}
-
-#[test]
-pub fn epochs_never_repeat() {
-    let token = |store: &Store| {
-        let lock = Lock::new(
-            &store.cask("locks").unwrap(),
-            store.history().last().to_le_bytes(),
-            super::DAY,
-        );
-        lock.try_acquire("holder").unwrap().unwrap().token()
-    };
-    let (mut site, _, first) = archived(1);
-    let mut node = site.restore(None).unwrap();
-    take_over(&mut site, &mut node);
-    // Each opening adds 1 to an epoch that began as the seconds since 1970, so the epochs outrun the clock.
-    for _ in 0..40 {
-        node = site.open(node.close().unwrap()).unwrap();
-        node.store.begin_epoch().unwrap();
-    }
-    let (epoch, last) = (node.store.history().last(), token(&node.store));
-    site.flush(&mut node).unwrap();
-    for lag_ms in [0, 3_600_000] {
-        site.clock.set_wall_ms(site.clock.wall_ms() - lag_ms);
-        let again = site.restore(Some(first)).unwrap().store;
-        assert!(
-            again.history().last() > epoch && token(&again) > last,
-            "with a clock that lags by {lag_ms} ms"
-        );
-    }
 }
 
 #[test]
