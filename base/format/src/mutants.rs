@@ -344,7 +344,7 @@ pub const AHEAD: &[(&str, &str)] = &[
 /// Planted bugs of sorted files and bulk loads. `tests/library/cask/sorted_files.rs` catches them.
 pub const SORTED: &[(&str, &str)] = &[
     ("believe_block", "a block of rows that does not match its checksum is accepted"),
-    ("block_seed_without_offset", "a block of rows is valid at any offset of its file"),
+    ("rows_seed_without_offset", "a block of rows is valid at any offset of its file"),
     ("key_list_names_next_row", "a key list names the row after that of each key"),
     ("keys_used_before_verified", "an opening uses a key list before it has verified all of it"),
     ("merge_loses_sorted_file", "a merge does not complete its last sorted file"),
@@ -466,7 +466,7 @@ pub const ENCRYPTION: &[(&str, &str)] = &[
     ("backup_in_plain", "the backup of an encrypted store is not encrypted"),
 ];
 
-/// Planted bugs of archives. `tests/explore/tests/explore/archives/` catches them; `archive_uncommitted_entry` is caught
+/// Planted bugs of archives. The explorer catches them; `archive_uncommitted_entry` is caught
 /// by `raft/tests/raft/clusters/archives.rs`.
 pub const ARCHIVE: &[(&str, &str)] = &[
     ("base_used_before_its_end", "a restore uses a base that ended after the time of the restore"),
@@ -483,11 +483,6 @@ pub const ARCHIVE: &[(&str, &str)] = &[
     ("archive_uncommitted_entry", "a leader archives entries that no majority has"),
     ("archive_in_plain", "the archive of an encrypted store is not encrypted"),
 ];
-
-/// Returns all planted bugs that the explorer must catch.
-pub fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
-    CORE.iter().chain(CASK).chain(REPLICATION).copied()
-}
 
 /// All lists of planted bugs.
 pub const LISTS: &[&[(&str, &str)]] = &[

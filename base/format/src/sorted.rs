@@ -253,7 +253,7 @@ impl<'a> RowBlock<'a> {
 
 #[inline]
 fn seed_at(seed: Seed, offset: u64) -> Seed {
-    if crate::mutants::active("block_seed_without_offset") { seed } else { seed.at(offset) }
+    if crate::mutants::active("rows_seed_without_offset") { seed } else { seed.at(offset) }
 }
 
 /// The value of a load record: the sorted file that the record adds to its table.

@@ -221,7 +221,7 @@ planted::searches! {
         "believe_block" => "!checked.is_sound()",
     }
     damage::a_block_at_another_offset_is_refused {
-        "block_seed_without_offset" => "!checked.is_sound()",
+        "rows_seed_without_offset" => "!checked.is_sound()",
     }
     damage::a_damaged_key_list_loses_no_row {
         "keys_used_before_verified" => "checksum of the block of rows",
