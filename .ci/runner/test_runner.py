@@ -164,5 +164,5 @@ class RealTable(unittest.TestCase):
 
     def test_the_scripts_pass_shellcheck(self) -> None:
         jobs = [*self.table.builds.values(), *self.table.parts.values()]
-        script = self.table.prelude + "".join(f"\n{job.run}\n" for job in jobs)
+        script = "set -e\n" + self.table.prelude + "".join(f"\n{job.run}\n" for job in jobs)
         subprocess.run(["shellcheck", "-x", "--shell=bash", "-"], input=script.encode(), check=True, timeout=300)

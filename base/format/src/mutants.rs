@@ -1,7 +1,7 @@
 //! Planted bugs, for checking that the tests would catch real bugs. A test activates one by name at run time.
 //!
-//! Only the build of `cargo test --workspace` contains them: they need debug assertions and the feature `mutants`, which
-//! only the tests of the unpublished explorer enable. In every other build, [`active`] is `false` at compile time.
+//! Only test builds of the workspace contain them: they need debug assertions and the feature `mutants`, which only a
+//! dev-dependency of the unpublished explorer enables. In every other build, [`active`] is `false` at compile time.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
