@@ -8,7 +8,7 @@ use std::io::Read;
 use std::path::Path;
 
 pub(super) const HELP: &str = "\
-usage: cargo run -p slotcask --example tour [-- FILE]
+usage: cargo run [--release] -p slotcask --example tour [-- FILE]
 
 Each line of FILE has a key, then a comma, tab or semicolon, then a value:
     lamp,995
@@ -55,8 +55,10 @@ pub(crate) fn parse(text: &[u8]) -> Result<(Rows, String)> {
         if number > LINES_MAX {
             return Err(refuse("the file exceeds 2 million lines; use a part of it").into());
         }
-        // Spreadsheets save an empty row as separators.
-        if line.iter().all(|byte| byte.is_ascii_whitespace() || SEPARATORS.contains(byte)) {
+        // Spreadsheets may name their separator first, and save an empty row as separators.
+        if (number == 1 && matches!(line.trim_ascii_end().strip_prefix(b"sep="), Some([] | [_])))
+            || line.iter().all(|byte| byte.is_ascii_whitespace() || SEPARATORS.contains(byte))
+        {
             continue;
         }
         let is_first = separator.is_none();
@@ -115,7 +117,8 @@ fn split(line: &[u8], separator: u8) -> std::result::Result<(Vec<u8>, Vec<u8>), 
     let rest = rest[end + 1..].trim_ascii();
     let value = match unquote(rest).ok_or(QUOTES)? {
         (value, []) => value,
-        _ => rest.to_vec(),
+        _ if are_quotes_closed(rest, separator) => rest.to_vec(),
+        _ => return Err(QUOTES.into()),
     };
     if key.is_empty() {
         return Err("the key is empty; add one, or remove the line".into());
@@ -127,6 +130,14 @@ fn split(line: &[u8], separator: u8) -> std::result::Result<(Vec<u8>, Vec<u8>), 
         }
     }
     Ok((key, value))
+}
+
+fn are_quotes_closed(mut columns: &[u8], separator: u8) -> bool {
+    while let Some((_, rest)) = unquote(columns.trim_ascii_start()) {
+        let Some(end) = rest.iter().position(|&byte| byte == separator) else { return true };
+        columns = &rest[end + 1..];
+    }
+    false
 }
 
 /// Splits `text` into its quoted beginning, if any, and the rest. Returns `None` if the quote is not closed.

@@ -98,6 +98,7 @@ fn the_comparison_finds_each_kind_of_difference() {
 fn unquoted_files_are_read() {
     for (text, row) in [
         (" a , 1 \n,\n", r#""a" = "1""#),
+        ("sep=;\nkey;value\na;1", r#""a" = "1""#),
         ("a;1,5", r#""a" = "1,5""#),
         ("a, b\t1", r#""a, b" = "1""#),
         ("a,1,2", r#""a" = "1,2""#),
@@ -115,6 +116,7 @@ fn bad_files_are_refused() {
         ("id,price\n", "no rows"),
         ("a,1\r\n\r\n\x1b[2J\r\n", r#"line 3, "\u{1b}[2J": no value"#),
         ("a,\"1\n2\"", "a quote is not closed"),
+        ("a,1,\"x\ny,z\"", "a quote is not closed"),
         (",1", "the key is empty"),
         ("a\0,\0", "UTF-16"),
         (&format!("{},1", "k".repeat(257)), "shorten it to 256"),
