@@ -21,12 +21,17 @@ def files(paths: tuple[str, ...]) -> list[Path]:
     return sorted({path for name in names.split("\0") if (path := Path(name)).is_file()})
 
 
+def stamps(part: Job) -> list[tuple[Path, int]]:
+    """Unlike the fingerprint, these also show an edit that was undone."""
+    return [(path, path.stat().st_ctime_ns) for path in files(part.paths)]
+
+
 def fingerprint(table: Table, part: Job) -> str:
     settings = sorted(
         (name, value)
         for name, value in os.environ.items()
         if value
-        and name.startswith(("SLOTCASK_", "CARGO_PROFILE_", "RUSTFLAGS"))
+        and (name.startswith(("SLOTCASK_", "CARGO_PROFILE_")) or name.endswith("RUSTFLAGS"))
         and name not in ("SLOTCASK_SEED", "SLOTCASK_TOOLS", "SLOTCASK_ALLOW_SKIP")
     )
     contents = [

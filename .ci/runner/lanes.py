@@ -9,6 +9,7 @@ import tempfile
 import time
 from collections.abc import Generator
 from dataclasses import dataclass
+from pathlib import Path
 
 import records
 from table import Job, Table
@@ -52,24 +53,35 @@ class Running:
         elapsed = time.monotonic() - self.started
         pid, status, usage = os.wait4(self.process.pid, os.WNOHANG)
         if pid:
-            self.process.returncode = status
+            self.process.returncode = os.waitstatus_to_exitcode(status)
             return Outcome(self.job, "FAILED" if status else "passed", elapsed, usage.ru_utime + usage.ru_stime)
         return Outcome(self.job, "TIMED OUT", elapsed) if elapsed > LIMIT * 60 * self.job.minutes else None
 
-    def close(self) -> None:
-        """Ends all processes of the job, and removes its temporary files."""
+    def signal_all(self, number: int) -> bool:
+        """Returns whether the job still has processes. Those that have left its group still have its SCRATCH."""
+        mark, found = os.fsencode(f"SCRATCH={self.scratch}"), False
+        for path in Path("/proc").glob("[0-9]*/environ"):
+            with contextlib.suppress(OSError):
+                pid, variables = int(path.parent.name), path.read_bytes().split(b"\0")
+                if mark in variables or os.getpgid(pid) == self.keeper.pid:
+                    os.kill(pid, number)
+                    found = True
+        return found
+
+    def close(self, has_failed: bool) -> None:
+        """Ends all processes of the job. Its temporary files stay only after a failure."""
         self.keeper.kill()
         self.keeper.communicate()
         deadline = time.monotonic() + GRACE_SECONDS
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(self.keeper.pid, signal.SIGTERM)
-            while time.monotonic() < deadline:
-                time.sleep(0.05)
-                self.process.poll()
-                os.killpg(self.keeper.pid, 0)
-            os.killpg(self.keeper.pid, signal.SIGKILL)
-        self.process.poll()
-        shutil.rmtree(self.scratch, ignore_errors=True)
+        self.signal_all(signal.SIGTERM)
+        while (self.process.poll() is None or self.signal_all(0)) and time.monotonic() < deadline:
+            time.sleep(0.05)
+        self.signal_all(signal.SIGKILL)
+        if has_failed:
+            with records.log(self.job.name).open("a") as log:
+                print(f"exit code {self.process.poll()}; temporary files stay in {self.scratch}", file=log)
+        else:
+            shutil.rmtree(self.scratch, ignore_errors=True)
 
 
 def has_room(table: Table, job: Job, running: list[Job]) -> bool:
@@ -98,9 +110,9 @@ def run(table: Table, jobs: list[Job], seeds: dict[str, int]) -> Generator[Outco
             for one in list(running):
                 if outcome := one.poll():
                     running.remove(one)
-                    one.close()
+                    one.close(has_failed=outcome.result != "passed")
                     results[one.job.name] = outcome.result
                     yield outcome
     finally:
         for one in running:
-            one.close()
+            one.close(has_failed=False)

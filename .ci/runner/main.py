@@ -2,7 +2,7 @@
 
 Logs and results stay in target/long, so the same command resumes an interrupted run. Each run draws a seed, unless
 SLOTCASK_SEED names one; a part that has failed keeps its seed until it passes. The exit code is 0 if all selected
-parts have passed, 1 if not, and 2 for a wrong call.
+parts have passed, 1 if not, and 2 if the runner cannot work.
 """
 
 import argparse
@@ -47,26 +47,31 @@ def run(table: Table, parts: list[Job], seed: int | None) -> None:
     jobs, fresh = table.with_builds(parts), random.randrange(1 << 30)
     seeds = {job.name: seed_for(job, fresh) if seed is None else seed for job in jobs}
     commit = inputs.output("git", "describe", "--always", "--dirty=+", "--exclude=*").strip()
+    stamps = {part.name: inputs.stamps(part) for part in parts}
     before = {part.name: inputs.fingerprint(table, part) for part in parts}
     with contextlib.closing(lanes.run(table, jobs, seeds)) as outcomes:
         for outcome in outcomes:
             name = outcome.job.name
             log = records.log(name).read_text(errors="replace")
-            # If a file has changed meanwhile, the result holds for neither version.
-            is_steady = name in before and before[name] == inputs.fingerprint(table, outcome.job)
+            if name in before and stamps[name] != inputs.stamps(outcome.job):
+                print(f"{name}: its files have changed during the run, so it must run again")
+                del before[name]
             record = records.Record(
                 result=outcome.result,
                 commit=commit,
                 seed=seeds[name],
-                fingerprint=before[name] if is_steady else "",
+                fingerprint=before.get(name, ""),
                 elapsed_seconds=outcome.elapsed_seconds,
                 processor_seconds=outcome.processor_seconds,
                 skipped=sorted(set(re.findall(r"SKIPPED ([\w.-]+):", log))),
             )
-            records.save(name, record)
+            if name in table.builds or seed_for(outcome.job, record.seed) == record.seed:
+                records.save(name, record)
             print(f"{time.strftime('%X')} {name}: {outcome.result}", flush=True)
             if outcome.result != "passed":
-                print(f"  {records.log(name)} ends with:", *log.splitlines()[-20:], sep="\n  | ", flush=True)
+                kept = records.log(f"{name}.failed-{time.strftime('%Y%m%d-%H%M%S')}")
+                kept.write_text(log)
+                print(f"  {kept} ends with:", *log.splitlines()[-20:], sep="\n  | ", flush=True)
 
 
 def report(table: Table, parts: list[Job], seed: int | None) -> bool:
@@ -94,7 +99,12 @@ def select(table: Table, names: list[str], since: str | None) -> list[Job]:
     if unknown := [name for name in names if name not in table.parts]:
         raise ValueError(f"there is no part {unknown[0]!r}; choose from: {' '.join(table.parts)}")
     parts = [part for part in table.parts.values() if (part.name in names if names else not part.on_request)]
-    return parts if since is None else inputs.concerned(table, parts, since)
+    if since is not None:
+        if names:
+            raise ValueError("name parts, or select them with --since, but not both")
+        if not (parts := inputs.concerned(table, parts, since)):
+            print(f"no change since {since} concerns a part")
+    return parts
 
 
 def main() -> int:
@@ -125,5 +135,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    for stop in (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+        if signal.getsignal(stop) != signal.SIG_IGN:
+            signal.signal(stop, signal.default_int_handler)
     sys.exit(main())

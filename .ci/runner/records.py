@@ -53,5 +53,5 @@ def locked() -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            raise ValueError("another run uses this checkout; --status shows its results") from error
+            raise ValueError("another run uses this checkout; --status shows its finished parts") from error
         yield

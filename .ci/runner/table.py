@@ -50,7 +50,7 @@ class Table:
             lists = {"builds": tuple(row.get("builds", [])), "paths": self._expand(row.get("paths", []))}
             job = Job(name, **(row | lists))
         except TypeError as error:
-            raise ValueError(f"{PATH}: {name} has wrong columns: {error}") from error
+            raise ValueError(f"{PATH}: {name} has wrong columns; the header lists them ({error})") from error
         except KeyError as error:
             raise ValueError(f"{PATH}: {name} names the unknown group of paths {error}") from error
         if unknown := ({job.lane} - self.lanes.keys()) | (set(job.builds) - self.builds.keys()):

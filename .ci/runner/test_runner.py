@@ -47,7 +47,7 @@ class Runner(unittest.TestCase):
     def ran(self, *arguments: str, code: int = 0, **variables: str) -> str:
         """Returns the names of the jobs that one run starts."""
         Path("ran").write_text("")
-        environment = ENVIRONMENT | variables
+        environment = ENVIRONMENT | {"TMPDIR": os.getcwd()} | variables
         done = subprocess.run([*RUNNER, *arguments], env=environment, capture_output=True, timeout=300, check=False)
         self.printed = (done.stdout + done.stderr).decode()
         self.assertEqual(done.returncode, code, self.printed)
@@ -95,16 +95,21 @@ class Runner(unittest.TestCase):
         first, second = Path("seeds").read_text().split()
         self.assertEqual(first, second)
 
+    def test_another_seed_does_not_clear_a_failure(self) -> None:
+        self.table(part("a", "echo seed $SEED; test $SEED != 7"))
+        self.ran(code=1, SLOTCASK_SEED="7")
+        self.ran(code=1, SLOTCASK_SEED="8")
+        (log,) = Path("target/long").glob("a.failed-*")
+        self.assertIn("seed 7\nexit code 1", log.read_text())
+
     def test_a_failed_build_fails_its_parts(self) -> None:
         self.table(part("a"))
         Path("broken").touch()
         self.assertEqual(self.ran(code=1), "shared")
 
     def test_a_change_during_a_part_voids_its_result(self) -> None:
-        self.table(part("a", "echo changed > a.rs"))
+        self.table(part("a", "echo changed > a.rs; : > a.rs"))
         self.ran(code=1)
-        Path("a.rs").write_text("")
-        self.ran("--status", code=1)
 
     def test_a_skip_counts_only_while_it_is_allowed(self) -> None:
         self.table(part("a", "echo SKIPPED xfs: no root"))
@@ -123,7 +128,7 @@ class Runner(unittest.TestCase):
         self.ran()
 
     def test_a_part_that_hangs_is_ended_with_its_children(self) -> None:
-        self.table(part("a", HANG, minutes=0.02))
+        self.table(part("a", HANG.replace("sleep", "setsid sleep"), minutes=0.02))
         self.ran(code=1)
         self.assertIn("TIMED OUT", self.printed)
         self.wait_for_the_end_of_the_child()
@@ -142,6 +147,7 @@ class Runner(unittest.TestCase):
     def test_a_wrong_call_runs_nothing(self) -> None:
         self.table(part("a"))
         self.assertEqual(self.ran("a", "z", code=2), "")
+        self.assertEqual(self.ran("a", "--since", "HEAD", code=2), "")
         self.assertEqual(self.ran("--since", "nowhere", code=2), "")
         self.assertEqual(self.ran(code=2, SLOTCASK_SEED="x"), "")
         for wrong in (part("a", lane="three"), part("a") + "path=1", part("a").replace("a.*", "@none"), "["):

@@ -102,5 +102,10 @@ fn every_bug_outside_the_lists_of_the_explorer_has_a_search() {
         LISTS.iter().filter(|list| ![CORE, CASK, REPLICATION, LARGE, ARCHIVE].contains(list));
     let missing: Vec<_> = lists.copied().flatten().filter(|(bug, _)| !has_search(bug)).collect();
     assert!(missing.is_empty(), "add these to a `planted::searches!`: {missing:?}");
+    let explorer = include_str!("../explore/src/mutants/bugs.rs");
+    let (_, elsewhere) = explorer.split_once("const FOUND_ELSEWHERE").unwrap();
+    for bug in elsewhere.split_once("\n];").unwrap().0.split('"').skip(1).step_by(2) {
+        assert!(has_search(bug), "the explorer leaves {bug} to a `planted::searches!`");
+    }
     assert!(!has_search("no_such_bug"));
 }

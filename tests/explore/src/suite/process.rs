@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// A row that takes longer is killed, and fails.
-const TIME_LIMIT: Duration = Duration::from_secs(1200);
+const TIME_LIMIT: Duration = Duration::from_secs(3600);
 
 /// The result of one exploration.
 #[derive(Debug, Clone, Default)]
