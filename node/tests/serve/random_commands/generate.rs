@@ -268,7 +268,7 @@ impl Generator {
     }
 }
 
-fn blocks(command: &Words) -> bool {
+pub fn blocks(command: &Words) -> bool {
     [b"BL", b"BR", b"BZ"].iter().any(|start| command[0].starts_with(*start))
 }
 

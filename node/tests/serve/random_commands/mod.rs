@@ -61,6 +61,7 @@ fn a_cluster_has_the_answers_of_redis_also_after_its_leader_is_killed() {
     let mut trio = Trio::new();
     let Some(redis) = Redis::start(&trio.place) else { return };
     let mut run = start(&redis, 2);
+    run.is_cluster = true;
     let kills = times("SLOTCASK_TEST_KILLS", 1);
     for _ in 0..kills {
         let members: Vec<_> = trio.servers.iter().map(|server| server.address).collect();

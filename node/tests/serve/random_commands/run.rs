@@ -1,6 +1,6 @@
 //! Sends random steps to a server in pipelines, and has the oracle judge them.
 
-use super::generate::{Generator, Step};
+use super::generate::{Generator, Step, blocks};
 use super::oracle::{Contents, Oracle, is_scan, scan};
 use super::wire::{Wire, words};
 use std::collections::{BTreeMap, VecDeque};
@@ -14,6 +14,7 @@ pub struct Run {
     pub generator: Generator,
     /// How often a key of each type has grown beyond the size of one value, and shrunk below it.
     pub crossings: BTreeMap<String, [usize; 2]>,
+    pub is_cluster: bool,
     contents: Contents,
     recent: VecDeque<String>,
 }
@@ -23,7 +24,7 @@ impl Run {
         let oracle = Oracle::at(redis);
         let generator = Generator::new(seed, types, oracle.is_old);
         let (crossings, contents, recent) = Default::default();
-        Self { oracle, generator, crossings, contents, recent }
+        Self { oracle, generator, crossings, is_cluster: false, contents, recent }
     }
 
     /// Connects to the server, and brings both connections into the same state.
@@ -109,9 +110,16 @@ impl Run {
             Step::Transaction(before, _) => before.is_empty(),
             Step::Script(..) => true,
         };
+        // A cluster returns the elements of a blocking pop if its member dies before it confirms the answer, which
+        // Redis cannot imitate. In a transaction, a pop has no receipt. `receipts.rs` tests those that have one.
+        let is_cluster = self.is_cluster;
+        let without_receipt = |step| match step {
+            Step::Alone(pop) if is_cluster && blocks(&pop) => Step::Transaction(vec![], vec![pop]),
+            step => step,
+        };
         let mut ours = self.connect(address);
         let steps = std::iter::repeat_with(|| self.generator.step()).filter(is_repeatable);
-        let steps: Vec<_> = steps.take(150).collect();
+        let steps: Vec<_> = steps.map(without_receipt).take(150).collect();
         let (first, rest) = steps.split_at(1 + self.generator.below(50));
         ours.send(&first.iter().flat_map(Step::requests).collect::<Vec<_>>());
         first[..first.len() - 1].iter().try_for_each(|step| self.judge(step, &mut ours))?;
