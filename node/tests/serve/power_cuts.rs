@@ -220,6 +220,7 @@ fn collections_are_whole_after_every_cut() {
 planted::searches! {
     collections_are_whole_after_every_cut {
         "build_without_owner" => "Orphans",
-        "sweep_owner_first" => "Orphans",
+        // A cut may come before the sweep. Then the next sweep leaves parts behind.
+        "sweep_owner_first" => "Orphans" | "waited too long for the sweeper",
     }
 }
