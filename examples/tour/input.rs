@@ -13,6 +13,7 @@ usage: cargo run [--release] -p slotcask --example tour [-- FILE]
 Each line of FILE has a key, then a comma, tab or semicolon, then a value:
     lamp,995
     \"sofa, red\",24900
+The first line chooses the separator.
 Further columns are part of the value. A repeated key keeps its last value.
 A header is skipped if its first column is \"key\" or \"id\"; any other is a row.
 Limits: 256 bytes per key, 4096 per value, 2 million lines, and 256 MiB,
@@ -86,8 +87,9 @@ pub(crate) fn parse(text: &[u8]) -> Result<(Rows, String)> {
     if repeated > 0 {
         notes += &format!("; {repeated} replaced by a later line");
     }
+    let separator = separator.map_or(',', char::from);
     let summary = format!(
-        "{}, padded to {key_len}-byte keys and {value_len}-byte values{notes}",
+        "{}, split at {separator:?}, padded to {key_len}-byte keys and {value_len}-byte values{notes}",
         pairs.len()
     );
     Ok((Rows::padded(&pairs, key_len, value_len), summary))

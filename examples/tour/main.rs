@@ -44,7 +44,7 @@ fn start() -> Result<()> {
         [] => None,
         [flag] if flag == "--help" || flag == "-h" => return Ok(writeln!(out, "{}", input::HELP)?),
         [file] if !file.as_encoded_bytes().starts_with(b"-") => Some(Path::new(file)),
-        _ => return Err(format!("expected one file or none\n{}", input::HELP).into()),
+        _ => return Err(format!("expected one file, not {arguments:?}\n{}", input::HELP).into()),
     };
     run(file, &mut Command::new(std::env::current_exe()?), out)
 }
@@ -53,7 +53,8 @@ fn start() -> Result<()> {
 pub(crate) fn run(file: Option<&Path>, program: &mut Command, out: &mut impl Write) -> Result<()> {
     let (rows, summary) = file.map_or_else(input::sample, input::read)?;
     writeln!(out, "rows      {summary}")?;
-    let directory = tempfile::Builder::new().prefix("slotcask-tour-").tempdir()?;
+    let directory = tempfile::Builder::new().prefix("slotcask-tour-").tempdir();
+    let directory = directory.map_err(|error| format!("{error}; choose another TMPDIR"))?;
     let path = directory.path();
     rows.save(path)?;
     program.env(leader::DIRECTORY, path);
