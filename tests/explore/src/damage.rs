@@ -4,6 +4,7 @@
 //! not change. All other faults are silent, which is a violation.
 
 mod large;
+mod proof;
 
 use crate::life::{Life, ROOT};
 use crate::model::{Model, State};
@@ -31,6 +32,8 @@ pub struct Image {
     report: String,
     /// File and offset of the last flush, if no later write confirms that it was durable.
     unproven: Option<(PathBuf, u64)>,
+    /// The last flush with records, if only an idle flush confirms it.
+    proven: Option<proof::Proven>,
 }
 
 /// Results of the faults.
@@ -42,6 +45,8 @@ pub struct Tally {
     pub refused: u64,
     /// Faults that the opening reported.
     pub reported: u64,
+    /// Faults that removed the last flush, and left a state that a crash can leave too.
+    pub undecidable: u64,
     /// Faults without an effect.
     pub harmless: u64,
     /// Number of faults by kind of file.
@@ -162,6 +167,7 @@ fn image(name: &'static str, seed: u64, tables: Tables) -> Image {
     let (foreign, _) = build(seed + 1, false);
     let (twin, _) = build(seed, true);
     let unproven = (name == "killed").then(|| last_flush(&disk));
+    let proven = matches!(name, "idle" | "rotated").then(|| proof::Proven::find(&disk)).flatten();
     let Ok(opened) = open(&disk.fork(), false) else { panic!("the image without faults opens") };
     Image {
         name,
@@ -172,23 +178,29 @@ fn image(name: &'static str, seed: u64, tables: Tables) -> Image {
         state: opened.state,
         report: format!("{:?}", opened.report),
         unproven,
+        proven,
     }
 }
 
 /// File and offset of the last flush of the log.
 fn last_flush(disk: &SimDisk) -> (PathBuf, u64) {
-    let mut last = (PathBuf::new(), 0);
+    flushes(disk).pop().unwrap_or_default()
+}
+
+/// File and offset of each flush of the log.
+fn flushes(disk: &SimDisk) -> Vec<(PathBuf, u64)> {
+    let mut found = Vec::new();
     let env = slotcask_io::sim::env_of(5, &disk.fork());
     let mut seen = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
         if let ["shard", _, segment, "offset", offset, "flush", ..] = words[..] {
             let path = Path::new(ROOT).join("shard-000").join(segment);
-            last = (path, crate::encrypted::on_disk(offset.parse().unwrap_or(0)));
+            found.push((path, crate::encrypted::on_disk(offset.parse().unwrap_or(0))));
         }
     };
     slotcask::tools::dump_log(&env, Path::new(ROOT), None, &mut seen)
         .expect("the log without faults can be read");
-    last
+    found
 }
 
 impl Image {
@@ -312,6 +324,36 @@ impl Image {
         }
     }
 
+    /// Swaps the header of the idle flush with each sector of the flush that it proves.
+    fn swap_proof(&self, tally: &mut Tally) {
+        let Some(proof::Proven { path, sectors, .. }) = &self.proven else { return };
+        for sector in sectors.clone() {
+            let damaged = self.disk.fork();
+            if let Some(what) = self.swap(&damaged, path, sector, sectors.end, tally) {
+                self.judge(&damaged, "segment", &what, false, tally);
+            }
+        }
+    }
+
+    /// Swaps two sectors, and describes that. Returns `None` after a loss that [`proof`] allows.
+    fn swap(
+        &self,
+        damaged: &SimDisk,
+        path: &Path,
+        one: u64,
+        other: u64,
+        tally: &mut Tally,
+    ) -> Option<String> {
+        damaged.write_raw(path, one * 512, &self.disk.read_raw(path, other * 512, 512));
+        damaged.write_raw(path, other * 512, &self.disk.read_raw(path, one * 512, 512));
+        if self.proven.as_ref().is_some_and(|it| it.is_lost_alone(damaged, path, one, other)) {
+            tally.tried += 1;
+            tally.undecidable += 1;
+            return None;
+        }
+        Some(format!("sectors {one} and {other} of {} swapped", path.display()))
+    }
+
     /// Moves, swaps, truncates or removes a part of the disk.
     pub fn misplace(&self, random: &mut Random, tally: &mut Tally) {
         let files = self.disk.files();
@@ -348,14 +390,9 @@ impl Image {
             }
             2 => {
                 let other = full(random, &self.disk, &path);
-                let (one, two) = (
-                    self.disk.read_raw(&path, sector * 512, 512),
-                    self.disk.read_raw(&path, other * 512, 512),
-                );
-                damaged.write_raw(&path, sector * 512, &two);
-                damaged.write_raw(&path, other * 512, &one);
+                let Some(what) = self.swap(&damaged, &path, sector, other, tally) else { return };
                 excused |= self.is_excused(&path, other * 512);
-                format!("sectors {sector} and {other} of {} swapped", path.display())
+                what
             }
             3 | 4 => {
                 // A lost write: restore the earlier content.
@@ -415,7 +452,7 @@ impl Image {
             let gone = matches!(open(&damaged.fork(), false), Ok(opened) if opened.report.truncated_flushes() == 0);
             if gone {
                 tally.tried += 1;
-                tally.reported += 1;
+                tally.undecidable += 1;
                 return;
             }
         }
@@ -450,6 +487,7 @@ pub fn run(count: u64, seed: u64, misplace: bool, large: bool) -> Tally {
             image.twin_hints(&mut tally);
             image.cut_segment(&mut tally);
             image.lose_end(&mut tally);
+            image.swap_proof(&mut tally);
             image.swap_blocks(&mut tally);
             if !tally.silent.is_empty() {
                 break;

@@ -750,6 +750,7 @@ fn run_damage(
         "faults": tally.tried,
         "refused": tally.refused,
         "reported": tally.reported,
+        "undecidable": tally.undecidable,
         "harmless": tally.harmless,
         "silent": tally.silent.len(),
         "files": tally.files,
