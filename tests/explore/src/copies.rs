@@ -28,6 +28,8 @@ pub enum Scenario {
     FirstCopies,
     /// Followers must pass a change of the catalogue during which their leader failed.
     CutChanges,
+    /// One shard falls behind the other, and a follower behind the copy that is then promoted.
+    Lagging,
     /// No durable write may succeed while its followers confirm nothing.
     Waits,
     /// Fencing tokens must grow through restarts, restores and reshards.
@@ -44,13 +46,14 @@ impl Scenario {
     /// The kinds with large tables.
     pub const LARGE: [Self; 2] = [Self::LargeBackups, Self::LargeCopies];
     /// All other kinds, the quickest first.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Waits,
         Self::Clocks,
         Self::Tokens,
         Self::Backups,
         Self::CutChanges,
         Self::FirstCopies,
+        Self::Lagging,
     ];
 
     /// Runs a simulation for each of `seeds` seeds from `first` on. Returns the first violation.
@@ -63,6 +66,7 @@ impl Scenario {
                 Self::LargeCopies => replicate::large_copies(seed).map_err(Into::into),
                 Self::FirstCopies => replicate::first_copies(seed).map_err(Into::into),
                 Self::CutChanges => replicate::cut_changes(seed).map_err(Into::into),
+                Self::Lagging => replicate::lagging(seed).map_err(Into::into),
                 Self::Waits => waits::live(seed),
                 Self::Tokens => tokens::live(seed),
                 Self::Clocks => clocks::live(seed),

@@ -7,6 +7,7 @@
 mod cut_change;
 mod first_copy;
 mod heal;
+mod lagging;
 mod large_copy;
 pub(crate) mod link;
 pub(crate) mod machine;
@@ -20,6 +21,7 @@ mod writer_large;
 use crate::tables::Tables;
 pub use cut_change::cut_changes;
 pub use first_copy::first_copies;
+pub use lagging::lagging;
 pub use large_copy::large_copies;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 pub use world::Counts;

@@ -231,10 +231,10 @@ planted::searches! {
     }
     crashes::a_power_cut_at_any_step_of_a_load_keeps_old_or_new_values {
         "load_skips_directory_sync" => "severity: Damage",
-        "load_not_redone" => "no cut fell between two files",
     }
     crashes::a_durable_read_waits_for_the_load_record {
         "load_is_durable_early" => "assert_eq!(after_crash,",
+        "load_not_redone" => "assert_eq!(after_crash,",
     }
     loads::a_write_between_plan_and_commit_keeps_its_order {
         "load_ignores_writes" => "the version went back",

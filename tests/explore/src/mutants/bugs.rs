@@ -69,6 +69,9 @@ fn expected_panic(name: &str) -> Option<&'static str> {
 fn catcher(name: &str, component: &str) -> &'static str {
     match name {
         "copy_finds_tables_by_name"
+        | "copy_at_first_shard"
+        | "copy_keeps_history"
+        | "change_passes_alone"
         | "catalogue_skips_followers"
         | "restore_reuses_epochs"
         | "closed_time_stands" => "copies",

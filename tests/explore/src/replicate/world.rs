@@ -56,6 +56,8 @@ pub struct World {
     pub(super) machines: Vec<Machine>,
     pub(super) leader: usize,
     pub(super) links: Links,
+    /// The shard whose connections no leader serves.
+    pub(super) stalled: Option<u8>,
     pub(super) truth: Truth,
     pub(super) writer: Writer,
     tables: Tables,
@@ -97,6 +99,7 @@ impl World {
             machines,
             leader: 0,
             links: Links::new(),
+            stalled: None,
             truth: Truth::default(),
             writer: Writer::default(),
             tables,
@@ -164,6 +167,9 @@ impl World {
         let served: Vec<u64> = self.links.iter().filter_map(is_served).collect();
         for id in served {
             let Some(link) = self.links.get_mut(&id) else { continue };
+            if self.stalled == Some(link.shard) {
+                continue;
+            }
             let known = link.who();
             for _ in 0..=self.random.below(4) {
                 let goes_on = link.step_leader(&mut self.random, time)?;
