@@ -57,12 +57,14 @@ pub(crate) fn parse(text: &[u8]) -> Result<(Rows, String)> {
             return Err(refuse("the file exceeds 2 million lines; use a part of it").into());
         }
         // Spreadsheets may name their separator first, and save an empty row as separators.
-        if (number == 1 && matches!(line.trim_ascii_end().strip_prefix(b"sep="), Some([] | [_])))
-            || line.iter().all(|byte| byte.is_ascii_whitespace() || SEPARATORS.contains(byte))
-        {
+        if let (1, Some([named, b'\r' | b'\n', ..])) = (number, line.strip_prefix(b"sep=")) {
+            separator = Some(*named);
             continue;
         }
-        let is_first = separator.is_none();
+        if line.iter().all(|byte| byte.is_ascii_whitespace() || SEPARATORS.contains(byte)) {
+            continue;
+        }
+        let is_first = pairs.is_empty() && notes.is_empty();
         let separator = *separator.get_or_insert_with(|| separator_of(line));
         let (key, value) = split(line, separator).map_err(|why| refuse(&why))?;
         if is_first && (key.eq_ignore_ascii_case(b"key") || key.eq_ignore_ascii_case(b"id")) {

@@ -99,6 +99,7 @@ fn unquoted_files_are_read() {
     for (text, row) in [
         (" a , 1 \n,\n", r#""a" = "1""#),
         ("sep=;\nkey;value\na;1", r#""a" = "1""#),
+        ("sep=;\r\na, b;1", r#""a, b" = "1""#),
         ("a;1,5", r#""a" = "1,5""#),
         ("a, b\t1", r#""a, b" = "1""#),
         ("a,1,2", r#""a" = "1,2""#),
