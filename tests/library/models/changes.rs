@@ -2,7 +2,7 @@
 //! store. This holds across batches, range deletes, checkpoints, merges, catalogue changes, restarts, kills and power
 //! loss.
 //!
-//! `SLOTCASK_MODEL_RECORDS` sets the minimum number of records to read.
+//! `SLOTCASK_MODEL_RECORDS` sets the minimum number of records to read, and `SLOTCASK_SEED` the first seed.
 
 use crate::common::{ROOT, Random, world};
 use slotcask::changes::{Action, Change, Next};
@@ -281,7 +281,8 @@ fn what_readers_are_given_is_what_the_store_holds() {
     let asked = std::env::var("SLOTCASK_MODEL_RECORDS").ok();
     let records = asked.map_or(RECORDS, |records| records.parse().unwrap());
     let (mut read, mut gone, mut replayed) = (0, 0, 0);
-    for seed in 0.. {
+    let first = std::env::var("SLOTCASK_SEED").map_or(0, |seed| seed.parse::<u64>().unwrap());
+    for seed in first.. {
         let mut life = Life::begin(seed, 1 + (seed % 2) as u32 * 2);
         for _ in 0..300 {
             life.step();
@@ -290,7 +291,7 @@ fn what_readers_are_given_is_what_the_store_holds() {
         read += life.read;
         gone += life.gone;
         replayed += life.replayed;
-        if read >= records && seed >= 2 {
+        if read >= records && seed >= first + 2 {
             break;
         }
     }
