@@ -72,8 +72,13 @@ impl Args {
     /// Whether a group of rows is selected, by its full name or by the part before its hyphen.
     #[must_use]
     pub fn wants(&self, group: &str) -> bool {
-        let kind = group.split('-').next().unwrap_or_default();
-        self.only.is_empty() || self.only.iter().any(|only| only == group || only == kind)
+        self.only.is_empty() || self.only.iter().any(|name| Self::selects(name, group))
+    }
+
+    /// Whether a name after `--only` selects a group.
+    #[must_use]
+    pub fn selects(name: &str, group: &str) -> bool {
+        name == group || group.split('-').next() == Some(name)
     }
 
     /// Whether the group `large` is selected. It takes too long for a default run.

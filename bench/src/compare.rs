@@ -32,6 +32,11 @@ pub fn run() -> Outcome<ExitCode> {
     if let Some(unknown) = args.engines.iter().find(|name| !is_built_in(name)) {
         return Err(format!("{unknown} is not built in; see --help").into());
     }
+    let is_group =
+        |name: &str| name == "large" || parts.iter().any(|part| Args::selects(name, part.group));
+    if let Some(unknown) = args.only.iter().find(|name| !is_group(name)) {
+        return Err(format!("there is no group {unknown:?}; see --help").into());
+    }
     parts.retain(|part| args.wants_engine(part.engine));
     if let Some(program) = &args.earlier {
         if args.wants_large() {

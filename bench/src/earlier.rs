@@ -67,6 +67,9 @@ fn series(earlier: &Path, args: &Args, group: &str) -> Outcome<BTreeSet<&'static
         let then = first.map_or_else(|| figures(earlier, args, group), Ok)?;
         add_round(&mut ratios, &now, &then);
     }
+    if ratios.is_empty() {
+        return Err(format!("the builds share no row of {group}; leave it out with --only").into());
+    }
     for (id, rounds) in &ratios {
         let each: Vec<String> = rounds.iter().map(|ratio| format!("{ratio:.2}")).collect();
         println!("{id:<34} {:>6.2} of the earlier build ({})", median(rounds), each.join(" "));

@@ -22,6 +22,14 @@ fn cask_and_ordered_tables_are_measured_in_child_processes() {
 }
 
 #[test]
+fn an_unknown_group_is_refused() {
+    let mut compare = Command::new(env!("CARGO_BIN_EXE_compare"));
+    let output = compare.args(["--earlier", "none", "--only", "dta"]).output().unwrap();
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("there is no group"));
+}
+
+#[test]
 fn a_large_table_goes_through_all_phases() {
     let dir = tempfile::tempdir().unwrap();
     let (stores, json) = (dir.path().join("stores"), dir.path().join("compare.json"));
