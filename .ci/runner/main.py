@@ -37,15 +37,18 @@ def state(table: Table, part: Job, seed: int | None) -> str:
     return "passed" if is_same and allowed >= set(record.skipped) else "outdated"
 
 
-def seed_for(job: Job, fresh: int) -> int:
+def seed_for(job: Job, asked: int) -> int:
     """A new seed must not make a failure go away."""
     record = records.load(job.name)
-    return record.seed if record and record.result != "passed" else fresh
+    return record.seed if record and record.result != "passed" else asked
 
 
 def run(table: Table, parts: list[Job], seed: int | None) -> None:
-    jobs, fresh = table.with_builds(parts), random.randrange(1 << 30)
-    seeds = {job.name: seed_for(job, fresh) if seed is None else seed for job in jobs}
+    jobs, asked = table.with_builds(parts), random.randrange(1 << 30) if seed is None else seed
+    seeds = {job.name: seed_for(job, asked) for job in jobs}
+    for part in parts:
+        if seeds[part.name] != asked:
+            print(f"{part.name} must first pass with the seed {seeds[part.name]}")
     commit = inputs.output("git", "describe", "--always", "--dirty=+", "--exclude=*").strip()
     stamps = {part.name: inputs.stamps(part) for part in parts}
     before = {part.name: inputs.fingerprint(table, part) for part in parts}
@@ -65,8 +68,7 @@ def run(table: Table, parts: list[Job], seed: int | None) -> None:
                 processor_seconds=outcome.processor_seconds,
                 skipped=sorted(set(re.findall(r"SKIPPED ([\w.-]+):", log))),
             )
-            if name in table.builds or seed_for(outcome.job, record.seed) == record.seed:
-                records.save(name, record)
+            records.save(name, record)
             print(f"{time.strftime('%X')} {name}: {outcome.result}", flush=True)
             if outcome.result != "passed":
                 kept = records.log(f"{name}.failed-{time.strftime('%Y%m%d-%H%M%S')}")

@@ -99,8 +99,9 @@ class Runner(unittest.TestCase):
         self.table(part("a", "echo seed $SEED; test $SEED != 7"))
         self.ran(code=1, SLOTCASK_SEED="7")
         self.ran(code=1, SLOTCASK_SEED="8")
-        (log,) = Path("target/long").glob("a.failed-*")
-        self.assertIn("seed 7\nexit code 1", log.read_text())
+        self.assertIn("a must first pass with the seed 7", self.printed)
+        logs = {log.read_text().partition(";")[0] for log in Path("target/long").glob("a.failed-*")}
+        self.assertEqual(logs, {"seed 7\nexit code 1"})
 
     def test_a_failed_build_fails_its_parts(self) -> None:
         self.table(part("a"))
