@@ -256,7 +256,6 @@ pub const CONSENSUS: &[(&str, &str)] = &[
     ("purge_ignores_disk", "the log grows to its size limit on a smaller disk"),
     ("full_log_stops_node", "a leader proposes commands until its log refuses them"),
     ("leader_without_majority_goes_on", "a leader without a majority keeps sending heartbeats"),
-    ("leader_without_majority_retries", "a leader without a majority keeps resending entries"),
     ("damaged_leader_stays", "a leader with a damaged store does not hand over"),
     ("stalled_leader_stays", "a leader whose store applies no entries does not hand over"),
     ("copy_sent_during_install", "a follower gets another snapshot while it installs the first"),

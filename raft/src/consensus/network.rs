@@ -4,14 +4,14 @@ use crate::consensus::adapter::{SnapshotBody, TypeConfig};
 use crate::consensus::field::Field;
 use crate::consensus::roster::{Logs, Roster};
 use crate::consensus::vitals::{PanicGuard, Vitals};
-use crate::consensus::wire::{Request, Response, introduced, unreadable};
+use crate::consensus::wire::{Appended, Request, Response, introduced, unreadable};
 use crate::machine::Images;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::TypeConfigExt;
@@ -22,7 +22,6 @@ use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Future response to a request.
@@ -58,8 +57,6 @@ pub(crate) struct Peer<T> {
     pub(super) images: Option<Arc<dyn Images>>,
     /// The roster as last sent to the target.
     told: Option<Logs>,
-    /// True if the last append had no answer.
-    is_unanswered: bool,
 }
 
 impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
@@ -77,7 +74,6 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
             sync_time: self.sync_time,
             images: self.images.clone(),
             told: None,
-            is_unanswered: false,
         }
     }
 }
@@ -160,7 +156,8 @@ impl<T: Transport> Peer<T> {
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.told = None;
-        match self.ask(&Request::Vote { pre, request }, option).await? {
+        let is_transfer = request.leadership_transfer_from.is_some();
+        match self.ask(&Request::Vote { pre, request, is_transfer }, option).await? {
             Response::Vote(response) => Ok(response),
             _ => Err(wrong("vote")),
         }
@@ -170,24 +167,15 @@ impl<T: Transport> Peer<T> {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        // openraft silences only the heartbeats of a leader without a majority. If only the answers are lost, its retries
-        // would still keep the followers from electing another leader.
-        if std::mem::replace(&mut self.is_unanswered, true)
-            && self.vitals.is_quiet.load(Ordering::Relaxed)
-            && !mutants::active("leader_without_majority_retries")
-        {
-            return Err(Unreachable::from_string("this leader has lost its majority").into());
-        }
+    ) -> Result<Appended, RPCError<TypeConfig>> {
         let (request, was_told) = (Request::Append(request), self.told.is_some());
         let mut answer = self.ask(&request, option).await?;
-        if was_told && matches!(answer, Response::Append(AppendEntriesResponse::Conflict)) {
+        if was_told && matches!(answer, Response::Append(Appended::Conflict)) {
             // A conflict may mean that the target has lost its log since the last request. Exchange rosters, so that
             // such a target refuses the retry.
             self.told = None;
             answer = self.ask(&request, option).await?;
         }
-        self.is_unanswered = false;
         match answer {
             Response::Append(response) => Ok(response),
             _ => Err(wrong("append")),
@@ -206,15 +194,29 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Peer<T> {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let Some(first) = rpc.entries.first().map(|entry| entry.log_id.index()) else {
-            return self.append(rpc, &option).await;
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
+        let answer = match rpc.entries.first().map(|entry| entry.log_id.index()) {
+            None => self.append(rpc, &option).await,
+            Some(first) => {
+                // Only an error makes openraft give up these entries, and purge them.
+                let vitals = Arc::clone(&self.vitals);
+                match select(pin!(vitals.purge_of(first)), pin!(self.append(rpc, &option))).await {
+                    Either::Left(_) => {
+                        Err(NetworkError::from_string("the entries are purged").into())
+                    }
+                    Either::Right((answer, _)) => answer,
+                }
+            }
         };
-        // Only an error makes openraft give up these entries, and purge them.
-        let vitals = Arc::clone(&self.vitals);
-        match select(pin!(vitals.purge_of(first)), pin!(self.append(rpc, &option))).await {
-            Either::Left(_) => Err(NetworkError::from_string("the entries are purged").into()),
-            Either::Right((answer, _)) => answer,
+        match (answer?, previous) {
+            (Appended::Success, _) => Ok(Ok(last)),
+            (Appended::PartialSuccess(id), _) if (previous..=last).contains(&id) => Ok(Ok(id)),
+            (Appended::Conflict, Some(log_id)) => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            (Appended::HigherVote(higher), _) => Ok(Err(AppendError::HigherVote(higher))),
+            _ => Err(wrong("append")),
         }
     }
 

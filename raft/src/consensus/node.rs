@@ -283,10 +283,17 @@ impl<M: StateMachine> Node<M> {
         }
         Ok(match request {
             Request::Logs(_) => Response::Logs(self.roster.known()),
-            Request::Vote { pre: false, request } => Response::Vote(
-                self.raft.vote(request).await.map_err(|error| failed(action, error))?,
-            ),
-            Request::Vote { pre: true, request } => Response::Vote(
+            Request::Vote { pre: false, mut request, is_transfer } => {
+                // A term has one leader. So the transfer comes from this node's leader if the next term is asked for.
+                let own = self.raft.metrics().borrow_watched().vote;
+                let is_next =
+                    own.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
+                request.leadership_transfer_from = (is_transfer && is_next).then_some(own);
+                Response::Vote(
+                    self.raft.vote(request).await.map_err(|error| failed(action, error))?,
+                )
+            }
+            Request::Vote { pre: true, request, .. } => Response::Vote(
                 self.raft.pre_vote(request).await.map_err(|error| failed(action, error))?,
             ),
             Request::Append(request) => {

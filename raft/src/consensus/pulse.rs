@@ -9,13 +9,12 @@ use crate::ids::LogId;
 use crate::log::Group;
 use crate::machine::StateMachine;
 use futures_util::FutureExt;
+use openraft::Raft;
 use openraft::errors::Fatal;
 use openraft::type_config::TypeConfigExt;
-use openraft::type_config::alias::{InstantOf, OneshotReceiverOf};
+use openraft::type_config::alias::OneshotReceiverOf;
 use openraft::type_config::async_runtime::watch::WatchReceiver;
-use openraft::{Instant, Raft};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 pub(super) struct Pulse<M: StateMachine> {
     pub raft: Raft<TypeConfig, Machine<M>>,
@@ -46,7 +45,7 @@ impl<M: StateMachine> Pulse<M> {
     /// Runs until the node stops, or the sender of `dropped` is dropped.
     pub(super) async fn run(self, mut dropped: OneshotReceiverOf<TypeConfig, ()>) {
         let _guard = self.vitals.guard();
-        let (mut elected, mut applied) = (None, None);
+        let mut applied = None;
         while TypeConfig::timeout(self.config.heartbeat, &mut dropped).await.is_err() {
             // openraft's core reports an error in its metrics before it closes their channel, but not a panic.
             let mut metrics = self.raft.metrics();
@@ -65,7 +64,7 @@ impl<M: StateMachine> Pulse<M> {
             let now = metrics.borrow_watched().last_applied.as_ref().map(id_from);
             self.note_stall(std::mem::replace(&mut applied, now), now);
             // An error means that openraft has stopped, which the next round sees.
-            drop(self.lead(&mut elected).await);
+            drop(self.lead().await);
         }
     }
 
@@ -76,24 +75,14 @@ impl<M: StateMachine> Pulse<M> {
         *since = waits.then(|| since.unwrap_or_else(TypeConfig::now));
     }
 
-    /// Does the work of a leader. `elected` has the last term that this node led, and the time of its election.
-    async fn lead(
-        &self,
-        elected: &mut Option<(u64, InstantOf<TypeConfig>)>,
-    ) -> Result<(), Fatal<TypeConfig>> {
+    /// Does the work of a leader.
+    async fn lead(&self) -> Result<(), Fatal<TypeConfig>> {
         let unneeded = {
             let (id, metrics) = (*self.raft.node_id(), self.raft.metrics());
             let metrics = metrics.borrow_watched();
             if metrics.current_leader != Some(id) {
-                self.vitals.is_quiet.store(false, Ordering::Relaxed);
                 return Ok(());
             }
-            elected.take_if(|(term, _)| *term != metrics.current_term);
-            let (_, since) = *elected.get_or_insert((metrics.current_term, TypeConfig::now()));
-            let answered = metrics.last_quorum_acked.as_deref().copied().unwrap_or(since);
-            let is_quiet = self.config.is_quiet_after(answered.elapsed())
-                && !metrics.membership_config.voter_ids().eq([id]);
-            self.vitals.is_quiet.store(is_quiet, Ordering::Relaxed);
             let snapshot = metrics.snapshot.as_ref().map(|last| last.index());
             snapshot.and_then(|last| last.checked_sub(self.config.keep_behind_snapshot))
         };

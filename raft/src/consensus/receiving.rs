@@ -5,13 +5,13 @@
 
 use crate::consensus::adapter::{Machine, SnapshotBody, TypeConfig, id_of, members_of, off_thread};
 use crate::consensus::vitals::Vitals;
-use crate::consensus::wire::{Response, probe};
+use crate::consensus::wire::{Appended, Response, probe};
 use crate::error::{Error, Result};
 use crate::ids::LogId;
 use crate::log::Group;
 use crate::machine::{Chunk, Handler, Images, SnapshotMeta, StateMachine};
 use openraft::Raft;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::storage::Snapshot;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{MutexOf, VoteOf};
@@ -43,10 +43,16 @@ impl<M: StateMachine> Receiver<M> {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
         len: usize,
-    ) -> Result<AppendEntriesResponse<TypeConfig>> {
+    ) -> Result<Appended> {
         let limit = self.patience + Duration::from_micros(len as u64);
+        let last = request.last_log_id();
         let answer = TypeConfig::timeout(limit, self.raft.append_entries(request)).await;
-        answer.map_err(|_| failed("it is busy with its disk"))?.map_err(failed)
+        Ok(match answer.map_err(|_| failed("it is busy with its disk"))?.map_err(failed)? {
+            Ok(accepted) if accepted == last => Appended::Success,
+            Ok(accepted) => Appended::PartialSuccess(accepted),
+            Err(AppendError::Conflict { .. }) => Appended::Conflict,
+            Err(AppendError::HigherVote(higher)) => Appended::HigherVote(higher),
+        })
     }
 
     /// Answers the offer of a snapshot. An offer waits for a running installation, which may make it needless.
@@ -129,8 +135,8 @@ impl<M: StateMachine> Receiver<M> {
     /// Answers as for an installed snapshot if openraft accepts the leader, and has the entry `last` durably.
     async fn confirm(&self, vote: VoteOf<TypeConfig>, last: Option<LogId>) -> Result<Response> {
         match self.append(probe(vote, last), 0).await? {
-            AppendEntriesResponse::Success => Ok(Response::Installed(vote)),
-            AppendEntriesResponse::HigherVote(higher) => Ok(Response::Installed(higher)),
+            Appended::Success => Ok(Response::Installed(vote)),
+            Appended::HigherVote(higher) => Ok(Response::Installed(higher)),
             _ => Err(failed("it lacks the last entry of the snapshot")),
         }
     }

@@ -2,13 +2,13 @@
 
 use crate::consensus::adapter::{SnapshotBody, TypeConfig, off_thread};
 use crate::consensus::network::{Peer, Transport, wrong};
-use crate::consensus::wire::{Request, Response, probe};
+use crate::consensus::wire::{Appended, Request, Response, probe};
 use crate::error::Error;
 use crate::ids::LogId;
 use crate::machine::{Images, SnapshotReader};
 use openraft::errors::{NetworkError, RPCError, StreamingError, Unreachable};
 use openraft::network::RPCOption;
-use openraft::raft::{AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::SnapshotResponse;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::VoteOf;
 use slotcask_format::mutants;
@@ -66,11 +66,11 @@ impl<T: Transport> Peer<T> {
         option: &RPCOption,
     ) -> Sent<Option<SnapshotResponse<TypeConfig>>> {
         match self.append(probe(vote, last), option).await {
-            Ok(AppendEntriesResponse::Success) => Ok(Some(SnapshotResponse::new(vote))),
-            Ok(AppendEntriesResponse::HigherVote(higher)) if higher > vote => {
+            Ok(Appended::Success) => Ok(Some(SnapshotResponse::new(vote))),
+            Ok(Appended::HigherVote(higher)) if higher > vote => {
                 Ok(Some(SnapshotResponse::new(higher)))
             }
-            Ok(AppendEntriesResponse::Conflict) => Ok(None),
+            Ok(Appended::Conflict) => Ok(None),
             Ok(_) => Err(wrong("snapshot").into()),
             // openraft pauses before it retries an unreachable node.
             Err(error) => Err(Unreachable::new(&error).into()),

@@ -32,15 +32,6 @@ impl NodeConfig {
         (!mutants::active("leader_without_majority_goes_on")).then(|| self.election * 5)
     }
 
-    /// Returns whether a leader is silent if a majority last answered it `age` ago. openraft applies the same rule to its
-    /// heartbeats.
-    pub(crate) fn is_quiet_after(&self, age: Duration) -> bool {
-        let (Some(over), Some(period)) = (age.checked_sub(self.lease()), self.quiet_time()) else {
-            return false;
-        };
-        (over.as_nanos() / period.as_nanos()).is_multiple_of(2)
-    }
-
     /// Validates the configuration, and converts it for openraft.
     pub(crate) fn of_openraft(&self, cluster_name: String) -> Result<Config> {
         let invalid = |reason: String| Error::Consensus { action: "start a node", reason };
@@ -59,7 +50,7 @@ impl NodeConfig {
             election_timeout_min: election,
             election_timeout_max: 2 * election,
             quorum_loss_probe_interval: self.quiet_time().map(ms),
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_after),
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_after.max(1)),
             install_snapshot_timeout: SNAPSHOT_REQUEST_MS,
             max_in_snapshot_log_to_keep: self.keep_behind_snapshot,
             replication_lag_threshold: self

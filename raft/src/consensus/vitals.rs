@@ -12,8 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) struct Vitals {
     has_panicked: AtomicBool,
-    /// True while a leader without a majority stays silent, so that the other nodes can elect a new leader.
-    pub is_quiet: AtomicBool,
     /// Time since which committed entries have waited, and none was applied.
     pub stalled_since: Mutex<Option<InstantOf<TypeConfig>>>,
     /// Index after the last entry that this node has asked openraft to purge.
@@ -29,13 +27,8 @@ pub(crate) struct PanicGuard(Arc<Vitals>);
 
 impl Vitals {
     pub(crate) fn new() -> Arc<Self> {
-        let (has_panicked, is_quiet, stalled_since) = Default::default();
-        Arc::new(Self {
-            has_panicked,
-            is_quiet,
-            stalled_since,
-            purge_end: TypeConfig::watch_channel(0),
-        })
+        let (has_panicked, stalled_since) = Default::default();
+        Arc::new(Self { has_panicked, stalled_since, purge_end: TypeConfig::watch_channel(0) })
     }
 
     pub(crate) fn guard(self: &Arc<Self>) -> PanicGuard {

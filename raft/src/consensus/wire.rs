@@ -11,9 +11,7 @@ use crate::machine::{Ack, Chunk, SnapshotMeta};
 use crate::store::Payload;
 use bytes::Bytes;
 use openraft::EntryPayload;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use slotcask_format::Reason;
 use slotcask_format::bytes::Reader;
@@ -24,6 +22,8 @@ pub(crate) enum Request {
     Vote {
         pre: bool,
         request: VoteRequest<TypeConfig>,
+        /// The leader of the previous term has asked the sender to take over.
+        is_transfer: bool,
     },
     Append(AppendEntriesRequest<TypeConfig>),
     /// Offers a snapshot.
@@ -67,7 +67,7 @@ pub(crate) fn introduced(logs: &Logs, request: &[u8]) -> Bytes {
 #[derive(Debug)]
 pub(crate) enum Response {
     Vote(VoteResponse<TypeConfig>),
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(Appended),
     Ack(Ack),
     /// The snapshot was installed or refused; the vote tells which.
     Installed(VoteOf<TypeConfig>),
@@ -78,9 +78,20 @@ pub(crate) enum Response {
     Introduced(Logs, Box<Self>),
 }
 
+/// The response to a [`Request::Append`]. Unlike openraft's result, it repeats no id of the request.
+#[derive(Debug)]
+pub(crate) enum Appended {
+    Success,
+    /// The receiver has only the entries up to this one.
+    PartialSuccess(Option<LogIdOf<TypeConfig>>),
+    /// The receiver lacks the entry before those of the request.
+    Conflict,
+    HigherVote(VoteOf<TypeConfig>),
+}
+
 kinds! { Request, "request":
-    1 => Vote { request; pre: false },
-    2 => Vote { request; pre: true },
+    1 => Vote { request, is_transfer; pre: false },
+    2 => Vote { request, is_transfer; pre: true },
     3 => Append(request),
     4 => Offer { vote, meta },
     5 => Chunk(chunk),
@@ -101,7 +112,7 @@ kinds! { Response, "answer":
     else Append
 }
 
-kinds! { AppendEntriesResponse<TypeConfig>, "answer":
+kinds! { Appended, "answer":
     2 => Success,
     3 => PartialSuccess(id),
     4 => Conflict,
@@ -109,7 +120,6 @@ kinds! { AppendEntriesResponse<TypeConfig>, "answer":
 }
 
 fields! {
-    VoteRequest<TypeConfig> { vote, last_log_id, leadership_transfer }
     VoteResponse<TypeConfig> { vote_granted, vote, last_log_id }
     AppendEntriesRequest<TypeConfig> { vote, prev_log_id, leader_commit, entries }
     Ack { next, complete }
@@ -146,6 +156,10 @@ field!(
         Ok(vote_of(Vote { committed, ..Vote::new(term, node) }).expect("it names a node"))
     }
 );
+
+field!([VoteRequest<TypeConfig>], |it, out| (it.vote, it.last_log_id).write(out), |reader| {
+    Field::read(reader).map(|(vote, last)| Self::new(vote, last))
+});
 
 field!(
     [TransferLeaderRequest<TypeConfig>],
@@ -197,7 +211,7 @@ mod tests {
         let append =
             AppendEntriesRequest { vote, prev_log_id: id(4), entries, leader_commit: None };
         let requests = [
-            Request::Vote { pre: true, request: VoteRequest::new(vote, id(9)) },
+            Request::Vote { pre: true, request: VoteRequest::new(vote, id(9)), is_transfer: false },
             Request::Append(append),
             Request::Offer { vote, meta: SnapshotMeta::default() },
             Request::Chunk(Chunk::new([1; 16], 3, 0, Bytes::from(vec![1; 4096]))),
@@ -218,8 +232,8 @@ mod tests {
         }
         for response in [
             Response::Vote(VoteResponse::new(vote, None, true)),
-            Response::Append(AppendEntriesResponse::PartialSuccess(id(3))),
-            Response::Append(AppendEntriesResponse::HigherVote(vote)),
+            Response::Append(Appended::PartialSuccess(id(3))),
+            Response::Append(Appended::HigherVote(vote)),
             Response::Ack(Ack { next: 9, complete: true }),
             Response::Installed(vote),
             Response::Failed("no".to_owned()),

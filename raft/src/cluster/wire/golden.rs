@@ -11,14 +11,12 @@ use crate::cluster::wire::request::{self as own, End, Life, Place, Put, Read, Re
 use crate::consensus::adapter::{entry_of, id_of, sole_member, vote_of};
 use crate::consensus::field::Field;
 use crate::consensus::roster::Logs;
-use crate::consensus::wire::{Request, Response};
+use crate::consensus::wire::{Appended, Request, Response};
 use crate::ids::{Entry, LogId, Vote};
 use crate::machine::{Ack, Applied, Chunk, ImageFile, SnapshotMeta};
 use crate::store::{Digest, Head, Payload, Stamp, Write, WriteSet, Writes};
 use bytes::Bytes;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use slotcask::{CaskOptions, LeaseId, Options};
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
@@ -83,11 +81,10 @@ fn raft_requests_and_responses() {
         created_ms: 5,
         files: vec![ImageFile { name: "file".into(), len: 4, checksum: 6 }],
     };
-    let mut transferred = VoteRequest::new(vote_of(Vote::new(4, 2)).unwrap(), None);
-    transferred.leadership_transfer = true;
+    let transferred = VoteRequest::new(vote_of(Vote::new(4, 2)).unwrap(), None);
     let requests = [
-        Request::Vote { pre: false, request: transferred },
-        Request::Vote { pre: true, request: VoteRequest::new(vote, id(9)) },
+        Request::Vote { pre: false, request: transferred, is_transfer: true },
+        Request::Vote { pre: true, request: VoteRequest::new(vote, id(9)), is_transfer: false },
         Request::Append(AppendEntriesRequest {
             vote,
             prev_log_id: id(4),
@@ -104,10 +101,10 @@ fn raft_requests_and_responses() {
     pin("raft-request", &requests, Request::encode, Request::decode);
     let responses = [
         Response::Vote(VoteResponse::new(vote, id(4), true)),
-        Response::Append(AppendEntriesResponse::Success),
-        Response::Append(AppendEntriesResponse::PartialSuccess(id(3))),
-        Response::Append(AppendEntriesResponse::Conflict),
-        Response::Append(AppendEntriesResponse::HigherVote(vote)),
+        Response::Append(Appended::Success),
+        Response::Append(Appended::PartialSuccess(id(3))),
+        Response::Append(Appended::Conflict),
+        Response::Append(Appended::HigherVote(vote)),
         Response::Ack(Ack { next: 9, complete: true }),
         Response::Installed(vote),
         Response::Failed("no".into()),

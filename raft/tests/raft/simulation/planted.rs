@@ -26,7 +26,7 @@ planted::searches! {
         "leader_without_majority_goes_on" => "works as a leader after",
     }
     troubles::a_leader_that_gets_no_answers_lets_the_majority_elect_another {
-        "leader_without_majority_retries" => "works as a leader after",
+        "leader_without_majority_goes_on" => "works as a leader after",
     }
     troubles::a_damaged_leader_hands_over {
         "damaged_leader_stays" => "works as a leader after",
