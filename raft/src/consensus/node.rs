@@ -1,4 +1,6 @@
 //! One member of a group.
+//!
+//! openraft's deeply nested futures are boxed, so that callers stay below the compiler's recursion limit.
 
 use crate::consensus::adapter::{
     Answer, LogStore, Machine, Proposal, TypeConfig, id_from, off_thread,
@@ -207,7 +209,7 @@ impl<M: StateMachine> Node<M> {
             images: handler.is_on_demand().then(|| Arc::clone(&handler) as Arc<dyn Images>),
         };
         let store = LogStore::of_node(log.clone(), Arc::clone(&syncs), vitals.guard());
-        let raft = Raft::new(id, of_openraft, network, store, machine);
+        let raft = Box::pin(Raft::new(id, of_openraft, network, store, machine));
         let raft = raft.await.map_err(|error| failed(action, error))?;
         let receiver = Arc::new(Receiver {
             raft: raft.clone(),
@@ -434,7 +436,7 @@ impl<M: StateMachine> Node<M> {
         {
             return Err(Error::LogFull);
         }
-        let written = self.raft.client_write(Proposal(command)).await;
+        let written = Box::pin(self.raft.client_write(Proposal(command))).await;
         let Answer(reply) = written.map_err(|error| of_write("write", &error))?.data;
         Ok(reply)
     }
@@ -468,8 +470,8 @@ impl<M: StateMachine> Node<M> {
     /// As [`Node::read`].
     pub async fn confirm(&self) -> Result<()> {
         self.roster.check()?;
-        self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map_err(
-            |error| match &error {
+        Box::pin(self.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await.map_err(|error| {
+            match &error {
                 RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
                     not_leader(forward)
                 }
@@ -477,8 +479,8 @@ impl<M: StateMachine> Node<M> {
                     failed("read", "a majority of the voters does not answer")
                 }
                 error => failed("read", error),
-            },
-        )?;
+            }
+        })?;
         Ok(())
     }
 
@@ -497,7 +499,7 @@ impl<M: StateMachine> Node<M> {
     /// # Errors
     /// As [`Node::propose`].
     pub async fn add_learner(&self, id: u64, address: &str) -> Result<()> {
-        let added = self.raft.add_learner(id, BasicNode::new(address), true).await;
+        let added = Box::pin(self.raft.add_learner(id, BasicNode::new(address), true)).await;
         added.map(drop).map_err(|error| of_write("add a learner", &error))
     }
 
@@ -530,7 +532,7 @@ impl<M: StateMachine> Node<M> {
         action: &'static str,
         change: ChangeMembers<u64, BasicNode>,
     ) -> Result<()> {
-        let changed = self.raft.change_membership(change, false).await;
+        let changed = Box::pin(self.raft.change_membership(change, false)).await;
         changed.map(drop).map_err(|error| of_write(action, &error))
     }
 
