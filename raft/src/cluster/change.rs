@@ -138,6 +138,13 @@ impl Member {
     pub(crate) async fn begin_change(&self) -> Result<(MutexGuard<'_, ()>, NodeState)> {
         let one = timeout(2 * CHANGE_TIME, self.changing.lock()).await;
         let one = one.map_err(|_| refused("another change is still running: repeat this"))?;
+        // While an interrupted change lasts, the state lists the old voters beside the new ones.
+        if self.node.state().is_changing {
+            let last = self.node.log().state().last;
+            self.node.wait_until(CHANGE_TIME, |state| state.applied >= last).await?;
+            in_time(self.node.finish_change()).await?;
+            self.node.wait_until(CHANGE_TIME, |state| !state.is_changing).await?;
+        }
         // A leader that has removed itself leads on for a moment, but must not change the members again.
         let (state, own) = (self.node.state(), self.node.id());
         match state.leader == Some(own) && state.voters.contains(&own) {

@@ -2,6 +2,7 @@
 
 use super::trio::{PATIENCE, RUNTIME, Trio, addresses, ask, settled, start, wait_for};
 use slotcask::Options;
+use slotcask_io::{Clock, SystemClock};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::{Change, Cluster};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -47,6 +48,30 @@ fn counters_survive_a_change_of_the_leader() {
     });
     assert!((done + 1..=done + unknown + 1).contains(&last), "{last}: {done}, {unknown} unknown");
     assert_eq!(trio.values("shared"), [last; 3]);
+}
+
+#[test]
+fn an_interrupted_removal_is_not_undone_by_the_next_change() {
+    let trio = Trio::new();
+    settled(|| ask(trio.member(0), "first")).unwrap();
+    trio.values("first");
+    let [leader, second, third] = trio.roles();
+    let leader = trio.member(leader);
+    let remove = |at: usize| leader.change(Change::Remove { address: trio.addresses[at].clone() });
+    let (before, clock) = (leader.status(), SystemClock::new());
+    let interrupted = remove(third);
+    // The first of the removal's two entries lists the old and the new voters.
+    while leader.status().syncs == before.syncs {
+        assert!(clock.monotonic() < PATIENCE, "the removal has not begun");
+    }
+    drop(interrupted);
+    settled(|| RUNTIME.block_on(remove(second))).unwrap();
+    let after = wait_for("the second removal", || {
+        Some(leader.status())
+            .filter(|it| it.members.iter().all(|it| it.address != trio.addresses[second]))
+    });
+    // An unplanned election may discard the first entry.
+    assert!(after.members.len() == 1 || after.term > before.term, "{after:?}");
 }
 
 #[test]
