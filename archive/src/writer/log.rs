@@ -21,7 +21,7 @@ use std::time::Duration;
 const RACE_PAUSE_MS: u64 = 1000;
 
 /// A source in standby keeps its log for this time beyond an interval, so that it can continue the archive once it leads.
-/// The archive of an idle leader ends earlier, but then no records lie in between.
+/// The archive of an idle leader ends earlier, but then no changes lie in between.
 const STANDBY_TIME: Duration = Duration::from_secs(60);
 
 /// The actor that claims a line and uploads its chunks.
@@ -188,7 +188,7 @@ impl Open {
         if is_free && (is_wanted || has_passed(self.round_at, settings.interval)) {
             let moment = writer.source.moment()?;
             self.round_at = Some(now);
-            let has_records = moment.ends.iter().zip(&self.made.ends).any(|(end, made)| end > made);
+            let has_records = writer.source.has_changes(&self.made.ends, &moment.ends);
             if has_records || is_wanted || has_passed(self.chunk_at, settings.idle_interval) {
                 self.round = Some(Round { ahead: vec![None; moment.ends.len()], moment });
                 self.chunk_at = Some(now);

@@ -45,6 +45,11 @@ pub trait Source: Send + Sync {
     /// Errors of the store, or the loss of the lead.
     fn moment(&self) -> Result<Moment>;
 
+    /// Returns whether the records between these positions change a row. Other records wait for the next chunk.
+    fn has_changes(&self, after: &[u64], ends: &[u64]) -> bool {
+        ends.iter().zip(after).any(|(end, after)| end > after)
+    }
+
     /// Creates a reader of the streams.
     fn reader(&self) -> Box<dyn LogReader>;
 

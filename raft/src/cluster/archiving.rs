@@ -134,6 +134,12 @@ fn head_of(entry: &Entry) -> Option<Head> {
     Writes::decode(&command).ok().map(|writes| writes.head)
 }
 
+/// Returns whether an entry has only the time, which a leader logs each second while any key has an expiry.
+fn is_tick(entry: &Entry) -> bool {
+    let Ok(Payload::Command(command)) = Payload::decode(&entry.payload) else { return false };
+    Writes::decode(&command).is_ok_and(|batch| batch.writes.is_empty())
+}
+
 impl Source for Leader {
     fn tenure(&self) -> Option<u64> {
         let member = &self.member;
@@ -222,6 +228,11 @@ impl Source for Leader {
 
     fn finish(&self) {
         self.is_finishing.store(true, Ordering::Relaxed);
+    }
+
+    fn has_changes(&self, after: &[u64], ends: &[u64]) -> bool {
+        let (&[after], &[end], log) = (after, ends, self.member.node.log()) else { return true };
+        !(after..end).all(|index| log.read(index..index + 1).is_ok_and(|it| it.iter().any(is_tick)))
     }
 
     fn reader(&self) -> Box<dyn LogReader> {

@@ -62,6 +62,24 @@ fn each_leader_continues_the_archive() {
 }
 
 #[test]
+fn entries_with_only_the_time_begin_no_chunk() {
+    let mut trio = Trio::unstarted();
+    archived(&mut trio);
+    let trio = trio.started();
+    let numbers = trio.member(0).map::<u64, u64>("numbers").unwrap();
+    wait_for("a write", || numbers.put_with(&1, &1, &WriteOptions::new().ttl(PATIENCE * 9)).ok());
+    let (before, after) = wait_for("two entries of one leader", || {
+        flush(&trio);
+        let leader = trio.member(trio.leader());
+        let before = leader.archiver()?.status();
+        leader.wait_for_entry(leader.wait_for_entry(0, Duration::ZERO)? + 2, PATIENCE)?;
+        let after = leader.archiver()?.status();
+        (after.line.is_some() && after.line == before.line).then_some((before, after))
+    });
+    assert_eq!(after.restorable, before.restorable);
+}
+
+#[test]
 fn an_entry_without_a_majority_is_not_archived() {
     let mut trio = Trio::unstarted();
     archived(&mut trio);
