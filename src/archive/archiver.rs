@@ -4,7 +4,7 @@ use crate::archive::options::ArchiveOptions;
 use crate::archive::source::writer_of;
 use crate::store::Store;
 use parking_lot::{Condvar, Mutex};
-use slotcask_archive::writer::{BaseWriter, LogWriter, Phase, Status, Writer};
+use slotcask_archive::writer::{BaseWriter, LogWriter, Phase, Standby, Status, Writer};
 use slotcask_archive::{Error, Result, Time};
 use slotcask_io::Clock;
 use std::sync::Arc;
@@ -31,6 +31,7 @@ pub struct Archiver {
     writer: Arc<Writer>,
     clock: Arc<dyn Clock>,
     signal: Arc<Signal>,
+    standby: Arc<Standby>,
     threads: Mutex<Vec<(JoinHandle<()>, Stage)>>,
 }
 
@@ -71,13 +72,18 @@ impl Archiver {
             writer: writer.clone(),
             clock,
             signal: Arc::default(),
+            standby: Arc::default(),
             threads: Mutex::default(),
         };
         let (mut log, mut bases) =
             (LogWriter::new(writer.clone()), BaseWriter::new(writer.clone()));
+        let (standby, checked) = (Arc::clone(&archiver.standby), writer.clone());
+        let upkeep = move || {
+            standby.step(&checked);
+            bases.step()
+        };
         let started = archiver.spawn("archive-log", Stage::Stopped, move || log.step());
-        let started = started
-            .and_then(|()| archiver.spawn("archive-base", Stage::Stopped, move || bases.step()));
+        let started = started.and_then(|()| archiver.spawn("archive-base", Stage::Stopped, upkeep));
         if let Err(error) = started
             .and_then(|()| archiver.spawn("archive-guard", Stage::Dropped, move || writer.guard()))
         {
@@ -105,10 +111,14 @@ impl Archiver {
         Ok(())
     }
 
-    /// Returns the status, without any request.
+    /// Returns the status, without any request. In standby, its error says why this store cannot read the archive.
     #[must_use]
     pub fn status(&self) -> Status {
-        self.writer.status()
+        let mut status = self.writer.status();
+        if status.phase == Phase::Standby {
+            status.error = self.standby.error();
+        }
+        status
     }
 
     /// Waits up to `within` for the first answer of the archive. An outage is no error here.
@@ -166,7 +176,7 @@ impl Archiver {
     ) -> Result<Status> {
         let until = began.saturating_add(within);
         loop {
-            let status = self.status();
+            let status = self.writer.status();
             let reason = match status.error.clone() {
                 Some(error) if error.is_refusal() => return Err(error),
                 _ if is_done(&status) => return Ok(self.status()),

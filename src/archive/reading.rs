@@ -82,6 +82,14 @@ impl Archive {
         self.bucket.patient(PROBE_TIME).probe().map(|()| self.bucket.patient(PATIENCE))
     }
 
+    /// Returns whether a writer has begun this archive. Does not wait for the end of an outage.
+    ///
+    /// # Errors
+    /// Errors of keys, and of the back end.
+    pub fn has_writer(&self) -> Result<bool> {
+        self.bucket.patient(PROBE_TIME).has_writer()
+    }
+
     pub(super) fn survey(&self) -> Result<Survey> {
         Survey::of(&self.reached()?)
     }

@@ -12,6 +12,7 @@ mod claim;
 mod log;
 mod pace;
 mod source;
+mod standby;
 mod status;
 mod upload;
 
@@ -20,6 +21,7 @@ pub use bases::BaseWriter;
 pub use claim::take_over;
 pub use log::LogWriter;
 pub use source::{BaseReader, LogReader, Moment, Source, Standing};
+pub use standby::Standby;
 pub use status::{Phase, Status};
 
 use crate::bucket::Bucket;

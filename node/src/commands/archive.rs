@@ -43,8 +43,8 @@ enum Verb {
         #[command(flatten)]
         place: Place,
         /// Id of the new writer, as its refusal has printed it
-        #[arg(value_name = "NODE")]
-        node: NodeId,
+        #[arg(value_name = "NODE", value_parser = parse_node)]
+        node: (NodeId, bool),
     },
     /// Print the changes between two times, to find the moment before a mistake
     Changes(changes::ChangesArgs),
@@ -66,13 +66,23 @@ impl Place {
     }
 }
 
+/// Returns an id, and whether it has check digits.
+fn parse_node(text: &str) -> Result<(NodeId, bool), &'static str> {
+    text.parse().map(|node: NodeId| (node, text.len() > node.to_string().len()))
+}
+
 /// Runs a verb on an archive.
 pub fn run(args: &ArchiveArgs, output: &mut Output) -> Result<Exit, Failure> {
     match &args.verb {
         Verb::List(place) => list(&place.open()?, output),
         Verb::Verify(place) => verify(&place.open()?, output),
-        Verb::TakeOver { place, node } => {
+        Verb::TakeOver { place, node: (node, is_checked) } => {
             let line = place.open()?.take_over(*node)?;
+            if !is_checked {
+                tracing::warn!(
+                    "the id lacks its four check digits, and no server archives if it is mistyped: compare it with the id that the refused server has printed"
+                );
+            }
             let text = format!(
                 "the archive belongs to the node {node} now\nit archives as soon as it runs with --archive; the former writer stops within a minute"
             );

@@ -179,6 +179,14 @@ pub fn lead(address: &str, secret: &SecretArgs, output: &mut Output) -> Result<b
     Ok(true)
 }
 
+/// Returns the client address of the leader, if `address` is a member that knows it.
+pub fn clients_of_leader(address: &str, secret: &SecretArgs) -> Option<String> {
+    let status = status(address, secret).ok()?;
+    let leader =
+        status["members"].as_array()?.iter().find(|it| it["address"] == status["leader"])?;
+    leader["clients"].as_str().map(str::to_owned)
+}
+
 fn check(asked: &Asked, output: &mut Output) -> Result<Exit, Failure> {
     let found = parse(&change(&asked.address, &asked.secret, &["CHECK"])?)?;
     let line = |member: &Value| {

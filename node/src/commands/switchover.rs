@@ -34,6 +34,9 @@ const LEADS_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout for followers to reconnect after an interruption of their leader.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(5);
 
+/// Timeout for an answer that only a warning needs.
+const GLANCE: Duration = Duration::from_secs(1);
+
 /// Interval at which a server's change of role is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -172,7 +175,14 @@ impl SwitchoverArgs {
 /// Changes the leader. Servers that are already changing their role refuse commands for a moment.
 pub fn run(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
     // While it starts, a member of a cluster looks like any other server.
-    args.settled(&args.to)?;
+    let new = args.settled(&args.to)?;
+    if let Some(cause) = archive_trouble(args, new) {
+        tracing::warn!(
+            cause,
+            "the archive stops while {} leads: correct the cause, or switch back",
+            args.to
+        );
+    }
     if cluster::lead(&args.to, &args.secret, output)? {
         return Ok(Exit::Done);
     }
@@ -185,6 +195,17 @@ pub fn run(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> 
             result => return result,
         }
     }
+}
+
+/// Returns why the future leader cannot continue the archive of the present one.
+fn archive_trouble(args: &SwitchoverArgs, new: Status) -> Option<String> {
+    if let Some(archive) = new.archive {
+        return archive.error;
+    }
+    let leader = args.leader.clone().or(new.leader_clients);
+    let leader = leader.or_else(|| cluster::clients_of_leader(&args.to, &args.secret))?;
+    let old = ask_again(&leader, &args.secret, GLANCE, of_server).ok()?;
+    old.archive.map(|_| "it has no --archive".to_owned())
 }
 
 /// Runs the remaining steps of the switchover, which an earlier run may have begun.

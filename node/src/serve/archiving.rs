@@ -9,7 +9,7 @@ use crate::text::{parse_duration, parse_size};
 use metrics::gauge;
 use parking_lot::Mutex;
 use slotcask::Store;
-use slotcask::archive::{ArchiveOptions, Archiver, Phase, Status, Time};
+use slotcask::archive::{ArchiveOptions, Archiver, Error, Phase, Status, Time};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +17,9 @@ use std::time::Duration;
 
 /// How long the start of a server waits for the archive to accept or refuse its store.
 const VERDICT_WITHIN: Duration = Duration::from_secs(2);
+
+/// The same wait before a server creates a store, which may be one that has lost its disk.
+const NEW_VERDICT_WITHIN: Duration = Duration::from_secs(10);
 
 /// Maximum wait for the last upload before a change of role, or a stop that should not wait.
 pub const BRIEFLY: Duration = Duration::from_millis(500);
@@ -64,12 +67,55 @@ pub struct Archiving {
     member: Option<Arc<Member>>,
     current: Mutex<Option<Arc<Archiver>>>,
     has_started: AtomicBool,
+    /// The archive has accepted this server, or the server has been a follower.
+    is_settled: AtomicBool,
 }
 
 impl Archiving {
     /// Prepares the archiver. `member` has got the same options.
     pub fn new(options: Option<ArchiveOptions>, member: Option<Arc<Member>>) -> Arc<Self> {
         Arc::new(Self { options: options.filter(|_| member.is_none()), member, ..Self::default() })
+    }
+
+    /// Asks the archive before a leader creates a store in `dir`, so that a refusal leaves `dir` ready for a restore.
+    ///
+    /// # Errors
+    /// If `dir` has no store, and the archive has a writer.
+    pub fn check_new(&self, dir: &Path) -> Result<(), Failure> {
+        let is_new = !dir.join(slotcask_format::file_name::SUPERBLOCK).exists();
+        let Some(options) = self.options.as_ref().filter(|_| is_new) else { return Ok(()) };
+        let archive = slotcask::archive::Archive::open(options)?;
+        let (url, (sender, answer)) = (archive.url().to_owned(), std::sync::mpsc::channel());
+        // Without a thread there is no answer, as in an outage.
+        drop(std::thread::Builder::new().spawn(move || drop(sender.send(archive.has_writer()))));
+        match answer.recv_timeout(NEW_VERDICT_WITHIN) {
+            Ok(Ok(false)) => {}
+            Ok(Ok(true)) => {
+                return Err(Failure::usage(
+                    format!(
+                        "{} has no store, and {url} is the archive of another store or cluster",
+                        dir.display()
+                    ),
+                    "after a lost disk, run `slotcask restore URL DIR` first. Give a new store another URL, or create it with `slotcask create`: its start then prints the command for a take-over",
+                ));
+            }
+            Ok(Err(error)) if error.is_refusal() => return Err(error.into()),
+            _ => tracing::warn!(
+                url,
+                "the archive cannot be read, and the server creates an empty store. It ends if the archive belongs to another one"
+            ),
+        }
+        Ok(())
+    }
+
+    /// Returns the archive's first verdict on this server, if that is a refusal that came too late for its start.
+    pub fn late_refusal(&self) -> Option<Error> {
+        let archiver = self.current.lock().clone();
+        let status = archiver.filter(|_| !self.is_settled.load(Ordering::Relaxed))?.status();
+        if status.line.is_some() || status.phase == Phase::Standby {
+            self.is_settled.store(true, Ordering::Relaxed);
+        }
+        status.error.filter(|error| matches!(error, Error::Taken { .. }))
     }
 
     /// Starts archiving the store of a new role.
@@ -81,7 +127,7 @@ impl Archiving {
         let Some(options) = &self.options else { return Ok(()) };
         let archiver = match Archiver::start(store, options) {
             // The follower has replaced its copy meanwhile.
-            Err(slotcask::archive::Error::Store(slotcask::Error::Closed)) => return Ok(()),
+            Err(Error::Store(slotcask::Error::Closed)) => return Ok(()),
             archiver => Arc::new(archiver?),
         };
         *self.current.lock() = Some(Arc::clone(&archiver));

@@ -123,7 +123,12 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     };
     let begin = || match &member {
         Some(member) => member.begin(args, wait),
-        None => Role::begin(args, args.leader_addr.as_deref(), secret.as_deref(), wait),
+        None => {
+            if args.leader_addr.is_none() {
+                archiving.check_new(&args.dir)?;
+            }
+            Role::begin(args, args.leader_addr.as_deref(), secret.as_deref(), wait)
+        }
     };
     let mut role = startup.open(begin)?;
     let mut is_announced = false;
@@ -214,7 +219,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         };
         if next_role == NextRole::EndNow {
             upload_time = BRIEFLY;
-            break Ok(());
+            break archiving.late_refusal().map_or(Ok(()), |refusal| Err(refusal.into()));
         }
         let _keeps_log = archiving.stop(BRIEFLY);
         match &next_role {

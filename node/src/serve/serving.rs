@@ -170,6 +170,9 @@ impl Serving {
                     self.end_with(NextRole::Renew);
                 }
             }
+            if self.archiving.late_refusal().is_some() {
+                self.end_with(NextRole::EndNow);
+            }
             if self.role.is_to_lead() {
                 self.end_with(NextRole::Lead(Vec::new()));
             }

@@ -11,20 +11,20 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::time::SystemTime;
 
-fn text(place: &Place, name: &str) -> String {
+pub fn text(place: &Place, name: &str) -> String {
     place.path(name).to_str().unwrap().to_owned()
 }
 
-fn options(url: &str) -> [&str; 4] {
+pub fn options(url: &str) -> [&str; 4] {
     ["--archive", url, "--archive-interval", "20ms"]
 }
 
-fn status(server: &Server) -> Value {
+pub fn status(server: &Server) -> Value {
     json(&["status", &server.address.to_string()], 0)["archive"].clone()
 }
 
 /// Waits until the server's archive has a base, and all that was written so far.
-fn uploaded(server: &Server) {
+pub fn uploaded(server: &Server) {
     let now = Time::from(SystemTime::now()).to_string();
     wait_for("the archive", || {
         // An idle store uploads only once a minute.
@@ -34,7 +34,7 @@ fn uploaded(server: &Server) {
 }
 
 /// Runs a command that must fail. Returns its message.
-fn refusal(command: &mut Command, code: i32) -> String {
+pub fn refusal(command: &mut Command, code: i32) -> String {
     let output = command.output().unwrap();
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(code), "{message}");

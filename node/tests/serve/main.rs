@@ -5,6 +5,7 @@ mod addresses;
 #[path = "../../../tests/common/alone.rs"]
 mod alone;
 mod answer_memory;
+mod archive_starts;
 mod archives;
 mod backups;
 mod certificates;

@@ -1,0 +1,56 @@
+//! A server that its archive would refuse says so before it does harm.
+
+use crate::archives::{options, refusal, status, text, uploaded};
+use crate::common::{Place, Server, json, run, serve, slotcask, wait_for};
+use crate::replicated::{await_answer, lead};
+
+#[test]
+fn a_server_without_its_disk_creates_no_store_beside_its_archive() {
+    let place = Place::new();
+    let (url, new) = (text(&place, "archive"), text(&place, "new"));
+    uploaded(&Server::start(&place.db(), &options(&url)));
+    let message = refusal(&mut serve(&new, &options(&url)), 2);
+    assert!(message.contains("slotcask restore") && !place.path("new").exists(), "{message}");
+    assert_eq!(json(&["restore", &url, &new], 0)["rows"], 1);
+
+    let warning = refusal(&mut slotcask(&["archive", "take-over", &url, &"ab".repeat(16)]), 0);
+    assert!(warning.contains("check digits"), "{warning}");
+}
+
+#[test]
+fn a_refusal_that_follows_an_outage_at_the_start_ends_the_server() {
+    let place = Place::new();
+    let (url, lines) = (text(&place, "archive"), place.path("archive/lines"));
+    uploaded(&Server::start(&place.db(), &options(&url)));
+    std::fs::rename(&lines, place.path("lines")).unwrap();
+    // A link to itself makes each listing fail.
+    std::os::unix::fs::symlink(&lines, &lines).unwrap();
+    let mut server = Server::start(&text(&place, "new"), &options(&url));
+    wait_for("a stall", || (status(&server)["state"] == "stalled").then_some(()));
+    std::os::unix::fs::symlink(place.path("lines"), place.path("link")).unwrap();
+    std::fs::rename(place.path("link"), &lines).unwrap();
+    assert_eq!(server.ended().code(), Some(2));
+}
+
+#[test]
+fn a_switchover_that_stops_the_archive_is_announced() {
+    for has_option in [true, false] {
+        let place = Place::new();
+        let (url, key) = (text(&place, "archive"), place.file("key", &"5e".repeat(32)));
+        let with_key = [&options(&url)[..], &["--archive-key-file", &key]].concat();
+        let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &with_key);
+        uploaded(&leader);
+        let mut own = vec!["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
+        own.extend(options(&url).into_iter().filter(|_| has_option));
+        let follower = Server::start(&text(&place, "copy"), &own);
+        await_answer(follower.address, "GET tick", "'1'");
+        let address = follower.address.to_string();
+        let cause = if has_option { "is encrypted" } else { "has no --archive" };
+        if has_option {
+            wait_for("the check", || run(&["status", &address], 0).contains(cause).then_some(()));
+            assert_eq!(status(&follower)["state"], "standby");
+        }
+        let warning = refusal(&mut slotcask(&["switchover", &address]), 0);
+        assert!(warning.contains("the archive stops") && warning.contains(cause), "{warning}");
+    }
+}
