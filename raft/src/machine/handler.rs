@@ -289,7 +289,7 @@ impl<M: StateMachine> Handler<M> {
             return Err(Error::OldSnapshot { given: meta.applied.last, last });
         }
         if let Some(incoming) = &receiving.incoming
-            && incoming.id() == meta.id
+            && incoming.meta() == meta
         {
             return Ok(incoming.ack());
         }
@@ -339,7 +339,7 @@ impl<M: StateMachine> Handler<M> {
         let mut receiving = self.incoming.lock();
         receiving.check_term(chunk.term)?;
         match &mut receiving.incoming {
-            Some(incoming) if incoming.id() == chunk.snapshot => {
+            Some(incoming) if incoming.meta().id == chunk.snapshot => {
                 let taken = incoming.take(&self.env, chunk);
                 if taken.is_err() {
                     receiving.incoming = None;

@@ -41,8 +41,8 @@ impl Incoming {
         Self { slot, meta, next: 0, file: 0, begin: 0, open: None }
     }
 
-    pub(crate) const fn id(&self) -> [u8; 16] {
-        self.meta.id
+    pub(crate) const fn meta(&self) -> &SnapshotMeta {
+        &self.meta
     }
 
     /// Last entry in the snapshot.

@@ -57,6 +57,38 @@ pub fn a_snapshot_is_taken_in_and_takes_the_place_of_the_store() {
     assert!(matches!(to.offer_snapshot(9, &old), Err(Error::OldSnapshot { .. })));
 }
 
+/// A simulated machine repeats its random numbers after each restart, and with them the ids of its snapshots.
+#[test]
+fn a_transfer_resumes_only_for_the_same_snapshot() {
+    let (disk, to) = (fresh().0, fresh().1);
+    let restart = |indexes: std::ops::Range<u64>| {
+        let from = open(&disk).unwrap();
+        for index in indexes {
+            from.apply_chunk(&[command(
+                index,
+                0,
+                vec![put(&index.to_string(), &"v".repeat(1000))],
+            )])
+            .unwrap();
+        }
+        from.machine().sync().unwrap();
+        (from.create_snapshot().unwrap(), from)
+    };
+    restart(1..2);
+    let first = restart(2..3).0;
+    to.offer_snapshot(1, &first).unwrap();
+    let (second, from) = restart(3..40);
+    assert_eq!(first.id, second.id);
+    let (mut ack, reader) =
+        (to.offer_snapshot(2, &second).unwrap(), from.load_snapshot(2).unwrap().unwrap());
+    while !ack.complete {
+        let next = to.receive_chunk(&reader.chunk(ack.next).unwrap().unwrap()).unwrap();
+        assert!(next.next > ack.next, "the transfer stands still");
+        ack = next;
+    }
+    assert_eq!(to.install(&to.finish_receiving().unwrap()).unwrap(), second.applied);
+}
+
 #[test]
 fn an_installation_is_all_or_nothing() {
     let ((_one, from), (two, to)) = (fresh(), fresh());
