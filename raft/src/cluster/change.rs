@@ -138,13 +138,7 @@ impl Member {
     pub(crate) async fn begin_change(&self) -> Result<(MutexGuard<'_, ()>, NodeState)> {
         let one = timeout(2 * CHANGE_TIME, self.changing.lock()).await;
         let one = one.map_err(|_| refused("another change is still running: repeat this"))?;
-        // While an interrupted change lasts, the state lists the old voters beside the new ones.
-        if self.node.state().is_changing {
-            let last = self.node.log().state().last;
-            self.node.wait_until(CHANGE_TIME, |state| state.applied >= last).await?;
-            in_time(self.node.finish_change()).await?;
-            self.node.wait_until(CHANGE_TIME, |state| !state.is_changing).await?;
-        }
+        in_time(self.end_interrupted()).await?;
         // A leader that has removed itself leads on for a moment, but must not change the members again.
         let (state, own) = (self.node.state(), self.node.id());
         match state.leader == Some(own) && state.voters.contains(&own) {
@@ -153,12 +147,25 @@ impl Member {
         }
     }
 
+    /// Completes a change whose caller has left. Until then, the state lists the old voters beside the new ones.
+    async fn end_interrupted(&self) -> Result<()> {
+        let (last, within) = (self.node.log().state().last, 2 * CHANGE_TIME);
+        let is_deposed = |state: &NodeState| state.leader != Some(self.node.id());
+        let state = self.node.wait_until(within, |it| it.applied >= last || is_deposed(it)).await?;
+        if state.is_changing {
+            self.node.finish_change().await?;
+            self.node.wait_until(within, |it| !it.is_changing || is_deposed(it)).await?;
+        }
+        Ok(())
+    }
+
     /// Removes all members at an address.
     async fn remove(&self, address: &str) -> Result<()> {
+        let was_listed = !ids_at(&self.node.state(), address).is_empty();
         let (_one, state) = self.begin_change().await?;
         let ids = ids_at(&state, address);
         let voters = &state.voters - &ids;
-        if ids.is_empty() {
+        if ids.is_empty() && !was_listed {
             return Err(stranger(&state, address));
         }
         if voters.is_empty() {

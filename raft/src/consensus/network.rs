@@ -251,13 +251,10 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Peer<T> {
         &mut self,
         vote: VoteOf<TypeConfig>,
         snapshot: SnapshotOf<TypeConfig, SnapshotBody>,
-        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let sent = pin!(self.send_snapshot(vote, snapshot.snapshot, &option));
-        match select(sent, pin!(cancel)).await {
-            Either::Left((sent, _)) => sent,
-            Either::Right((closed, _)) => Err(closed.into()),
-        }
+        // openraft drops this future when it cancels the transfer.
+        self.send_snapshot(vote, snapshot.snapshot, &option).await
     }
 }

@@ -499,6 +499,7 @@ impl<M: StateMachine> Node<M> {
     /// # Errors
     /// As [`Node::propose`].
     pub async fn add_learner(&self, id: u64, address: &str) -> Result<()> {
+        self.await_first_entry().await?;
         let added = Box::pin(self.raft.add_learner(id, BasicNode::new(address), true)).await;
         added.map(drop).map_err(|error| of_write("add a learner", &error))
     }
@@ -527,11 +528,18 @@ impl<M: StateMachine> Node<M> {
         self.change("change the voters", ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
+    /// openraft changes no members before the leader has committed an entry of its own term.
+    async fn await_first_entry(&self) -> Result<()> {
+        let NodeState { term, applied, .. } = self.state();
+        if applied.is_some_and(|last| last.term == term) { Ok(()) } else { self.confirm().await }
+    }
+
     async fn change(
         &self,
         action: &'static str,
         change: ChangeMembers<u64, BasicNode>,
     ) -> Result<()> {
+        self.await_first_entry().await?;
         let changed = Box::pin(self.raft.change_membership(change, false)).await;
         changed.map(drop).map_err(|error| of_write(action, &error))
     }

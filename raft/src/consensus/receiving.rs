@@ -104,8 +104,7 @@ impl<M: StateMachine> Receiver<M> {
             last_log_id: applied.last.map(id_of),
             last_membership: members_of(&applied)?,
         };
-        // openraft panics if it accepts a snapshot while earlier writes of the log are queued (its issue 2116). The
-        // answer to an append comes after these writes.
+        // The log below must have all queued writes. openraft submits them before it answers an append.
         drop(self.append(probe(vote, None), 0).await);
         if let Some(conflict) = applied.last.and_then(|last| self.conflict_before(last)) {
             // openraft truncates the log at an id that does not match, if it accepts the leader.

@@ -1,6 +1,6 @@
 //! The timing of a node, and its translation into openraft's configuration.
 //!
-//! openraft uses its heartbeat interval also as the timeout of a heartbeat. With the interval of [`NodeConfig`], a longer
+//! openraft passes its heartbeat interval on as the timeout of a heartbeat. With the interval of [`NodeConfig`], a longer
 //! round trip would fail every heartbeat. So openraft gets the longest interval that it accepts, and the
 //! [pulse](super::pulse) triggers the heartbeats.
 
@@ -57,8 +57,7 @@ impl NodeConfig {
                 .snapshot_after
                 .max(self.keep_behind_snapshot)
                 .min(LAG_MAX),
-            // Followers receive entries before they are durable on the leader. A leader that lost them in a crash and
-            // resumed its term would reuse their ids.
+            // Otherwise a leader that crashes again and again would take the lead at each start.
             enable_leader_restore: Some(false),
             ..Config::default()
         };

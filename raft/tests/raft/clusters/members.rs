@@ -1,11 +1,12 @@
 //! Founding, and changes of the members.
 
+use super::relays::Link;
 use super::trio::{PATIENCE, RUNTIME, Trio, addresses, ask, settled, start, wait_for};
 use slotcask::Options;
-use slotcask_io::{Clock, SystemClock};
 use slotcask_raft::Error;
 use slotcask_raft::cluster::{Change, Cluster};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 const CLIENTS: usize = 6;
 
@@ -52,19 +53,19 @@ fn counters_survive_a_change_of_the_leader() {
 
 #[test]
 fn an_interrupted_removal_is_not_undone_by_the_next_change() {
-    let trio = Trio::new();
+    let trio = Trio::relayed();
     settled(|| ask(trio.member(0), "first")).unwrap();
     trio.values("first");
     let [leader, second, third] = trio.roles();
     let leader = trio.member(leader);
     let remove = |at: usize| leader.change(Change::Remove { address: trio.addresses[at].clone() });
-    let (before, clock) = (leader.status(), SystemClock::new());
+    trio.relays().set(Link::Slow(Duration::from_millis(40)), |_, _| true);
+    let before = leader.status();
     let interrupted = remove(third);
     // The first of the removal's two entries lists the old and the new voters.
-    while leader.status().syncs == before.syncs {
-        assert!(clock.monotonic() < PATIENCE, "the removal has not begun");
-    }
+    wait_for("the first entry", || (leader.status().syncs > before.syncs).then_some(()));
     drop(interrupted);
+    trio.relays().heal();
     settled(|| RUNTIME.block_on(remove(second))).unwrap();
     let after = wait_for("the second removal", || {
         Some(leader.status())
