@@ -6,10 +6,11 @@ use crate::writer::Writer;
 use parking_lot::Mutex;
 use std::time::Duration;
 
-/// Limits of the time between two checks. It doubles while the archive is empty or fails. A check that has succeeded is
-/// repeated too, because the leader may get a new key.
+/// Limits of the time between two checks. It doubles while the archive is empty or fails.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A check that has succeeded is repeated too, because the leader may get a new key.
+const PAUSE_AFTER_SUCCESS: Duration = Duration::from_secs(600);
 
 impl Bucket {
     /// Returns whether a writer has begun this archive.
@@ -52,7 +53,7 @@ impl Standby {
         drop(last);
         let found = writer.bucket.has_writer();
         let pause = match &found {
-            Ok(true) => PAUSE_MAX,
+            Ok(true) => PAUSE_AFTER_SUCCESS,
             Err(error) if !had_error => {
                 let url = writer.bucket.url();
                 tracing::warn!(url, %error, "the archive would stop if this server became the leader");

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use slotcask::Store;
 use slotcask::archive::{ArchiveOptions, Archiver, Error, Phase, Status, Time};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// How long the start of a server waits for the archive to accept or refuse its store.
@@ -67,8 +67,9 @@ pub struct Archiving {
     member: Option<Arc<Member>>,
     current: Mutex<Option<Arc<Archiver>>>,
     has_started: AtomicBool,
-    /// The archive has accepted this server, or the server has been a follower.
-    is_settled: AtomicBool,
+    /// The server has created its store, and the archive has not accepted that yet.
+    is_on_trial: AtomicBool,
+    late_refusal: OnceLock<Error>,
 }
 
 impl Archiving {
@@ -84,6 +85,7 @@ impl Archiving {
     pub fn check_new(&self, dir: &Path) -> Result<(), Failure> {
         let is_new = !dir.join(slotcask_format::file_name::SUPERBLOCK).exists();
         let Some(options) = self.options.as_ref().filter(|_| is_new) else { return Ok(()) };
+        self.is_on_trial.store(true, Ordering::Relaxed);
         let archive = slotcask::archive::Archive::open(options)?;
         let (url, (sender, answer)) = (archive.url().to_owned(), std::sync::mpsc::channel());
         // Without a thread there is no answer, as in an outage.
@@ -108,14 +110,18 @@ impl Archiving {
         Ok(())
     }
 
-    /// Returns the archive's first verdict on this server, if that is a refusal that came too late for its start.
-    pub fn late_refusal(&self) -> Option<Error> {
-        let archiver = self.current.lock().clone();
-        let status = archiver.filter(|_| !self.is_settled.load(Ordering::Relaxed))?.status();
-        if status.line.is_some() || status.phase == Phase::Standby {
-            self.is_settled.store(true, Ordering::Relaxed);
+    /// Returns the archive's first verdict on a new store, if that is a refusal that came too late for the start.
+    pub fn late_refusal(&self) -> Option<&Error> {
+        if let Some(status) =
+            self.is_on_trial.load(Ordering::Relaxed).then(|| self.status()).flatten()
+        {
+            if status.line.is_some() || status.phase == Phase::Standby {
+                self.is_on_trial.store(false, Ordering::Relaxed);
+            } else if let Some(refusal) = status.error.filter(Error::is_refusal) {
+                self.late_refusal.get_or_init(|| refusal);
+            }
         }
-        status.error.filter(|error| matches!(error, Error::Taken { .. }))
+        self.late_refusal.get()
     }
 
     /// Starts archiving the store of a new role.

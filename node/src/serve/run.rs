@@ -219,7 +219,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         };
         if next_role == NextRole::EndNow {
             upload_time = BRIEFLY;
-            break archiving.late_refusal().map_or(Ok(()), |refusal| Err(refusal.into()));
+            break archiving.late_refusal().map_or(Ok(()), |refusal| Err(refusal.clone().into()));
         }
         let _keeps_log = archiving.stop(BRIEFLY);
         match &next_role {

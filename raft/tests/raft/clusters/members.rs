@@ -62,7 +62,7 @@ fn an_interrupted_removal_is_not_undone_by_the_next_change() {
     trio.relays().set(Link::Slow(Duration::from_millis(40)), |_, _| true);
     let before = leader.status();
     let interrupted = remove(third);
-    // The first of the removal's two entries lists the old and the new voters.
+    // The caller leaves before the removal is committed.
     wait_for("the first entry", || (leader.status().syncs > before.syncs).then_some(()));
     drop(interrupted);
     trio.relays().heal();
