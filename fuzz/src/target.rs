@@ -286,6 +286,13 @@ pub const TARGETS: &[Target] = &[
         reseal: Some(key::reseal),
         layout: Some(slotcask_format::key_header::KeyHeader::LAYOUT),
     },
+    Target {
+        name: "secret_file",
+        run: key::secrets,
+        seeds: key::files,
+        reseal: None,
+        layout: None,
+    },
     Target { name: "key_file", run: key::file, seeds: key::files, reseal: None, layout: None },
     Target {
         name: "history",

@@ -2,14 +2,9 @@
 
 use crate::errors::Failure;
 use slotcask::{EncryptionKeys, Options};
-use std::io::Read;
-use std::os::unix::fs::PermissionsExt;
+use slotcask_net::settings::read_private;
 use std::path::Path;
 use std::sync::OnceLock;
-use zeroize::Zeroizing;
-
-/// Maximum size of a key file in bytes.
-const SIZE_MAX: usize = 64 << 10;
 
 static KEYS: OnceLock<EncryptionKeys> = OnceLock::new();
 
@@ -48,27 +43,18 @@ pub fn read(path: &Path) -> Result<EncryptionKeys, Failure> {
         ));
     }
     let name = format!("the key file {}", path.display());
-    let failed = |error: std::io::Error| Failure::stream(&name, &error);
-    let file = std::fs::File::open(path).map_err(failed)?;
-    // The buffer never grows, which would leave copies in freed memory.
-    let mut text = Zeroizing::new(Vec::with_capacity(2 * SIZE_MAX));
-    (&file).take(SIZE_MAX as u64 + 1).read_to_end(&mut text).map_err(failed)?;
-    if text.len() > SIZE_MAX {
-        let help = "name a file with one key of 64 hex digits in each line";
-        return Err(Failure::usage(format!("{name} has more than 64 KiB"), help));
-    }
+    read_private(path, &name, |text| parse(text, &name))
+}
+
+fn parse(text: &[u8], name: &str) -> Result<EncryptionKeys, Failure> {
     if text.windows(10).any(|bytes| bytes == b"-----BEGIN") {
         let help = "--key-file encrypts files; give the key of a certificate with --tls-key-file or --etcd-key-file";
         return Err(Failure::usage(format!("{name} is a PEM file"), help));
     }
-    let keys = EncryptionKeys::parse(&*text).map_err(|error| {
+    EncryptionKeys::parse(text).map_err(|error| {
         let text = error.to_string();
         let (what, help) =
             text.split_once("; ").unwrap_or((&text, "see docs/operating/ENCRYPTION.md"));
         Failure::usage(format!("{name}: {what}"), help)
-    })?;
-    if file.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o007 != 0) {
-        tracing::warn!(file = %path.display(), "every user of this machine can read the key: chmod 600");
-    }
-    Ok(keys)
+    })
 }

@@ -24,6 +24,7 @@ mod output;
 mod progress;
 mod remote;
 mod rows;
+mod secrets;
 mod serve;
 mod shape;
 mod shell;
@@ -32,6 +33,7 @@ mod status;
 mod text;
 mod tls;
 mod types;
+mod variables;
 mod watch_client;
 
 /// Runs the command in the arguments of the process.

@@ -29,9 +29,9 @@ pub struct Global {
 }
 
 fn parse_wait(text: &str) -> Result<Duration, String> {
-    match text.parse::<f64>() {
-        Ok(seconds) if (0.0..=86_400.0).contains(&seconds) => Ok(Duration::from_secs_f64(seconds)),
-        _ => Err("a number of seconds from 0 to 86400".to_owned()),
+    match crate::text::parse_seconds(text) {
+        Ok(wait) if wait <= Duration::from_secs(86_400) => Ok(wait),
+        _ => Err("a number of seconds from 0 to 86400, or a time such as 1m30s".to_owned()),
     }
 }
 

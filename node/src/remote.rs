@@ -81,23 +81,6 @@ pub struct SecretArgs {
     pub tls: TlsArgs,
 }
 
-impl SecretArgs {
-    /// The words of `AUTH`, if there is a user or a secret.
-    ///
-    /// # Errors
-    /// If the secret cannot be read.
-    pub fn login(&self) -> Result<Option<Vec<Vec<u8>>>, Failure> {
-        let secret = Secret::find(self.secret_file.as_deref())?;
-        if secret.is_none() && self.user.is_none() {
-            return Ok(None);
-        }
-        // A user with `nopass` takes any password.
-        let password = secret.map_or(Vec::new(), |secret| secret.bytes().to_vec());
-        let words = [Some(b"AUTH".to_vec()), self.user.clone().map(Vec::from), Some(password)];
-        Ok(Some(words.into_iter().flatten().collect()))
-    }
-}
-
 /// A server that refuses connections for this long counts as stopped. A server that only changes its role keeps
 /// listening.
 const REFUSES_FOR: Duration = Duration::from_secs(2);
@@ -173,12 +156,43 @@ impl Remote {
         args: &SecretArgs,
         within: Duration,
     ) -> Result<Self, Failure> {
-        let login = args.login()?;
+        let secret = Secret::find(args.secret_file.as_deref())?;
         let mut remote = Self::open(address, &args.tls, within)?;
-        if let Some(words) = login {
-            remote.ask(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
-        }
+        remote.log_in(args.user.as_deref(), secret.as_ref())?;
         Ok(remote)
+    }
+
+    /// Sends `AUTH`, if there is a user or a secret. Tries each spelling of the secret.
+    ///
+    /// # Errors
+    /// As [`Remote::ask`].
+    pub fn log_in(&mut self, user: Option<&str>, secret: Option<&Secret>) -> Result<(), Failure> {
+        self.offer(user, secret)?.map_or(Ok(()), |refusal| Err(self.refused(&refusal)))
+    }
+
+    /// Like [`Remote::log_in`], but returns a refusal as the server's text.
+    ///
+    /// # Errors
+    /// If the connection fails.
+    pub fn offer(
+        &mut self,
+        user: Option<&str>,
+        secret: Option<&Secret>,
+    ) -> Result<Option<String>, Failure> {
+        // A user with `nopass` takes any password.
+        let empty = (user.is_some() && secret.is_none()).then_some(&b""[..]);
+        let mut refusal = None;
+        for password in secret.into_iter().flat_map(Secret::spellings).chain(empty) {
+            let words = [Some(&b"AUTH"[..]), user.map(str::as_bytes), Some(password)];
+            self.send(&words.into_iter().flatten().collect::<Vec<_>>())?;
+            match self.frame(ASK_AGAIN)?.ok_or_else(|| unanswered(&self.address, self.within))? {
+                // Only a wrong password is sure to leave the connection open.
+                OwnedFrame::Error(text) if text.contains("password") => refusal = Some(text),
+                OwnedFrame::Error(text) => return Ok(Some(text)),
+                _ => return Ok(None),
+            }
+        }
+        Ok(refusal)
     }
 
     /// Connects without authenticating.

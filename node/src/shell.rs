@@ -23,6 +23,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let is_server = matches!(cli.command, Command::Serve(_));
     if !is_server {
         logging::start(LogFormat::Text, &logging::filter_or("warn"));
+        crate::variables::check(false);
     }
     signals::survive_file_size_limit();
 

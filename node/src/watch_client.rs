@@ -3,6 +3,7 @@
 use crate::errors::{Exit, Failure};
 use crate::remote::{ANSWER_WITHIN, Remote, SecretArgs, unanswered};
 use redis_protocol::resp2::types::OwnedFrame;
+use slotcask_net::Secret;
 use slotcask_redis::WatchEvent;
 use std::time::Duration;
 
@@ -21,19 +22,23 @@ pub fn start(
     within: Duration,
     patience: Duration,
 ) -> Result<impl FnMut() -> Result<Option<WatchEvent>, Failure>, Failure> {
-    let login = secret.login()?;
+    let login = Secret::find(secret.secret_file.as_deref())?;
     let mut server = Remote::open(address, &secret.tls, ANSWER_WITHIN)?;
     server.set_timeout(Some(within));
-    let frame =
-        |server: &mut Remote| server.frame(CONTINUE).map_err(|it| Failure { exit: Exit::Io, ..it });
-    let auth: Option<Vec<&[u8]>> = login.as_ref().map(|it| it.iter().map(Vec::as_slice).collect());
-    for command in auth.iter().map(|auth| &auth[..]).chain([command]) {
-        server.send(command)?;
-        let answer = frame(&mut server)?.ok_or_else(|| unanswered(address, within))?;
-        if let OwnedFrame::Error(text) = answer {
-            let help = "see `slotcask watch --help`; a server that wants a secret takes it from --secret-file or SLOTCASK_SECRET, and a user from --user";
-            return Err(Failure::usage(text.strip_prefix("ERR ").unwrap_or(&text), help));
-        }
+    let lost = |failure| Failure { exit: Exit::Io, ..failure };
+    let frame = move |server: &mut Remote| server.frame(CONTINUE).map_err(lost);
+    let refused = |text: &str| {
+        let help = "see `slotcask watch --help`; a server that wants a secret takes it from --secret-file or SLOTCASK_SECRET, and a user from --user";
+        Failure::usage(text.strip_prefix("ERR ").unwrap_or(text), help)
+    };
+    if let Some(text) = server.offer(secret.user.as_deref(), login.as_ref()).map_err(lost)? {
+        return Err(refused(&text));
+    }
+    server.send(command)?;
+    if let OwnedFrame::Error(text) =
+        frame(&mut server)?.ok_or_else(|| unanswered(address, within))?
+    {
+        return Err(refused(&text));
     }
     server.set_timeout(Some(patience));
     let no_event = Failure::new(

@@ -114,6 +114,7 @@ spec:
               drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /var/lib/slotcask}
+            - {name: tmp, mountPath: /tmp}
             - {name: clients, mountPath: /etc/slotcask/clients, readOnly: true}
             - {name: members, mountPath: /etc/slotcask/members, readOnly: true}
       # 288 is the mode 0440. The files belong to root and to the group of fsGroup.
@@ -122,6 +123,9 @@ spec:
           secret: {secretName: slotcask-clients, defaultMode: 288}
         - name: members
           secret: {secretName: slotcask-members, defaultMode: 288}
+        # `slotcask redis import` keeps the dump of its source here.
+        - name: tmp
+          emptyDir: {}
   volumeClaimTemplates:
     - metadata:
         name: data

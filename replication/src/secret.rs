@@ -23,8 +23,8 @@ pub const SECRET_LEN_MIN: usize = 16;
 #[derive(Clone)]
 pub struct Secret(Arc<RwLock<Keys>>);
 
-/// The key in use, and another one that a leader accepts.
-type Keys = ([u8; 32], Option<[u8; 32]>);
+/// The keys in use, at least one, and further ones that a leader accepts.
+type Keys = (Vec<[u8; 32]>, Vec<[u8; 32]>);
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -60,24 +60,42 @@ impl Secret {
         let derived =
             argon2::Argon2::default().hash_password_into(secret, b"slotcask replication", &mut key);
         derived.map_err(|_| SecretError::Memory)?;
-        Ok(Self(Arc::new(RwLock::new((key, None)))))
+        Ok(Self::of(vec![key]))
+    }
+
+    fn of(keys: Vec<[u8; 32]>) -> Self {
+        Self(Arc::new(RwLock::new((keys, Vec::new()))))
+    }
+
+    /// Returns a secret that matches both this one and `fallback`. A follower or member that is refused with this one
+    /// connects again with `fallback`.
+    #[must_use]
+    pub fn or(&self, fallback: &Self) -> Self {
+        Self::of([self.keys(), fallback.keys()].concat())
     }
 
     /// Replaces this secret and all its clones by `new`. A leader also accepts followers with `other`. Open connections
     /// continue.
     pub fn rotate(&self, new: &Self, other: Option<&Self>) {
-        let keys = (new.key(), other.map(Self::key));
+        let keys = (new.keys(), other.map(Self::keys).unwrap_or_default());
         *self.0.write() = keys;
     }
 
-    fn key(&self) -> [u8; 32] {
-        self.0.read().0
+    fn keys(&self) -> Vec<[u8; 32]> {
+        self.0.read().0.clone()
+    }
+
+    /// The secrets with which to connect, in order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn offered(&self) -> Vec<Self> {
+        self.keys().into_iter().map(|key| Self::of(vec![key])).collect()
     }
 
     /// The secrets that a leader accepts.
     pub(crate) fn accepted(&self) -> impl Iterator<Item = Self> {
-        let (key, other) = *self.0.read();
-        std::iter::once(key).chain(other).map(|key| Self(Arc::new(RwLock::new((key, None)))))
+        let (keys, others) = self.0.read().clone();
+        keys.into_iter().chain(others).map(|key| Self::of(vec![key]))
     }
 
     /// Begins a key exchange. `follower` is true on the follower's side, which writes first.
@@ -102,7 +120,7 @@ impl Secret {
     ) -> Result<Exchange, snow::Error> {
         let random = Box::new(EnvRandom(Arc::clone(entropy)));
         let resolver = FallbackResolver::new(random, Box::new(DefaultResolver));
-        let key = self.key();
+        let key = self.0.read().0[0];
         let builder = Builder::with_resolver(PATTERN.parse()?, Box::new(resolver))
             .prologue(protocol)?
             .psk(0, &key)?;

@@ -1,7 +1,7 @@
 //! The user's keys.
 
 use crate::disk::EncryptedDisk;
-use slotcask_io::Env;
+use slotcask_io::{Env, saved};
 use std::fmt;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -56,19 +56,19 @@ impl EncryptionKeys {
     }
 
     /// Reads the content of a key file: one key of 64 hex digits in each line. Skips empty lines, and lines that begin
-    /// with `#`.
+    /// with `#`. A key may be in quotes. The text is UTF-8 or UTF-16, with or without a byte order mark.
     ///
     /// # Errors
     /// [`InvalidKeys`].
     pub fn parse(text: impl AsRef<[u8]>) -> Result<Self, InvalidKeys> {
         // The vector never grows, which would leave copies in freed memory.
         let mut keys = Zeroizing::new(Vec::with_capacity(Self::PARSED_MAX));
-        let lines = text.as_ref().split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..);
-        for (digits, line) in lines.filter(|(text, _)| !matches!(text, [] | [b'#', ..])) {
+        let text = Zeroizing::new(saved::decode(text.as_ref()));
+        for (line, digits) in saved::lines(&text).filter(|(_, line)| !saved::is_comment(line)) {
             if keys.len() == Self::PARSED_MAX {
                 return Err(InvalidKeys::TooMany);
             }
-            keys.push(from_hex(digits).ok_or(InvalidKeys::Malformed { line })?);
+            keys.push(from_hex(saved::unquote(digits)).ok_or(InvalidKeys::Malformed { line })?);
         }
         if keys.is_empty() { Err(InvalidKeys::Empty) } else { Ok(Self(Arc::new(keys))) }
     }

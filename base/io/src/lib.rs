@@ -19,6 +19,7 @@ pub mod os;
 mod pages;
 mod prefetch;
 mod retry;
+pub mod saved;
 mod side_by_side;
 #[cfg(feature = "sim")]
 pub mod sim;

@@ -1,4 +1,4 @@
-//! The header of an encrypted file, and the user's key file.
+//! The header of an encrypted file, and the user's files of keys and secrets.
 
 use crate::place::{kind_seed, seal_front};
 use crate::target::Outcome;
@@ -22,10 +22,20 @@ pub fn reseal(data: &mut [u8]) {
     seal_front(kind_seed(KEY_MAGIC), data, KeyHeader::SIZE);
 }
 
-/// Key files with one key, and with comments and two keys.
+/// Key files with one key, with comments and two keys, and in UTF-16.
 pub fn files() -> Vec<Vec<u8>> {
     let (new, old) = ("0aF9".repeat(16), "12".repeat(32));
-    vec![new.clone().into_bytes(), format!("# new\r\n{new}\r\n\n  {old}\n").into_bytes()]
+    let wide = format!("\u{feff}'{new}'\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    vec![wide, new.clone().into_bytes(), format!("# new\r\n{new}\r\n\n  {old}\n").into_bytes()]
+}
+
+/// Each secret is within one line, and an accepted file admits its spellings, but no empty password.
+pub fn secrets(data: &[u8]) -> Outcome {
+    let lines = slotcask_net::settings::SecretLines::parse(data).secrets;
+    assert!(lines.iter().all(|(_, secret)| !secret.is_empty() && !secret.contains(&b'\n')));
+    let Ok(secret) = slotcask_net::Secret::parse(data, "a file") else { return Outcome::Rejected };
+    assert!(secret.spellings().all(|spelling| secret.is(spelling)) && !secret.is(b""));
+    Outcome::Accepted
 }
 
 /// The case of the digits in an accepted key file does not matter, and each of its keys has 64 of them.

@@ -41,7 +41,7 @@ pub struct BenchArgs {
 }
 
 fn parse_seconds(text: &str) -> Result<f64, String> {
-    match text.parse::<f64>() {
+    match crate::text::parse_seconds(text).map(|time| time.as_secs_f64()) {
         Ok(seconds) if seconds > 0.0 && seconds <= 86_400.0 => Ok(seconds),
         _ => Err("a number of seconds above 0, at most 86400".to_owned()),
     }

@@ -3,8 +3,8 @@
 use crate::backup::into_place;
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
+use crate::secrets::Password;
 use crate::serve::etcd::failure;
-use crate::serve::etcd_auth::read_password;
 use crate::text::{count, parse_duration, printable};
 use crate::tls::TlsArgs;
 use clap::Subcommand;
@@ -35,8 +35,6 @@ Examples:
 const CONNECT_HELP: &str = "name one running server by its address for clients. If it uses TLS, give --ca-cert; if it asks clients for certificates, also --cert and --key";
 
 const LOGIN_HELP: &str = "log in with --user NAME, and the password in --password-file FILE or SLOTCASK_ETCD_PASSWORD. An import of users and roles needs the role root; --without-users needs only permission to read all keys";
-/// The variable with the password. No option takes it, because other processes can see the arguments.
-const PASSWORD_VARIABLE: &str = "SLOTCASK_ETCD_PASSWORD";
 
 /// Timeout for a connection, and for a login.
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
@@ -112,7 +110,7 @@ struct Server {
     /// Log in as this user. The password is in --password-file, or in the variable SLOTCASK_ETCD_PASSWORD
     #[arg(long, env = "SLOTCASK_ETCD_USER", value_name = "NAME")]
     user: Option<String>,
-    /// File whose first line is the password of --user
+    /// File with the password of --user
     #[arg(long, env = "SLOTCASK_ETCD_PASSWORD_FILE", value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
 }
@@ -138,27 +136,30 @@ impl Server {
     }
 
     /// Returns the user and the password, if there is a user.
-    fn login(&self) -> Result<Option<(&str, String)>, Failure> {
+    fn login(&self) -> Result<Option<(&str, Password)>, Failure> {
         let Some(user) = &self.user else { return Ok(None) };
         let password = match &self.password_file {
-            Some(file) => read_password(file)?,
-            None => std::env::var(PASSWORD_VARIABLE)
-                .map_err(|_| Failure::usage("--user needs a password", LOGIN_HELP))?,
+            Some(file) => Password::read(file)?,
+            None => Password::of_variable(crate::variables::ETCD_PASSWORD)
+                .ok_or_else(|| Failure::usage("--user needs a password", LOGIN_HELP))?,
         };
         Ok(Some((user, password)))
     }
 
     /// Opens `count` connections, and logs in on each.
     async fn clients(&self, count: u32) -> Result<Vec<Client>, Failure> {
-        let (login, mut clients) = (self.login()?, Vec::new());
+        let (mut login, mut clients) = (self.login()?, Vec::new());
         for _ in 0..count {
             let mut client = self.connect().await?;
-            if let Some((user, password)) = &login {
-                let answer =
-                    tokio::time::timeout(CONNECT_WITHIN, client.log_in(user, password)).await;
+            while let Some((user, password)) = &mut login {
+                let tried = password.literal.as_ref().unwrap_or(&password.meant);
+                let answer = tokio::time::timeout(CONNECT_WITHIN, client.log_in(user, tried)).await;
                 let answer =
                     answer.map_err(|_| self.lost("no answer to the login within 10 seconds"))?;
-                client = answer.map_err(|error| self.refused(&error))?;
+                if answer.is_ok() || password.literal.take().is_none() {
+                    client = answer.map_err(|error| self.refused(&error))?;
+                    break;
+                }
             }
             clients.push(client);
         }

@@ -36,12 +36,16 @@ pub struct TtlArgs {
     /// Expire the value after this time, such as 500ms, 30s, 10m, 24h or 7d
     #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with_all = ["at_ms", "clear"])]
     set: Option<Duration>,
-    /// Expire the value at this time, in milliseconds since 1970
-    #[arg(long = "at", value_name = "MS", conflicts_with = "clear")]
+    /// Expire the value at this time: milliseconds since 1970, or a time such as 2027-01-01T00:00Z
+    #[arg(long = "at", value_name = "MS", value_parser = parse_at, conflicts_with = "clear")]
     at_ms: Option<u64>,
     /// Remove the expiry time
     #[arg(long)]
     clear: bool,
+}
+
+fn parse_at(text: &str) -> Result<u64, String> {
+    text.parse().or_else(|_| crate::archive::parse_time(text).map(slotcask::archive::Time::ms))
 }
 
 impl TtlArgs {

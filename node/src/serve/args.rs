@@ -138,7 +138,7 @@ pub struct ServeArgs {
     /// Use epoll for sockets, even if the kernel has io_uring
     #[arg(long, env = "SLOTCASK_NO_IO_URING")]
     pub no_io_uring: bool,
-    /// Memory for recently read values [default: 256M, less under a memory limit below 2G; 1G with --etcd]
+    /// Memory for recently read values [default: 256M, or 1G with --etcd; less under a memory limit below 2G]
     #[arg(long, env = "SLOTCASK_VALUE_CACHE", value_name = "SIZE", value_parser = parse_size)]
     pub value_cache: Option<u64>,
     /// Maximum size of all keys and values, such as 1G; 0: no limit; see docs/library/CACHE.md
@@ -212,11 +212,16 @@ impl ServeArgs {
     /// Size of the value cache. Clients of etcd's API list many keys at once, and expect them to be in memory.
     pub fn value_cache(&self) -> u64 {
         // Measured before the first store takes memory.
-        static DEFAULT: LazyLock<u64> = LazyLock::new(|| {
+        static LIMIT: LazyLock<u64> = LazyLock::new(|| {
             let limits = [FreeMemory::now().map(|free| free.bytes), resident_limit()];
-            (limits.into_iter().flatten().min().unwrap_or(u64::MAX) / 8).clamp(64 << 20, 256 << 20)
+            limits.into_iter().flatten().min().unwrap_or(u64::MAX)
         });
-        self.value_cache.unwrap_or(if self.etcd.is_on() { 1 << 30 } else { *DEFAULT })
+        let usual = if self.etcd.is_on() { 1 << 30 } else { 256 << 20 };
+        self.value_cache.unwrap_or(if *LIMIT < 2 << 30 {
+            (*LIMIT / 8).max(64 << 20)
+        } else {
+            usual
+        })
     }
 
     /// Returns whether Redis clients can connect.
@@ -268,7 +273,9 @@ fn parse_word(text: &str) -> Result<String, String> {
 
 /// Parses the permissions of a file.
 fn parse_mode(text: &str) -> Result<u32, String> {
-    let mode = u32::from_str_radix(text, 8).ok().filter(|mode| (1..=0o777).contains(mode));
+    let mode = u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8)
+        .ok()
+        .filter(|mode| (1..=0o777).contains(mode));
     mode.ok_or_else(|| "an octal number from 1 to 777, such as 770".to_owned())
 }
 

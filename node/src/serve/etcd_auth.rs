@@ -1,14 +1,11 @@
 //! Options of `serve` for etcd's users.
 
 use crate::errors::Failure;
-use crate::text::parse_duration;
+use crate::secrets::Password;
+use crate::text::parse_seconds;
 use slotcask_etcd::AuthOptions;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
-
-/// Bytes of a password file that are read. They exceed the longest password.
-const FILE_LEN_MAX: u64 = 4096;
 
 /// Options of `serve` for etcd's users.
 #[derive(Debug, Clone, clap::Args)]
@@ -30,24 +27,9 @@ pub struct EtcdAuthArgs {
 
 /// Parses a time. A plain number counts seconds, as in etcd.
 fn parse_ttl(text: &str) -> Result<Duration, String> {
-    let time = text.parse().map(Duration::from_secs).or_else(|_| parse_duration(text))?;
+    let time = parse_seconds(text)?;
     let fits = (Duration::from_secs(1)..=Duration::from_secs(365 * 86_400)).contains(&time);
     if fits { Ok(time) } else { Err("a time from 1s to 365 days".to_owned()) }
-}
-
-/// Reads the password in the first line of a file.
-///
-/// # Errors
-/// If the file cannot be read, or the line is empty or no text.
-pub fn read_password(path: &Path) -> Result<String, Failure> {
-    let (name, mut bytes) = (path.display().to_string(), Vec::new());
-    let read =
-        std::fs::File::open(path).and_then(|it| it.take(FILE_LEN_MAX).read_to_end(&mut bytes));
-    read.map_err(|error| Failure::stream(&name, &error))?;
-    let line = std::str::from_utf8(&bytes).ok().and_then(|text| text.lines().next());
-    line.filter(|line| !line.is_empty()).map(str::to_owned).ok_or_else(|| {
-        Failure::usage(format!("{name} has no password"), "write it in the first line, as UTF-8")
-    })
 }
 
 impl EtcdAuthArgs {
@@ -58,7 +40,13 @@ impl EtcdAuthArgs {
     pub fn options(&self) -> Result<AuthOptions, Failure> {
         let file = self.etcd_reset_root_password_file.as_deref();
         let mut options = AuthOptions::default();
-        options.root_password = file.map(read_password).transpose()?;
+        let password = file.map(Password::read).transpose()?;
+        if password.as_ref().is_some_and(|password| password.literal.is_some()) {
+            tracing::warn!(
+                "comments, outer quotes and blanks in --etcd-reset-root-password-file are not part of the password"
+            );
+        }
+        options.root_password = password.map(|password| password.meant);
         if options.root_password.as_ref().is_some_and(|it| it.len() > AuthOptions::PASSWORD_LEN_MAX)
         {
             return Err(Failure::usage(

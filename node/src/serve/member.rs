@@ -28,19 +28,6 @@ const SCRIPTS_AHEAD: u32 = 4;
 /// Interval of start attempts while an earlier process still locks the directory.
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
 
-/// Reads the secrets in a file, one per line. A second secret is accepted too, so that the secret can be rotated.
-fn secrets(file: &Path) -> Result<Vec<slotcask::Secret>, Failure> {
-    let name = file.display().to_string();
-    let text = std::fs::read(file).map_err(|error| Failure::stream(&name, &error))?;
-    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-    let secret = |line| {
-        slotcask::Secret::new(line).map_err(|error| {
-            Failure::usage(format!("{name}: {error}"), "make a secret with `openssl rand -hex 32`")
-        })
-    };
-    lines.filter(|line| !line.is_empty()).map(secret).collect()
-}
-
 /// This server as a member of a cluster.
 pub struct Member {
     options: ClusterOptions,
@@ -100,7 +87,7 @@ impl Member {
                 "openssl rand -hex 32 > cluster-secret && chmod 600 cluster-secret, then give --cluster-secret-file cluster-secret",
             ));
         };
-        let mut secrets = secrets(file)?.into_iter();
+        let mut secrets = crate::secrets::of_members(file)?.into_iter();
         let Some(first) = secrets.next() else {
             return Err(Failure::usage(
                 format!("{} has no secret", file.display()),

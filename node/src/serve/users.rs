@@ -1,10 +1,12 @@
 //! The options for users of Redis clients, and the rotation of the secret.
 
 use crate::errors::Failure;
+use crate::secrets;
 use crate::serve::args::ServeArgs;
 use parking_lot::Mutex;
 use slotcask::SecretError;
 use slotcask_net::Secret;
+use slotcask_net::settings::{SecretLines, read_private};
 use slotcask_redis::{UserOptions, Users};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -48,7 +50,7 @@ struct Secrets {
 impl Secrets {
     /// Derives the keys for replication.
     fn share(&mut self) -> Result<slotcask::Secret, SecretError> {
-        let derive = |secret: &Arc<Secret>| slotcask::Secret::new(secret.bytes());
+        let derive = |secret: &Arc<Secret>| secrets::derive(secret.spellings());
         let (current, other) =
             (derive(&self.current)?, self.other.as_ref().map(derive).transpose()?);
         let shared = self.shared.get_or_insert_with(|| current.clone());
@@ -61,7 +63,7 @@ impl Secrets {
 pub fn for_replication(secret: &Secret) -> Result<slotcask::Secret, SecretError> {
     match &mut *SECRETS.lock() {
         Some(secrets) => secrets.shared.clone().map_or_else(|| secrets.share(), Ok),
-        None => slotcask::Secret::new(secret.bytes()),
+        None => secrets::derive(secret.spellings()),
     }
 }
 
@@ -89,6 +91,9 @@ pub fn start(
         let alone = |_| Err(Failure::usage("--other-secret-file needs a first secret", help));
         return other_secret_file.map_or(Ok(users), alone);
     };
+    if !is_internal {
+        secret.warn_of_doubt();
+    }
     // A pipe cannot be read again.
     let current = args.secret_file.clone().filter(|path| path.is_file());
     let files = Files { current, other: other_secret_file };
@@ -129,11 +134,16 @@ impl Files {
         })
     }
 
-    /// Reads the second secret. A missing or empty file has none.
+    /// Reads the second secret. A missing or blank file has none.
     fn other(&self) -> Result<Option<Arc<Secret>>, Failure> {
         let has_text = |path: &&PathBuf| std::fs::metadata(path).is_ok_and(|file| file.len() > 0);
-        let secret = self.other.as_ref().filter(has_text).map(|path| Secret::find(Some(path)));
-        Ok(secret.transpose()?.flatten().map(Arc::new))
+        let Some(path) = self.other.as_ref().filter(has_text) else { return Ok(None) };
+        let name = path.display().to_string();
+        let secret = read_private(path, &name, |file| {
+            let is_blank = SecretLines::parse(file).secrets.is_empty();
+            (!is_blank).then(|| Secret::parse(file, &name)).transpose()
+        })?;
+        Ok(secret.inspect(Secret::warn_of_doubt).map(Arc::new))
     }
 
     /// Reads the files whenever they have changed, and have then stayed the same for one interval.
@@ -173,6 +183,7 @@ impl Files {
         if new.shared.is_some() {
             new.share().map_err(|error| Failure::usage(error.to_string(), ""))?;
         }
+        new.current.warn_of_doubt();
         users.set_secrets(Arc::clone(&new.current), new.other.clone());
         tracing::info!(has_other = new.other.is_some(), "the secret was read again");
         *old = new;

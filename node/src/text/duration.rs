@@ -1,40 +1,24 @@
 //! Durations on the command line.
 
+use slotcask::archive::Time;
 use std::time::Duration;
 
-/// Parses a duration such as 500ms, 30s, 10m, 24h or 7d.
+/// Parses a duration as [`Time::parse_duration`] does.
 ///
 /// # Errors
-/// A reason if the text is invalid.
+/// Examples, if the text is invalid.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|c: char| !c.is_ascii_digit());
-    let unit = match &text[digits.len()..] {
-        "ms" => 1,
-        "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err("a number with its unit, such as 500ms, 30s, 10m, 24h or 7d".to_owned()),
-    };
-    let number: u64 =
-        digits.parse().map_err(|_| format!("{digits:?} is not a number from 0 to 2^64"))?;
-    number
-        .checked_mul(unit)
-        .map(Duration::from_millis)
-        .ok_or_else(|| format!("{text} exceeds the longest possible duration"))
+    Time::parse_duration(text).ok_or_else(|| {
+        "a number with its unit, from ms to weeks, such as 500ms, 30s, 1h30m, 7d or \"2 weeks\""
+            .to_owned()
+    })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn units() {
-        assert_eq!(parse("500ms"), Ok(Duration::from_millis(500)));
-        assert_eq!(parse("30s"), Ok(Duration::from_secs(30)));
-        assert_eq!(parse("7d"), Ok(Duration::from_secs(604_800)));
-        for bad in ["", "5", "s", "1.5h", "-1s", "5 s", "99999999999999999d", "1y"] {
-            assert!(parse(bad).is_err(), "{bad}");
-        }
-    }
+/// Like [`parse`], but a number without a unit counts seconds.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_seconds(text: &str) -> Result<Duration, String> {
+    let seconds = text.parse().ok().and_then(|it| Duration::try_from_secs_f64(it).ok());
+    seconds.map_or_else(|| parse(text), Ok)
 }

@@ -66,6 +66,7 @@ mod sandbox;
 mod scanning;
 mod scripts;
 mod secrets;
+mod settings;
 mod several_shards;
 mod shutdown;
 #[path = "../../../tests/common/skip.rs"]

@@ -109,7 +109,8 @@ impl ClusterOptions {
         self
     }
 
-    /// Also accepts members that use `secret`. Use it to rotate the secret one member at a time.
+    /// Also accepts members that use `secret`, and offers it to those that refuse the first. Use it to rotate the
+    /// secret one member at a time.
     #[must_use]
     pub fn other_secret(mut self, secret: Secret) -> Self {
         self.secrets.push(secret);

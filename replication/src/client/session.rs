@@ -5,6 +5,7 @@ use crate::channel::Channel;
 use crate::end::{FOR_CLIENTS, SessionEnd, out_of_turn};
 use crate::follower::{FollowerEffect, FollowerEvent, FollowerSession};
 use crate::greeting;
+use crate::secret::Secret;
 use crate::wire::{
     BatchHeader, ErrorCode, Frame, FrameError, FrameKind, LEADERS_MAX, ShardInfo, SyncRequest,
     UpstreamHeader,
@@ -131,6 +132,22 @@ fn connect(
     options: &ClientOptions,
     keep: impl Fn(TcpStream) -> bool,
 ) -> std::result::Result<Channel, SessionEnd> {
+    let mut secrets = options.secret.as_ref().map(Secret::offered).unwrap_or_default().into_iter();
+    loop {
+        match connect_with(env, options, secrets.next().as_ref(), &keep) {
+            Err(SessionEnd::Told(error))
+                if error.code == ErrorCode::WrongSecret && !secrets.as_slice().is_empty() => {}
+            connected => return connected,
+        }
+    }
+}
+
+fn connect_with(
+    env: &Env,
+    options: &ClientOptions,
+    secret: Option<&Secret>,
+    keep: impl Fn(TcpStream) -> bool,
+) -> std::result::Result<Channel, SessionEnd> {
     let unreachable =
         |reason: String| SessionEnd::Unreachable { address: options.leader.clone(), reason };
     let addresses = options
@@ -139,7 +156,7 @@ fn connect(
         .map_err(|error| unreachable(format!("{error}; the leader is given as name:port")))?;
     let mut failure = unreachable("the name has no address".to_owned());
     for address in addresses {
-        if let Err(end) = may_connect(address, options.secret.is_some()) {
+        if let Err(end) = may_connect(address, secret.is_some()) {
             failure = end;
             continue;
         }
@@ -155,7 +172,7 @@ fn connect(
             return Err(SessionEnd::Stopping);
         }
         let mut channel = Channel::new(stream, Arc::clone(&env.clock), options.limits.stall)?;
-        if let Some(secret) = &options.secret {
+        if let Some(secret) = secret {
             let within = options.limits.silence();
             greeting::offer(&mut channel, secret, &env.entropy, within)?;
         }

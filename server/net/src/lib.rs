@@ -8,6 +8,7 @@ mod error;
 mod listeners;
 mod loops;
 pub mod secret;
+pub mod settings;
 mod shell;
 pub mod socket;
 mod stream;

@@ -2,8 +2,8 @@
 //! is never printed.
 
 use crate::Error;
+use crate::settings::{SecretLines, read_private};
 use std::fmt;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use subtle::{Choice, ConstantTimeEq};
 
@@ -13,25 +13,57 @@ pub const VARIABLE: &str = "SLOTCASK_SECRET";
 /// Maximum bytes of a secret.
 const LEN_MAX: usize = 512;
 
-/// The secret. It is padded with zeros, so that the time of a comparison does not depend on its length.
+/// The secret, in up to two spellings: the text as it is, and without its comments, quotes and blanks. Clients that
+/// read the same file, and servers of release 0.2.0, use the first.
 pub struct Secret {
-    bytes: [u8; LEN_MAX],
-    len: usize,
+    /// Bytes and length. They are padded with zeros, so that the time of a comparison does not depend on the length.
+    spellings: Vec<([u8; LEN_MAX], usize)>,
+    doubt: Option<String>,
+}
+
+fn padded(text: &[u8]) -> ([u8; LEN_MAX], usize) {
+    let (mut bytes, len) = ([0; LEN_MAX], text.len().min(LEN_MAX));
+    bytes[..len].copy_from_slice(&text[..len]);
+    (bytes, text.len())
 }
 
 impl Secret {
-    fn new(secret: &[u8], place: &str) -> Result<Self, Error> {
-        if secret.is_empty() || secret.len() > LEN_MAX {
+    fn new(text: &[u8], place: &str) -> Result<Self, Error> {
+        Self::spelled(text, &SecretLines::parse(text), place)
+    }
+
+    fn spelled(literal: &[u8], lines: &SecretLines, place: &str) -> Result<Self, Error> {
+        let (meant, doubt) = match &lines.secrets[..] {
+            [] => (literal, Some("the secret is blank; make one with `openssl rand -hex 32`")),
+            [(_, meant)] => (&meant[..], lines.doubt),
+            _ => (
+                literal,
+                Some(
+                    "all lines together are one secret; a second secret belongs in --other-secret-file",
+                ),
+            ),
+        };
+        let fitting = [literal, meant].into_iter().filter(|it| (1..=LEN_MAX).contains(&it.len()));
+        let mut spellings: Vec<_> = fitting.map(padded).collect();
+        spellings.dedup();
+        if spellings.is_empty() {
             return Err(Error::invalid(
-                format!("the secret in {place} has {} bytes", secret.len()),
+                format!("the secret in {place} has {} bytes", meant.len()),
                 format!(
                     "a secret has 1 to {LEN_MAX} bytes; 32 random bytes as hex digits are a good choice"
                 ),
             ));
         }
-        let mut bytes = [0; LEN_MAX];
-        bytes[..secret.len()].copy_from_slice(secret);
-        Ok(Self { bytes, len: secret.len() })
+        Ok(Self { spellings, doubt: doubt.map(|doubt| format!("{place}: {doubt}")) })
+    }
+
+    /// Reads the content of a file. Messages call it `name`.
+    ///
+    /// # Errors
+    /// If the secret is empty or too long.
+    pub fn parse(file: &[u8], name: &str) -> Result<Self, Error> {
+        let line = file.strip_suffix(b"\n").unwrap_or(file);
+        Self::spelled(line.strip_suffix(b"\r").unwrap_or(line), &SecretLines::parse(file), name)
     }
 
     /// Reads the secret from `file`, or from the environment if `file` is `None`. Returns `None` if there is no secret.
@@ -44,30 +76,32 @@ impl Secret {
             return value.map(|value| Self::new(value.as_encoded_bytes(), VARIABLE)).transpose();
         };
         let name = path.display().to_string();
-        let text = std::fs::read(path).map_err(|error| Error::Io(name.clone(), error))?;
-        let mode = std::fs::metadata(path).map_or(0, |file| file.permissions().mode());
-        if mode & 0o007 != 0 {
-            tracing::warn!(
-                file = name,
-                "every user of this machine can read the secret: chmod 600"
-            );
+        read_private(path, &name, |file| Self::parse(file, &name)).map(Some)
+    }
+
+    /// Logs a warning if the secret is probably not the intended one.
+    pub fn warn_of_doubt(&self) {
+        if let Some(doubt) = &self.doubt {
+            tracing::warn!("{doubt}");
         }
-        let line = text.strip_suffix(b"\n").unwrap_or(&text);
-        Self::new(line.strip_suffix(b"\r").unwrap_or(line), &name).map(Some)
     }
 
-    /// The bytes of the secret, to derive a key.
+    /// The bytes of the first spelling.
     pub fn bytes(&self) -> &[u8] {
-        &self.bytes[..self.len]
+        self.spellings().next().unwrap_or_default()
     }
 
-    /// Compares in constant time.
+    /// The spellings, in the order in which a client tries them.
+    pub fn spellings(&self) -> impl Iterator<Item = &[u8]> {
+        self.spellings.iter().map(|(bytes, len)| &bytes[..*len])
+    }
+
+    /// Compares with each spelling in constant time.
     pub fn is(&self, given: &[u8]) -> bool {
-        let mut bytes = [0; LEN_MAX];
-        let len = given.len().min(LEN_MAX);
-        bytes[..len].copy_from_slice(&given[..len]);
-        let same_len: Choice = (self.len as u64).ct_eq(&(given.len() as u64));
-        (same_len & self.bytes.ct_eq(&bytes)).into()
+        let given = padded(given);
+        let each =
+            self.spellings.iter().map(|(bytes, len)| len.ct_eq(&given.1) & bytes.ct_eq(&given.0));
+        each.fold(Choice::from(0), |any, is_equal| any | is_equal).into()
     }
 }
 

@@ -58,15 +58,7 @@ impl SourceArgs {
         let secret = secret.transpose()?.flatten();
         let connect = move || {
             let mut remote = Remote::open(&address, &tls, ANSWER_WITHIN)?;
-            if let Some(secret) = &secret {
-                let user = user.as_deref().map(str::as_bytes);
-                remote.ask(
-                    &[Some(&b"AUTH"[..]), user, Some(secret.bytes())]
-                        .into_iter()
-                        .flatten()
-                        .collect::<Vec<_>>(),
-                )?;
-            }
+            remote.log_in(user.as_deref(), secret.as_ref())?;
             Ok::<Box<dyn Wire>, Failure>(Box::new(remote.into_wire()))
         };
         let help = "check the address of the source, and --source-secret-file, --source-user, --source-tls and --source-ca-cert";

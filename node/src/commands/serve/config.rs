@@ -10,25 +10,38 @@ use crate::shell::first_paragraphs;
 use clap::FromArgMatches;
 use clap::parser::ValueSource;
 use slotcask_foreign::options;
+use slotcask_io::saved;
 use slotcask_net::secret::VARIABLE;
+use slotcask_net::settings;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::Path;
 use toml::Value;
 
+/// Maximum bytes of the file.
+const SIZE_MAX: usize = 1 << 20;
+
 /// Minimum similarity of a name to be suggested.
 const ALIKE: f64 = 0.7;
 
-/// Parses `arguments` again with the values of the configuration file, if they name one.
+/// Parses `arguments` again with the values of the configuration file, if they name one. Adds a warning for each
+/// setting without an effect.
 ///
 /// # Errors
 /// If the file cannot be read, or has an unknown key or an invalid value.
 pub fn with_file(
     parsed: &ServeArgs,
     arguments: impl IntoIterator<Item = OsString>,
+    warnings: &mut Vec<String>,
 ) -> Result<ServeArgs, Failure> {
-    let Some(path) = &parsed.config else { return Ok(parsed.clone()) };
     let mut command = args::definition();
-    for (option, value) in read(path, &command)? {
+    let values = parsed.config.as_ref().map(|path| read(path, &command)).transpose()?;
+    let (path, mut given) = (parsed.config.clone().unwrap_or_default(), BTreeSet::new());
+    for (option, value) in values.into_iter().flatten() {
+        if !given.insert(option.clone()) {
+            warnings
+                .push(format!("{} sets {option} twice; the name with _ counts", path.display()));
+        }
         command = command.mut_subcommand("serve", |serve| {
             serve.mut_arg(option, |argument| argument.default_value(value))
         });
@@ -43,20 +56,28 @@ pub fn with_file(
         return Ok(parsed.clone());
     };
     let serve = matches.subcommand_matches("serve");
-    let source = serve.and_then(|serve| serve.value_source("secret_file"));
-    if source == Some(ValueSource::DefaultValue)
-        && std::env::var_os(VARIABLE).is_some_and(|secret| !secret.is_empty())
-    {
-        args.secret_file = None;
+    let source = |id: &str| serve.and_then(|serve| serve.value_source(id));
+    if std::env::var_os(VARIABLE).is_some_and(|secret| !secret.is_empty()) {
+        match source("secret_file") {
+            Some(ValueSource::DefaultValue) => args.secret_file = None,
+            Some(_) => warnings.push(format!("{VARIABLE} has no effect beside --secret-file")),
+            None => {}
+        }
     }
+    let ids = serve.into_iter().flat_map(clap::ArgMatches::ids).map(ToString::to_string);
+    given.extend(ids.filter(|id| source(id) != Some(ValueSource::DefaultValue)));
+    warnings.extend(given.iter().filter_map(|id| super::unused::warning(id, &args)));
     Ok(*args)
 }
 
 /// Reads the options in a file, by their names in `command`.
 fn read(path: &Path, command: &clap::Command) -> Result<Vec<(String, String)>, Failure> {
     let name = path.display();
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| Failure::stream(&name.to_string(), &error))?;
+    let file =
+        saved::decode(&settings::read(path, &name.to_string(), SIZE_MAX, "name a TOML file")?);
+    let text = String::from_utf8(file).map_err(|_| {
+        Failure::usage(format!("{name} is not UTF-8 or UTF-16"), "save it as UTF-8")
+    })?;
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
         let help = "the file is TOML: lines such as listen = \"127.0.0.1:6379\"";
         if let Some((product, advice)) = options::of_file(&text) {
@@ -74,6 +95,11 @@ fn read(path: &Path, command: &clap::Command) -> Result<Vec<(String, String)>, F
         Some((long.replace('-', "_"), argument.get_id().to_string()))
     });
     let options: Vec<(String, String)> = options.collect();
+    let is_list = |id: &str| {
+        let mut all =
+            command.find_subcommand("serve").into_iter().flat_map(clap::Command::get_arguments);
+        all.any(|it| it.get_id() == id && it.get_value_delimiter().is_some())
+    };
     let set = table.into_iter().map(|(key, value)| {
         let Some((_, id)) = options.iter().find(|(option, _)| *option == key.replace('-', "_"))
         else {
@@ -88,9 +114,12 @@ fn read(path: &Path, command: &clap::Command) -> Result<Vec<(String, String)>, F
         };
         let value = match value {
             Value::String(text) => text,
+            Value::Integer(mode) if id == "unixsocketperm" && is_octal(&text, &key) => {
+                format!("{mode:o}")
+            }
             Value::Integer(number) => number.to_string(),
             Value::Boolean(is_set) => is_set.to_string(),
-            Value::Array(items) if key == "cluster" && items.iter().all(Value::is_str) => {
+            Value::Array(items) if is_list(id) && items.iter().all(Value::is_str) => {
                 items.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(",")
             }
             other => {
@@ -101,6 +130,12 @@ fn read(path: &Path, command: &clap::Command) -> Result<Vec<(String, String)>, F
         Ok((id.clone(), value))
     });
     set.collect()
+}
+
+/// Returns whether the number at `key` is written with `0o`.
+fn is_octal(text: &str, key: &str) -> bool {
+    let table = toml::from_str::<BTreeMap<String, toml::Spanned<Value>>>(text).unwrap_or_default();
+    table.get(key).and_then(|value| text.get(value.span())).is_some_and(|it| it.starts_with("0o"))
 }
 
 fn suggest<'a>(key: &str, names: impl Iterator<Item = &'a str> + Clone) -> String {

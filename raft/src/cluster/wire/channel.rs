@@ -29,7 +29,7 @@ const LEN_LEN: usize = 4;
 /// Timeout for the key exchange.
 const GREETING_TIME: Duration = Duration::from_secs(3);
 
-/// The secrets of a cluster. A member offers the first, and accepts all.
+/// The secrets of a cluster. A member offers them in order, and accepts all.
 pub(crate) type Secrets = Vec<Secret>;
 
 /// A connection between two members.
@@ -37,6 +37,10 @@ pub(crate) struct Channel {
     stream: BufReader<TcpStream>,
     keys: TransportState,
     message: Vec<u8>,
+}
+
+fn each(secrets: &Secrets) -> Secrets {
+    secrets.iter().flat_map(Secret::offered).collect()
 }
 
 fn failed(error: impl fmt::Display) -> io::Error {
@@ -88,20 +92,34 @@ impl Channel {
         (address, source): (&str, Option<IpAddr>),
         secrets: &Secrets,
     ) -> io::Result<Self> {
+        for secret in each(secrets) {
+            if let Some(channel) = Self::offer(env, (address, source), &secret).await? {
+                return Ok(channel);
+            }
+        }
+        Err(unknown())
+    }
+
+    /// Connects with one secret. Returns `None` if the member refuses it.
+    async fn offer(
+        env: &Env,
+        (address, source): (&str, Option<IpAddr>),
+        secret: &Secret,
+    ) -> io::Result<Option<Self>> {
         let stream = address::connect(address, source).await?;
         in_time(async {
             address::configure(&stream)?;
             let mut stream = BufReader::new(stream);
-            let mut exchange =
-                secrets[0].exchange_for(PROTOCOL, &env.entropy, true).map_err(failed)?;
+            let mut exchange = secret.exchange_for(PROTOCOL, &env.entropy, true).map_err(failed)?;
             stream.write_u8(FORMAT).await?;
             send_greeting(&mut stream, &mut exchange).await?;
             receive_format(&mut stream).await?;
-            let answer = receive_greeting(&mut stream).await.map_err(|error| {
-                if error.kind() == io::ErrorKind::UnexpectedEof { unknown() } else { error }
-            })?;
+            let answer = match receive_greeting(&mut stream).await {
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+                answer => answer?,
+            };
             exchange.read(&answer).map_err(|_| unknown())?;
-            Self::begin(stream, exchange)
+            Self::begin(stream, exchange).map(Some)
         })
         .await
     }
@@ -118,7 +136,7 @@ impl Channel {
             stream.write_u8(FORMAT).await?;
             receive_format(&mut stream).await?;
             let message = receive_greeting(&mut stream).await?;
-            for secret in secrets {
+            for secret in each(secrets) {
                 let mut exchange =
                     secret.exchange_for(PROTOCOL, &env.entropy, false).map_err(failed)?;
                 if exchange.read(&message).is_ok() {

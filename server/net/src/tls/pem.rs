@@ -9,14 +9,14 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{Error, InconsistentKeys};
+use slotcask_io::saved;
 use std::fmt;
-use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Maximum size of a PEM file in bytes. A bundle of all public CA certificates needs a quarter of it.
-const LEN_MAX: u64 = 1 << 20;
+const LEN_MAX: usize = 1 << 20;
 
 /// First byte of a sequence in DER, with which certificates, keys and PKCS#12 files begin.
 const SEQUENCE: u8 = 0x30;
@@ -100,18 +100,12 @@ impl PemFile {
     }
 
     fn read(&self) -> Result<Vec<u8>, crate::Error> {
-        let mut bytes = Vec::new();
-        std::fs::File::open(&self.path)
-            .and_then(|file| file.take(LEN_MAX + 1).read_to_end(&mut bytes))
-            .map_err(|error| crate::Error::Io(self.to_string(), error))?;
-        if bytes.len() as u64 > LEN_MAX {
-            let help = "name a PEM file: text that begins with -----BEGIN";
-            return Err(crate::Error::invalid(
-                format!("{self} has more than {LEN_MAX} bytes"),
-                help,
-            ));
-        }
-        Ok(bytes)
+        let help = "name a PEM file: text that begins with -----BEGIN";
+        let file = crate::settings::read(&self.path, &self.to_string(), LEN_MAX, help)?;
+        let text = saved::decode(&file);
+        let lines: Vec<_> = saved::lines(&text).map(|(_, line)| line).collect();
+        let is_pem = lines.iter().any(|line| line.starts_with(b"-----BEGIN"));
+        Ok(if is_pem { lines.join(&b'\n') } else { file.to_vec() })
     }
 
     /// Builds the error for a file that does not contain the `wanted` item.
@@ -211,7 +205,7 @@ mod tests {
             (b"", "is no PEM file", "-----BEGIN"),
             (&[0x30], "is no PEM file", "-----BEGIN"),
             (&[0x30, 0xff, 1], "is no PEM file", "-----BEGIN"),
-            (&[b'x'; (1 << 20) + 1], "has more than 1048576 bytes", "-----BEGIN"),
+            (&[b'x'; (1 << 20) + 1], "has more than 1024 KiB", "-----BEGIN"),
         ] {
             std::fs::write(&path, bytes).unwrap();
             let failure = file.key().unwrap_err();

@@ -43,6 +43,7 @@ pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
 /// Parses the users of a file. `default` is always among them. An error quotes no rule, which might be a password.
 pub fn parse(text: &[u8], parsing: Parsing) -> Result<BTreeMap<String, User>, String> {
     let mut users = BTreeMap::new();
+    let text = slotcask_io::saved::decode(text);
     for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
         let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
         let refused = |reason: &str| format!("line {number}: {reason}");

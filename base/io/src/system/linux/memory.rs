@@ -38,11 +38,23 @@ pub fn kernel_text(path: impl AsRef<Path>) -> Option<String> {
 
 /// Returns the size of the machine's memory.
 pub(crate) fn physical_bytes() -> Option<u64> {
-    bytes_in(&kernel_text("/proc/meminfo")?, "MemTotal:")
+    sizes().map(|[memory, _]| memory)
 }
 
 /// Returns the size of the machine's memory and swap space.
 pub(crate) fn machine_bytes() -> Option<u64> {
-    let info = kernel_text("/proc/meminfo")?;
-    Some(bytes_in(&info, "MemTotal:")? + bytes_in(&info, "SwapTotal:")?)
+    sizes().map(|[memory, swap]| memory + swap)
+}
+
+/// Returns the bytes of memory and of swap space. The file comes first, because LXC shows a container's share there.
+/// systemd's `ProcSubset=pid` hides it.
+fn sizes() -> Option<[u64; 2]> {
+    if let Some(info) = kernel_text("/proc/meminfo") {
+        return Some([bytes_in(&info, "MemTotal:")?, bytes_in(&info, "SwapTotal:")?]);
+    }
+    // SAFETY: the struct consists of integers, for which zero is valid.
+    let mut info: libc::sysinfo = unsafe { std::mem::zeroed() };
+    // SAFETY: `info` is valid for writes for the length of the call.
+    let is_known = unsafe { libc::sysinfo(&raw mut info) } == 0;
+    is_known.then(|| [info.totalram, info.totalswap].map(|units| units * u64::from(info.mem_unit)))
 }
