@@ -1,7 +1,10 @@
 //! Locks: a key that exists while its lock is held.
 
+pub(crate) mod waiting;
+
 use crate::cask::CaskTable;
 use crate::conditional;
+use crate::either::MapTable;
 use crate::lease::Leases;
 use crate::options::{Durability, WriteOptions};
 use crate::store::Store;
@@ -9,6 +12,7 @@ use slotcask_format::LeaseId;
 use slotcask_lease::FencingToken;
 use slotcask_shard::{Error, Result};
 use std::time::Duration;
+use waiting::{Attempt, wait_for_lock};
 
 /// Polling interval of [`Lock::acquire`]. Waiting for leases to end is not enough, because the key may be deleted
 /// directly.
@@ -96,6 +100,17 @@ impl Lock {
                 store.leases.lessor()?.wait_gone(gone, left.min(LOOK_EVERY));
             }
         }
+    }
+
+    /// As [`Lock::acquire`], as a future for any executor. Its wait occupies no thread, and a dropped future leaves the lock
+    /// to others. With `background(false)`, the wait needs calls of [`Store::poll`].
+    ///
+    /// # Errors
+    /// As [`Lock::acquire`], and the errors of watches.
+    pub async fn acquire_async(&self, holder: impl AsRef<[u8]>, timeout: Duration) -> Result<Held> {
+        let (lock, holder) = (self.clone(), holder.as_ref().to_vec());
+        let attempt = move |_| Ok(lock.try_acquire(&holder)?.map_or(Attempt::Lost, Attempt::Won));
+        wait_for_lock(&MapTable::Cask(self.table.clone()), &self.key, timeout, attempt).await
     }
 
     /// Returns the `holder` that was passed to [`Lock::acquire`], or `None` if the lock is free.

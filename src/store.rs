@@ -406,6 +406,9 @@ impl Store {
     pub fn close(&self) -> Result<()> {
         refuse_in_update()?;
         guard::check(&self.inner.options, "close it")?;
+        if !self.inner.using.is_over() && !slotcask_log::is_waking() {
+            self.inner.pool.wait_undone();
+        }
         self.inner.close()
     }
 }

@@ -158,8 +158,8 @@ impl Store {
     }
 
     /// Runs any blocking calls on a thread of the store, as a future for any executor:
-    /// `store.run_async(move |store| store.try_transact(..)).await`. The store has up to 64 such threads, which it starts
-    /// when they are needed.
+    /// `store.run_async(move |store| store.try_transact(..)).await`. The store runs 64 closures at a time. If all of
+    /// them block, it starts further threads, up to 1,024.
     ///
     /// # Errors
     /// Errors of `f`; [`Error::NoThread`], [`Error::Closed`], [`Error::Forked`].

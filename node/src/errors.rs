@@ -188,6 +188,7 @@ pub fn raft_failure(error: &slotcask_raft::Error) -> Failure {
         Error::Io(error) => return error.clone().into(),
         Error::Store(error) => return error.clone().into(),
         Error::Locked { .. } => (Exit::Busy, "stop the node that has it open, and run it again"),
+        Error::DiskFull { .. } => (Exit::Full, "make room, and keep the member's files"),
         Error::Founding { .. } => (Exit::Usage, "see docs/operating/CLUSTER.md"),
         Error::Archive { .. } => (Exit::Usage, "see docs/operating/ARCHIVE.md"),
         error if error.is_corrupt() => (

@@ -185,6 +185,17 @@ pub enum Error {
         "the disk of the leader is nearly full, and the cluster takes no writes: free some space there, or delete keys"
     )]
     DiskLow,
+    /// This member has stopped, because its own disk is full.
+    #[error(
+        "this member has stopped, because the disk of {} is full: free some space, and start it again with the same directory ({cause})",
+        dir.display()
+    )]
+    DiskFull {
+        /// Directory of the member.
+        dir: PathBuf,
+        /// Text of the failure.
+        cause: String,
+    },
     /// The log of the leader is full until its oldest entries are purged. The request had no effect.
     #[error(
         "the Raft log of the leader is full, and the write was not applied: retry; if this lasts, check the leader's disk, or raise the size of the log (--cluster-log-size)"

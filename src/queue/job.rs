@@ -4,6 +4,7 @@ use super::rows::{Progress, dead_key, due_key};
 use super::{Shared, later};
 use crate::backing::{Backing, Outcome};
 use crate::either::MapTable;
+use parking_lot::Mutex;
 use slotcask_format::mutants;
 use slotcask_shard::Error;
 use slotcask_typed::{TransactJob, Transaction, Value};
@@ -38,6 +39,9 @@ pub(super) struct Claim<R> {
     pub id: u128,
     pub due_ms: u64,
     pub progress: Progress,
+    /// The times to which extensions may have moved the row, oldest first. An extension can take effect although its future
+    /// was dropped, or its call has failed.
+    pub moves: Option<Arc<Mutex<Vec<u64>>>>,
 }
 
 impl<V: Value, R> Job<V, R> {
@@ -55,10 +59,14 @@ impl<V: Value, R> Job<V, R> {
 impl<R: Backing> Claim<R> {
     /// Returns the key of the job's row, if the worker still has the job.
     fn key(&self, transaction: &Transaction<R::Backend>) -> Outcome<[u8; 25], R> {
-        let key = due_key(self.due_ms, self.id);
-        let found = self.queue.progress(transaction, &key)?;
-        if found == Some(self.progress) || mutants::active("ack_ignores_attempt") {
-            return Ok(key);
+        // The list can grow meanwhile. The row only moves towards its end, so this loop cannot miss it.
+        let moves = (0..).map_while(|at: usize| self.moves.as_ref()?.lock().get(at).copied());
+        for due_ms in std::iter::once(self.due_ms).chain(moves) {
+            let key = due_key(due_ms, self.id);
+            let found = self.queue.progress(transaction, &key)?;
+            if found == Some(self.progress) || mutants::active("ack_ignores_attempt") {
+                return Ok(key);
+            }
         }
         let (queue, id) = (self.queue.table.name().to_owned(), self.id.to_string());
         Err(Error::JobLost { queue, id, attempt: self.progress.attempt() }.into())
@@ -81,16 +89,26 @@ impl<R: Backing> Claim<R> {
         self.queue.shift(transaction, &key, &due_key(due_ms, self.id), progress).map(|()| true)
     }
 
-    /// Returns the new end of the lease.
-    pub(super) fn extend(
-        &self,
-        transaction: &Transaction<R::Backend>,
+    /// Returns the closure of a transaction that extends the lease. Pass its result to [`Claim::extended`].
+    pub(super) fn extension(
+        &mut self,
         lease: Duration,
-    ) -> Outcome<u64, R> {
-        let (key, due_ms) = (self.key(transaction)?, later(transaction.now_ms()?, lease));
-        self.queue
-            .shift(transaction, &key, &due_key(due_ms, self.id), self.progress)
-            .map(|()| due_ms)
+    ) -> impl Fn(&Transaction<R::Backend>) -> Outcome<u64, R> + use<R> {
+        let (moves, claim) = (Arc::clone(self.moves.get_or_insert_default()), self.clone());
+        move |transaction| {
+            let (key, due_ms) = (claim.key(transaction)?, later(transaction.now_ms()?, lease));
+            moves.lock().push(due_ms);
+            claim.queue.shift(transaction, &key, &due_key(due_ms, claim.id), claim.progress)?;
+            Ok(due_ms)
+        }
+    }
+
+    /// Forgets the earlier places of the row, unless another extension still runs, or came later.
+    pub(super) fn extended(&mut self, due_ms: u64) {
+        let moves = self.moves.as_mut().and_then(Arc::get_mut);
+        if moves.is_some_and(|moves| moves.get_mut().last() == Some(&due_ms)) {
+            (self.due_ms, self.moves) = (due_ms, None);
+        }
     }
 }
 
@@ -106,7 +124,7 @@ impl<V: Value, R: Backing> TransactJob<R::Backend> for Job<V, R> {
 
 impl<R> Clone for Claim<R> {
     fn clone(&self) -> Self {
-        Self { queue: Arc::clone(&self.queue), ..*self }
+        Self { queue: Arc::clone(&self.queue), moves: self.moves.clone(), ..*self }
     }
 }
 

@@ -161,8 +161,8 @@ impl<V: Value, R: Backing> Queue<V, R> {
 
     /// Makes the lease of a job end after `lease` from now. Fails as [`Queue::ack`] does.
     pub fn extend(&self, job: &mut Job<V, R>, lease: Duration) -> Outcome<(), R> {
-        job.claim.due_ms =
-            self.shared.transact(|transaction| job.claim.extend(transaction, lease))?;
+        let due_ms = self.shared.transact(job.claim.extension(lease))?;
+        job.claim.extended(due_ms);
         Ok(())
     }
 
@@ -258,10 +258,11 @@ impl<V: Value, R: Backing> Queue<V, R> {
         self.transact_async(move |_, transaction| claim.retry(transaction)).await
     }
 
-    /// As [`Queue::extend`].
+    /// As [`Queue::extend`]. The job stays usable if the future is dropped.
     pub async fn extend_async(&self, job: &mut Job<V, R>, lease: Duration) -> Outcome<(), R> {
-        let claim = job.claim.clone();
-        job.claim.due_ms = self.transact_async(move |_, it| claim.extend(it, lease)).await?;
+        let extend = job.claim.extension(lease);
+        let due_ms = self.transact_async(move |_, transaction| extend(transaction)).await?;
+        job.claim.extended(due_ms);
         Ok(())
     }
 

@@ -46,7 +46,7 @@ pub(super) fn no_body<T>() -> Result<T, Malformed> {
     Err(Malformed::new("job", "its body is missing"))
 }
 
-/// The deliveries of a job. No two takes leave the same progress.
+/// The deliveries of a job. No two takes that reach a worker leave the same progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Progress {
     takes: u32,

@@ -5,8 +5,12 @@ use super::job::{Claim, Job};
 use super::rows::{DUE, Progress, body_key, dead_key, due_key, no_body, split_due};
 use super::{Queue, Shared, later};
 use crate::backing::{Backing, Failure, Outcome};
+use crate::options::{Durability, WriteOptions};
+use crate::pool::Lane;
 use slotcask_shard::Error;
-use slotcask_typed::{RowChange, RowWatcher, Transaction, Value, Watched, offload, span_of_prefix};
+use slotcask_typed::{
+    RowChange, RowWatcher, Transaction, Value, Watched, Work, offload, span_of_prefix,
+};
 use std::ops::Bound::Included;
 use std::sync::Arc;
 use std::task::Poll;
@@ -17,9 +21,17 @@ const COUNT_MAX: usize = 4096;
 /// A take adds no further job once its bodies have this many bytes.
 const BYTES_MAX: usize = 16 << 20;
 
+/// A job that has not reached its worker yet.
+struct Taken<R> {
+    claim: Claim<R>,
+    body: Vec<u8>,
+    /// The key and the value of its row before the take.
+    before: (Vec<u8>, Progress),
+}
+
 /// The result of one look at the queue.
 struct Look<R> {
-    jobs: Vec<(Claim<R>, Vec<u8>)>,
+    jobs: Vec<Taken<R>>,
     /// The time of the transaction.
     now_ms: u64,
     /// When to look again, if there were no jobs.
@@ -62,14 +74,58 @@ impl Pause {
     }
 }
 
+impl<R: Backing> Look<R> {
+    /// Restores the rows of the jobs, which no worker has seen. They keep their attempts, and their place in the queue.
+    fn undo(self, options: &WriteOptions) {
+        let Some(queue) = self.jobs.first().map(|job| &job.claim.queue) else { return };
+        let undone = queue.table.transact(options, |transaction| {
+            for Taken { claim, before, .. } in &self.jobs {
+                let (leased, dead) = (due_key(claim.due_ms, claim.id), dead_key(claim.id));
+                if queue.progress(transaction, &leased)? == Some(claim.progress) {
+                    queue.shift(transaction, &leased, &before.0, before.1)?;
+                } else if queue.progress(transaction, &dead)? == Some(claim.progress.returned()) {
+                    // The lease of its last attempt has ended meanwhile.
+                    queue.shift(transaction, &dead, &before.0, before.1)?;
+                }
+            }
+            Ok(())
+        });
+        if let Err(error) = undone {
+            let queue = queue.table.name();
+            tracing::warn!(
+                queue,
+                ?error,
+                "could not return jobs that no worker got; each may lose an attempt"
+            );
+        }
+    }
+}
+
 impl<R: Backing> Shared<R> {
     fn look(self: &Arc<Self>, mut count: usize, lease: Duration) -> Outcome<Look<R>, R> {
         loop {
-            match self.transact(|transaction| self.look_in(transaction, count, lease)) {
-                Err(error) if error.is_too_large() && count > 1 => count /= 2,
-                look => return look,
+            let mut look = Look { jobs: Vec::new(), now_ms: 0, next_ms: 0 };
+            let done = self.transact(|it| self.look_in(it, count, lease).map(|last| look = last));
+            let Err(error) = done else { return Ok(look) };
+            if let Some(Error::NotEnoughReplicas { .. }) = error.of_store() {
+                // The take is written all the same. A buffered write does not wait for the followers again.
+                look.undo(&WriteOptions::new().durability(Durability::Buffered));
             }
+            if !error.is_too_large() || count == 1 {
+                return Err(error);
+            }
+            count /= 2;
         }
+    }
+
+    async fn look_async(
+        self: &Arc<Self>,
+        spawn: impl FnOnce(Work) -> Outcome<(), R>,
+        count: usize,
+        lease: Duration,
+    ) -> Outcome<Look<R>, R> {
+        let (queue, undo) = (Arc::clone(self), |look: Look<R>| look.undo(&WriteOptions::new()));
+        self.table.pool().run_or_undo(spawn, move || queue.look(count, lease), undo).await
     }
 
     fn look_in(
@@ -99,10 +155,11 @@ impl<R: Backing> Shared<R> {
                 // Another worker may have finished the job since this transaction read it.
                 return transaction.with_reads(|_, _| self.typed(no_body()));
             };
-            let progress = progress.taken();
-            self.shift(transaction, &key, &due_key(due_ms, id), progress)?;
+            let (before, progress) = ((key, progress), progress.taken());
+            self.shift(transaction, &before.0, &due_key(due_ms, id), progress)?;
             bytes += body.len();
-            look.jobs.push((Claim { queue: Arc::clone(self), id, due_ms, progress }, body));
+            let claim = Claim { queue: Arc::clone(self), id, due_ms, progress, moves: None };
+            look.jobs.push(Taken { claim, body, before });
             if bytes >= BYTES_MAX {
                 break;
             }
@@ -166,8 +223,8 @@ impl<V: Value, R: Backing> Queue<V, R> {
         }
     }
 
-    /// As [`Queue::take`], as a future for any executor. Its wait occupies no thread. If the future is dropped while it takes
-    /// jobs, they come back when their lease ends.
+    /// As [`Queue::take`], as a future for any executor. Its wait occupies no thread. A dropped future returns the
+    /// jobs that it has taken, with their attempts, so it is safe in `select!` and under a timeout.
     ///
     /// # Errors
     /// As [`Queue::take`].
@@ -181,9 +238,15 @@ impl<V: Value, R: Backing> Queue<V, R> {
         let pool = table.pool();
         let (until, mut watcher) = (pool.now().saturating_add(wait), None::<R::Watcher>);
         loop {
-            let queue = Arc::clone(&self.shared);
-            let mut look =
-                offload(|work| table.spawn(work), move || queue.look(count, lease)).await?;
+            let mut look = if watcher.is_some() && pool.now() < until {
+                // One push wakes all waiting workers, so they share a lane.
+                let spawn = |work| Ok(pool.spawn_in(Lane::of(table.name()), work)?);
+                let look = pool.until(until, self.shared.look_async(spawn, count, lease));
+                let Some(look) = look.await? else { continue };
+                look
+            } else {
+                self.shared.look_async(|work| table.spawn(work), count, lease).await?
+            };
             {
                 let jobs = self.decode(&mut look);
                 if !jobs.is_empty() || look.next_ms > look.now_ms && pool.now() >= until {
@@ -217,7 +280,7 @@ impl<V: Value, R: Backing> Queue<V, R> {
     }
 
     fn decode(&self, look: &mut Look<R>) -> Vec<Job<V, R>> {
-        let decode = |(claim, body): (Claim<R>, Vec<u8>)| match V::of_value(&body) {
+        let decode = |Taken { claim, body, .. }| match V::of_value(&body) {
             Ok(body) => Some(Job { body, claim }),
             Err(error) => {
                 let (queue, id) = (self.shared.table.name(), claim.id.to_string());

@@ -134,3 +134,23 @@ fn a_cluster_with_a_nearly_full_disk_flushes_its_collections() {
     );
     prints(output, &["nearly full", "flushed +OK", "left :0"]);
 }
+
+/// The leader cannot refuse writes for a follower's disk, so that follower stops.
+#[test]
+fn a_member_that_a_full_disk_stops_names_its_directory() {
+    let output = script(
+        r#"mounted -t tmpfs -o size=400m t m
+         at=127.44.$((RANDOM % 256)).1; echo the secret of this test > secret
+         member() { exec timeout 200 $S serve $1 --listen $at:600$2 --advertise $at:700$2 --cluster $at:7001,$at:7002 --cluster-secret-file secret 2> log$2; }
+         member db 1 & member m/db 2 & full=$!
+         for i in $(seq 600); do grep -qs 'server starts' log1 && grep -qs 'server starts' log2 && break; sleep .1; done
+         fallocate -l $(df -k --output=avail m | tail -1 | tr -d ' ')K m/filler
+         exec 3<> /dev/tcp/$at/6001
+         for i in $(seq 600); do
+           printf '*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1000000\r\n%01000000d\r\n' 0 >&3; read -rt 60 <&3
+           grep -qs 'has stopped' log2 && break; sleep .05
+         done
+         wait $full; echo ended $?; tail -2 log2; kill $(jobs -p); wait"#,
+    );
+    prints(output, &["ended 4", "m/db is full: free some space", "help: make room"]);
+}

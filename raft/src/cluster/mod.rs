@@ -406,6 +406,7 @@ impl Life {
     }
 
     fn end(&self, threads: Threads) -> Result<()> {
+        self.link.member.pool.wait_undone();
         #[cfg(feature = "archive")]
         if let Some(Err(error)) = self.archiver.get().map(|it| it.stop(archiving::STOP_TIME)) {
             tracing::warn!(%error, "the next leader uploads the rest");

@@ -9,7 +9,7 @@ use crate::cluster::wire::message::{Answer, Message, Outcome};
 use crate::cluster::wire::request::READ_INDEX;
 use crate::cluster::{Running, Task};
 use crate::consensus::Node;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, failed};
 use crate::store::TableMachine;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -34,6 +34,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Interval at which a leader must prove that it can be reached, while an answer is overdue.
 const PROVE_EVERY: Duration = Duration::from_secs(1);
+
+/// Number of attempts in a row with an unknown outcome, after which a healthy leader's application gets the blame.
+const UNKNOWN_MAX: u32 = 8;
+/// The leader reports a panic as an unknown outcome, which members of all releases understand.
+const HAS_FAILED: &str = "the leader was lost or late, or its application panicked (see its log): the request may have been applied, or may still be";
+const KEEPS_FAILING: &str = "the leader is up, but failed each attempt of this request: look for a panic of the application in the leader's log";
 
 /// How a request travels to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,6 +144,7 @@ impl Router {
         mut first: Option<Outcome>,
     ) -> Result<(Bytes, u64)> {
         let (until, mut encoded) = (awaited + PATIENCE, None);
+        let (is_own, mut unknowns) = (job.kind() == Kind::Own, 0);
         let retried = async {
             loop {
                 let outcome = match self.node.leader() {
@@ -151,17 +158,36 @@ impl Router {
                         self.forward(trip, (job.kind(), bytes)).await
                     }
                 };
-                match outcome.unwrap_or(Outcome::Unknown) {
+                let (outcome, is_late) =
+                    (outcome.unwrap_or(Outcome::Unknown), Instant::now() >= until);
+                unknowns = if matches!(outcome, Outcome::Unknown) { unknowns + 1 } else { 0 };
+                let keeps_failing = unknowns >= if is_late { 2 } else { UNKNOWN_MAX };
+                if keeps_failing && !is_own && self.has_leader().await {
+                    return Err(failed("run a request", KEEPS_FAILING));
+                }
+                match outcome {
                     Outcome::Done(answer, index) => return Ok((answer, index)),
                     Outcome::DiskLow => return Err(Error::DiskLow),
-                    Outcome::Unknown if trip == Trip::Once => return Err(unknown()),
-                    _ if Instant::now() >= until => return Err(self.node.refusal()),
+                    Outcome::Unknown if trip == Trip::Once => {
+                        return Err(if is_own {
+                            unknown()
+                        } else {
+                            failed("run a request", HAS_FAILED)
+                        });
+                    }
+                    _ if is_late => return Err(self.node.refusal()),
                     Outcome::NotDone | Outcome::Unknown => sleep(PAUSE).await,
                 }
             }
         };
         let left = self.timers.limit.saturating_sub(awaited.elapsed());
         timeout(left, retried).await.unwrap_or_else(|_| Err(unknown()))
+    }
+
+    /// Returns whether a majority confirms a leader that this member can reach.
+    async fn has_leader(&self) -> bool {
+        // The box keeps the futures of all requests small.
+        matches!(timeout(PROVE_EVERY, Box::pin(self.read_index())).await, Ok(Outcome::Done(..)))
     }
 
     /// Passes a request to another member, which leads. `None` if the outcome is unknown.

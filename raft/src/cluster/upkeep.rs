@@ -159,9 +159,13 @@ impl Member {
         if self.node.has_lost_log() {
             return lost_log();
         }
-        if self.evaluator.is_disk_low() {
-            reason = format!("the disk is full: free some space, and start it again ({reason})");
-        } else if !self.node.has_panicked() {
+        if !self.node.has_panicked() {
+            // A disk can fill between two measurements, and they miss a quota.
+            if self.evaluator.is_disk_low() || names_full_disk(&reason) {
+                // openraft puts the type of an error before its text.
+                let cause = reason.rsplit_once("Error: ").map_or(&*reason, |(_, text)| text);
+                return Error::DiskFull { dir: self.dir.clone(), cause: cause.to_owned() };
+            }
             reason += "; if its files are damaged, start it with an empty directory";
         }
         Error::Consensus { action: "take part in the cluster", reason }
@@ -193,6 +197,15 @@ impl Member {
         }
         *election = Election { term, leader, at: election.at };
     }
+}
+
+/// Returns whether `reason` has the system's error for a full disk or quota. openraft keeps only the text of an error.
+fn names_full_disk(reason: &str) -> bool {
+    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+    let code =
+        reason.rsplit_once("(os error ").and_then(|(_, it)| it.split_once(')')?.0.parse().ok());
+    let kind = code.map(|code| std::io::Error::from_raw_os_error(code).kind());
+    matches!(kind, Some(StorageFull | QuotaExceeded))
 }
 
 /// [`Error::LostLog`] with the remedy for a member of a cluster.

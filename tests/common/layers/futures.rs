@@ -30,7 +30,7 @@ fn run_beside<T>(future: impl Future<Output = T> + Send, mut meanwhile: impl FnM
     }
 }
 
-fn run<T>(future: impl Future<Output = T> + Send) -> T {
+pub fn run<T>(future: impl Future<Output = T> + Send) -> T {
     run_beside(future, || ())
 }
 

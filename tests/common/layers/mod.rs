@@ -1,19 +1,23 @@
 //! Tests of indexes, queues, migrations and futures that run unchanged on a store and on a cluster. The parent module
-//! provides `db`, the names of either; `open`, which returns a new one; and `plain`, which converts its errors.
+//! provides `db`, the names of either; `open`, which returns a new one; `plain`, which converts its errors;
+//! `reopen`; and `snapshots`, which counts the open ones.
 
+pub mod dropped;
 pub mod futures;
 pub mod indexes;
 mod maps;
 pub mod migrations;
+pub mod moments;
 pub mod queues;
 pub mod users;
+mod waiters;
 
-use super::{db, open, plain};
+use super::{db, open, plain, reopen, snapshots};
 use slotcask_io::{Clock, SystemClock};
 use std::time::Duration;
 
-const HOUR: Duration = Duration::from_secs(3600);
-const PATIENCE: Duration = Duration::from_secs(120);
+pub const HOUR: Duration = Duration::from_secs(3600);
+pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Repeats `look` until it returns true.
 #[track_caller]

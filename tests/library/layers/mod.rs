@@ -2,6 +2,7 @@
 
 #[cfg(feature = "replication")]
 mod copies;
+mod dropped;
 mod edges;
 mod model;
 mod planted;
@@ -17,6 +18,14 @@ use slotcask as db;
 fn open() -> (db::Store, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     (db::Options::new().log_size(16 << 20).open(dir.path().join("store")).unwrap(), dir)
+}
+
+fn reopen(store: &db::Store, dir: &std::path::Path) -> db::Store {
+    store.close().and_then(|()| db::Store::open(dir.join("store"))).unwrap()
+}
+
+fn snapshots(store: &db::Store) -> usize {
+    store.stats().unwrap().snapshots.count
 }
 
 const fn plain(error: db::Error) -> db::Error {

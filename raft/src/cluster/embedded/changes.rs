@@ -5,6 +5,7 @@ use crate::cluster::embedded::link::Link;
 use crate::cluster::watch::{Event, EventKind, Position, Watch, Watcher};
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
+use slotcask::backing::Lane;
 use slotcask_typed::{RowChange, RowWatcher, WatchRows, Watched};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
@@ -79,15 +80,21 @@ impl RowWatcher for ClusterWatcher {
                 next => return Poll::Ready(next.flatten()),
             }
         };
+        drop(watcher);
         *self.shared.waiting.lock() = Some(context.waker().clone());
         let shared = Arc::clone(&self.shared);
-        let read = self.link.member.pool.spawn(Box::new(move || {
-            // A blocking call may have read these entries meanwhile.
-            shared.watcher.lock().read_up_to(end);
+        let read = Box::new(move || {
+            // After a dropped future, a blocking call may read these entries, and then hold the lock while it waits.
+            if let Some(mut watcher) = shared.watcher.try_lock() {
+                watcher.read_up_to(end);
+            }
             let waker = shared.waiting.lock().take();
             waker.into_iter().for_each(Waker::wake);
-        }));
-        let Err(error) = read else { return Poll::Pending };
+        });
+        // Each entry wakes all watchers of the member, so they share a lane.
+        let Err(error) = self.link.member.pool.spawn_in(Lane::of(()), read) else {
+            return Poll::Pending;
+        };
         *self.shared.waiting.lock() = None;
         Poll::Ready(Some(Err(error.into())))
     }

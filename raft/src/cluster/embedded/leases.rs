@@ -6,6 +6,7 @@ use crate::cluster::watch::Watch;
 use crate::cluster::wire::request::{Refusal, Request};
 use crate::consensus::field::Field;
 use crate::error::{Error, Result};
+use slotcask::backing::{Attempt, wait_for_lock};
 use slotcask::driven::LockLeases;
 use slotcask::{AsKey, FencingToken, Lease, LeaseId, LeasedKey};
 use slotcask_format::bytes::Reader;
@@ -212,10 +213,8 @@ impl Lock {
         loop {
             let watch = Watch::new(Arc::clone(&link.member), self.table.name());
             let mut changes = watch.key(&self.key).start()?;
-            match self.attempt(holder.as_ref(), left().max(ATTEMPT_TIME)) {
-                Ok(Some(held)) => return Ok(held),
-                Ok(None) | Err(Error::NotLeader { .. } | Error::LogFull) => {}
-                Err(error) => return Err(error),
+            if let Attempt::Won(held) = self.attempt_of_waiter(holder.as_ref(), left())? {
+                return Ok(held);
             }
             // The first event is the start of the watch.
             changes.try_next();
@@ -223,6 +222,24 @@ impl Lock {
             if left().is_zero() {
                 return Err(slotcask::Error::TimedOut { accepted: false }.into());
             }
+        }
+    }
+
+    /// As [`Lock::acquire`], as a future for any executor. Its wait occupies no thread, and a dropped future leaves the lock
+    /// to others.
+    ///
+    /// # Errors
+    /// As [`Lock::acquire`].
+    pub async fn acquire_async(&self, holder: impl AsRef<[u8]>, timeout: Duration) -> Result<Held> {
+        let (lock, holder) = (self.clone(), holder.as_ref().to_vec());
+        let attempt = move |left| lock.attempt_of_waiter(&holder, left);
+        wait_for_lock(&self.table, &self.key, timeout, attempt).await
+    }
+
+    fn attempt_of_waiter(&self, holder: &[u8], left: Duration) -> Result<Attempt<Held>> {
+        match self.attempt(holder, left.max(ATTEMPT_TIME)) {
+            Err(Error::NotLeader { .. } | Error::LogFull) => Ok(Attempt::Unanswered),
+            held => Ok(held?.map_or(Attempt::Lost, Attempt::Won)),
         }
     }
 

@@ -78,6 +78,11 @@ impl Link {
         let work = self.member.node.guarded(work);
         let task = self.runtime.spawn(async move { answer.send(work.await).is_ok() });
         match answered.recv_timeout(self.left()) {
+            // No election or retry helps a member that a full disk has stopped.
+            Ok(Err(error @ (Error::NotLeader { .. } | Error::TimedOut { .. }))) => {
+                let trouble = self.member.trouble.borrow().clone();
+                Err(trouble.filter(|it| matches!(it, Error::DiskFull { .. })).unwrap_or(error))
+            }
             Ok(result) => result,
             Err(RecvTimeoutError::Timeout) => {
                 task.abort();

@@ -26,6 +26,7 @@ struct Gate {
 
 impl Application for Gate {
     fn run(&self, _: &Store, requests: &[Bytes], _: usize) -> Evaluated {
+        assert!(requests != ["panic in the batch"], "a planned panic");
         self.entered.send(()).unwrap();
         self.opens.lock().unwrap().recv().unwrap_err();
         Evaluated { answers: requests.to_vec(), ..Evaluated::default() }
@@ -37,6 +38,9 @@ impl Application for Gate {
             _ => request,
         };
         assert!(fault != b"panic", "a planned panic");
+        if fault == b"panic in the future" {
+            return Some(Box::pin(async { panic!("a planned panic") }));
+        }
         if fault == b"fail" {
             return Some(Box::pin(async { Err(Error::Stopped) }));
         }
@@ -138,8 +142,13 @@ fn a_read_hides_a_value_only_after_its_removal_is_logged() {
 #[test]
 fn a_panic_in_a_read_is_an_error_for_its_caller() {
     let gated = gated(|options| options);
-    let result = RUNTIME.block_on(gated.member.run("panic"));
-    assert!(matches!(result, Err(Error::Consensus { .. })), "{result:?}");
+    for request in ["panic", "panic in the future", "panic in the batch"] {
+        for run in [Cluster::run, Cluster::run_read, Cluster::run_quick] {
+            let error = RUNTIME.block_on(run(&gated.member, request)).unwrap_err();
+            let is_named = error.to_string().contains("panic");
+            assert!(matches!(error, Error::Consensus { .. }) && is_named, "{request}: {error}");
+        }
+    }
 }
 
 /// `run_read` runs in a task of the member, as do the requests of followers.

@@ -1,5 +1,6 @@
 //! Indexes, queues, migrations, renames and futures on a cluster.
 
+mod dropped;
 mod failures;
 #[path = "../../../../../tests/common/layers/mod.rs"]
 mod shared;
@@ -14,6 +15,18 @@ fn open() -> (db::Store, tempfile::TempDir) {
     let member = db::Store::open(dir.path(), &options(&own, &own[0])).unwrap();
     member.wait_ready(PATIENCE).unwrap();
     (member, dir)
+}
+
+fn reopen(member: &db::Store, dir: &std::path::Path) -> db::Store {
+    let own = [member.status().members.remove(0).address];
+    member.close().unwrap();
+    let member = db::Store::open(dir, &options(&own, &own[0])).unwrap();
+    member.wait_ready(PATIENCE).unwrap();
+    member
+}
+
+fn snapshots(member: &db::Store) -> usize {
+    member.store().stats().unwrap().snapshots.count
 }
 
 fn plain(error: db::Error) -> slotcask::Error {
