@@ -149,7 +149,10 @@ impl slotcask_import::Wire for Wire {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => &stream.sock,
         };
-        socket.set_nodelay(true)?;
+        // A Unix socket has no IP address, and no such option.
+        if socket.local_addr().is_ok() {
+            socket.set_nodelay(true)?;
+        }
         socket.set_write_timeout(Some(slotcask_import::ANSWER_WITHIN))?;
         socket.set_read_timeout(Some(timeout))
     }

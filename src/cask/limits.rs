@@ -1,8 +1,8 @@
 //! Cask tables that serve as caches.
 
 use crate::cask::CaskTable;
-use slotcask_cask::CacheLimits;
-use slotcask_shard::{Bar, WaitPolicy};
+use slotcask_cask::{CacheGroup, CacheLimits};
+use slotcask_shard::{Bar, Shard, WaitPolicy};
 
 impl CaskTable {
     /// The limits of the table, if it serves as a cache.
@@ -61,10 +61,59 @@ impl CaskTable {
     pub fn make_room(&self) -> bool {
         let keydirs = self.store.shards.iter().zip(&self.shared.keydirs);
         let over =
-            keydirs.filter(|(_, keydir)| keydir.as_ref().is_some_and(|keydir| keydir.excess() > 0));
+            keydirs.filter(|(_, keydir)| keydir.as_ref().is_some_and(|keydir| keydir.is_over()));
         // Visit all shards, even after one has stayed full.
         over.fold(true, |has_room, (shard, _)| {
             shard.make_room(self.shared.id, WaitPolicy::Until(None)) && has_room
         })
+    }
+}
+
+/// A limit that several tables share, for the databases of the server.
+#[doc(hidden)]
+impl CaskTable {
+    fn groups_by_shard(&self) -> impl Iterator<Item = (&Shard, &CacheGroup)> {
+        let keydirs = self.store.shards.iter().zip(&self.shared.keydirs);
+        keydirs.filter_map(|(shard, keydir)| Some((&**shard, &**keydir.as_ref()?.group()?)))
+    }
+
+    /// The group of the table on each of its shards.
+    pub fn cache_groups(&self) -> impl Iterator<Item = &CacheGroup> {
+        self.groups_by_shard().map(|(_, group)| group)
+    }
+
+    /// Joins the groups of `first`, or new ones if it has none, until the store is closed. No-op for a table with indexes.
+    pub fn join_cache_groups(&self, first: &Self) {
+        let keydirs = self.shared.keydirs.iter().zip(&first.shared.keydirs);
+        for (shard, keydirs) in self.store.shards.iter().zip(keydirs) {
+            if let (Some(own), Some(first)) = keydirs
+                && own.group().is_none()
+                && !matches!(self.bar(), Bar::Indexed(_))
+            {
+                shard.join_cache_group(self.shared.id, &first.group().cloned().unwrap_or_default());
+            }
+        }
+    }
+
+    /// Sets the bytes outside of the group that the eviction of `key` frees.
+    pub fn set_attached(&self, key: &[u8], bytes: u64) {
+        let route = self.route(key);
+        let Some(group) = self.keydir(route.shard).group() else { return };
+        let (attached, row) = (&mut group.members().attached, (self.shared.id, route.hash));
+        match bytes {
+            0 => attached.remove(&row),
+            _ => attached.insert(row, bytes),
+        };
+    }
+
+    /// Returns whether the policy finds a row to evict in some group, and in each group that exceeds its limit.
+    #[must_use]
+    pub fn has_victims(&self) -> bool {
+        let mut has_any = false;
+        self.groups_by_shard().all(|(shard, group)| {
+            let has = shard.has_victims(group, self.limits().eviction);
+            has_any |= has;
+            has || group.excess() == 0
+        }) && has_any
     }
 }

@@ -1,7 +1,9 @@
 //! Size limits and eviction policies of cache tables.
 
+use crate::group::CacheGroup;
 use crate::hash::KeyHash;
 use crate::recency::Recency;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 /// The policy that selects rows to evict when a table exceeds its limits. Eviction compares random
@@ -151,6 +153,18 @@ impl Limited {
         self.rows_max.store(limits.rows_max.unwrap_or(u64::MAX), Ordering::Relaxed);
         self.size_max.store(limits.size_max.unwrap_or(u64::MAX), Ordering::Relaxed);
         self.eviction.store(limits.eviction as u8, Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn group(&self) -> Option<&Arc<CacheGroup>> {
+        self.recency.group.get()
+    }
+
+    pub(crate) fn join(&self, group: &Arc<CacheGroup>) {
+        if self.recency.group.set(Arc::clone(group)).is_ok() {
+            // The stamps are from another clock.
+            self.recency.forget();
+        }
     }
 
     pub(crate) fn eviction(&self) -> Eviction {

@@ -6,6 +6,7 @@
 
 use crate::cache::Cache;
 use crate::eviction::{CacheLimits, Eviction, Limited};
+use crate::group::CacheGroup;
 use crate::hash::{KeyHash, STRIPE_BITS, STRIPES};
 use crate::location::Location;
 use crate::ordered::{Ordered, OrderedState};
@@ -14,8 +15,8 @@ use parking_lot::RwLock;
 use slotcask_io::{NoMemory, Words};
 use slotcask_ordered::Row;
 use std::fmt;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// The keydir of a cask table on one shard; it stores hashes instead of keys. Reads and changes lock one of 1024
 /// stripes for some tens of nanoseconds. Changes also require the shard lock, which keeps the log and the keydir
@@ -171,6 +172,9 @@ impl Keydir {
             self.len.fetch_add(1, Ordering::Relaxed);
         }
         if let Some(limited) = self.limited.get() {
+            if let Some(group) = limited.group() {
+                group.note_put(old.map(|old| old.size_max() as u64), to.size_max() as u64);
+            }
             limited.note_put(hash, old.is_none(), self.len());
         }
         old
@@ -320,6 +324,28 @@ impl Keydir {
     pub fn set_limits(&self, limits: CacheLimits) {
         let rows = limits.rows_max.unwrap_or(0).min(ROWS_EXPECTED_MAX).max(self.len());
         self.limited.get_or_init(|| Box::new(Limited::new(rows))).set(limits);
+    }
+
+    /// Makes the table a member of `group` until the store is closed, and starts tracking row usage.
+    pub fn join(&self, group: &Arc<CacheGroup>) {
+        self.limited.get_or_init(|| Box::new(Limited::new(self.len()))).join(group);
+    }
+
+    /// The group whose limit the table shares.
+    #[must_use]
+    #[inline]
+    pub fn group(&self) -> Option<&Arc<CacheGroup>> {
+        self.limited.get()?.group()
+    }
+
+    /// Returns whether the table exceeds its own limits, or its group may exceed the shared one.
+    #[must_use]
+    #[inline]
+    pub fn is_over(&self) -> bool {
+        self.limited.get().is_some_and(|limited| {
+            limited.excess(self.len(), self.size()) > 0
+                || limited.group().is_some_and(|group| group.excess() > 0)
+        })
     }
 
     /// Returns the number of rows above the limits, estimated from the average row size.

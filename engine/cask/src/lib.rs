@@ -13,6 +13,7 @@ mod compression;
 mod data;
 mod error;
 mod eviction;
+mod group;
 mod hash;
 mod hint_builder;
 mod hint_stream;
@@ -43,6 +44,7 @@ pub use data::{
 };
 pub use error::{CaskError, Result};
 pub use eviction::{CacheLimits, Eviction};
+pub use group::{CacheGroup, GroupMembers};
 pub use hash::{ByHash, Hashed, KeyHash};
 pub use hint_builder::{HintBuilder, Listed};
 pub use hints::{

@@ -13,15 +13,16 @@
 //! | LRU | the time of the last use |
 //! | LFU | 8 bits of time, and a probabilistic counter that decays over time, as in Redis |
 
+use crate::group::CacheGroup;
 use crate::hash::{KeyHash, STRIPE_BITS};
 use std::cell::Cell;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// Number of ticks that pass while the whole table is replaced once.
-const STEPS: u64 = 256;
+pub(crate) const STEPS: u64 = 256;
 /// The initial time. It makes a row with a zero stamp older than all others.
-const START: u16 = 1 << 15;
+pub(crate) const START: u16 = 1 << 15;
 /// The LFU counter decreases by one every 2^`DECAY_BITS` ticks. Faster decay lowered the hit rate
 /// in simulations.
 const DECAY_BITS: u32 = 8;
@@ -45,6 +46,8 @@ pub(crate) struct Recency {
     now: AtomicU16,
     /// Number of inserts until the next tick.
     left: AtomicU64,
+    /// The clock of the group replaces `now`.
+    pub(crate) group: OnceLock<Arc<CacheGroup>>,
 }
 
 impl Recency {
@@ -55,6 +58,7 @@ impl Recency {
             longest: 0.into(),
             now: START.into(),
             left: 0.into(),
+            group: OnceLock::new(),
         };
         let stamps = rows.max(1).saturating_mul(STAMPS_MIN);
         let bits = stamps.next_power_of_two().ilog2().max(BITS_MIN);
@@ -81,11 +85,16 @@ impl Recency {
         self.arrays.get(number as usize)?.get()?.get(at as usize)
     }
 
+    #[inline]
+    fn now(&self) -> u16 {
+        self.group.get().map_or_else(|| self.now.load(Ordering::Relaxed), |group| group.now())
+    }
+
     /// Notes the use of a row.
     #[inline]
     pub(crate) fn note_use(&self, hash: KeyHash, counts: bool, is_new: bool) {
         let Some(stamp) = self.stamp(hash) else { return };
-        let (before, now) = (stamp.load(Ordering::Relaxed), self.now.load(Ordering::Relaxed));
+        let (before, now) = (stamp.load(Ordering::Relaxed), self.now());
         let after = if counts { counted(before, now, is_new) } else { now };
         // Not an atomic increment, so concurrent uses may be counted only once.
         if after != before {
@@ -131,7 +140,7 @@ impl Recency {
     /// `counts`, less frequently used.
     pub(crate) fn idleness(&self, hash: KeyHash, counts: bool) -> u16 {
         let stamp = self.stamp(hash).map_or(0, |stamp| stamp.load(Ordering::Relaxed));
-        let now = self.now.load(Ordering::Relaxed);
+        let now = self.now();
         if counts { u16::from(u8::MAX - count(stamp, now)) } else { now.wrapping_sub(stamp) }
     }
 }

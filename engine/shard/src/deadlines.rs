@@ -123,9 +123,9 @@ impl<T> Deadlines<T> {
         sample
     }
 
-    /// Returns up to `count` valid entries, in order of their expiry intervals. The callback `stands` decides whether
+    /// Returns up to `count` valid entries, in order of their expiry intervals, with the ends of these. The callback `stands` decides whether
     /// an entry is valid. Invalid entries are removed along the way.
-    pub(crate) fn soonest(&mut self, count: usize, stands: impl Fn(&T) -> bool) -> Vec<T>
+    pub(crate) fn soonest(&mut self, count: usize, stands: impl Fn(&T) -> bool) -> Vec<(u64, T)>
     where
         T: Copy,
     {
@@ -137,7 +137,7 @@ impl<T> Deadlines<T> {
             while at > 0 && soonest.len() < count {
                 at -= 1;
                 if stands(places.get(at)) {
-                    soonest.push(*places.get(at));
+                    soonest.push((end, *places.get(at)));
                 } else {
                     places.swap_remove(at);
                     self.count -= 1;
@@ -400,7 +400,8 @@ mod tests {
         for at in 0..100_u32 {
             deadlines.add(u64::from(at / 10) * INTERVAL_MS, at);
         }
-        let mut soonest = deadlines.soonest(12, |at| at % 2 == 1);
+        let soonest = deadlines.soonest(12, |at| at % 2 == 1);
+        let mut soonest: Vec<_> = soonest.into_iter().map(|(_, at)| at).collect();
         soonest.sort_unstable();
         assert_eq!((soonest.len(), &soonest[..5]), (12, &[1, 3, 5, 7, 9][..]));
         assert!((85..90).contains(&deadlines.len()), "{}", deadlines.len());

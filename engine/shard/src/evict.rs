@@ -6,12 +6,14 @@
 //! table's size. Evictions are logged like expiries: many keys in one record, without reading the rows. Followers only
 //! apply these records and never evict on their own.
 
+mod group;
+
 use crate::apply::{WaitPolicy, WriteBlocked};
 use crate::error::Result;
 use crate::expiry::{EXPIRE_AT_ONCE, RemovalCause};
 use crate::shard::Shard;
 use slotcask_cask::{Eviction, KeyHash, KeyPlace, Keydir, Location};
-use std::cmp::Reverse;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Maximum number of rows to evict with one record.
@@ -22,9 +24,6 @@ const ROUNDS: usize = 8;
 const SPARE_PART: u64 = 64;
 /// Number of rows sampled for each evicted row.
 const COMPARED: usize = 8;
-/// Minimum sample size when only rows with a time to live may be evicted. Many sampled entries may
-/// be stale.
-const EXPIRING_MIN: usize = 256;
 
 /// State of a table after some rows were evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +34,14 @@ enum Fill {
     Over,
     /// The table exceeds its limits, but has no evictable row: the policy evicts only rows with a time to live.
     Stuck,
+}
+
+/// A row that may be evicted. The lowest goes first: among equal ranks, the row that was written first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Victim {
+    rank: u64,
+    at: Location,
+    hash: KeyHash,
 }
 
 impl Shard {
@@ -71,7 +78,7 @@ impl Shard {
     pub(crate) fn evict_due(&self) -> Result<()> {
         let due: Vec<u32> = {
             let guard = self.lock();
-            let casks = guard.state_ref().casks.iter().filter(|(_, keydir)| keydir.excess() > 0);
+            let casks = guard.state_ref().casks.iter().filter(|(_, keydir)| keydir.is_over());
             casks.map(|(table, _)| *table).collect()
         };
         for table in due {
@@ -112,64 +119,86 @@ impl Shard {
         };
         let excess = keydir.excess();
         if excess == 0 {
-            return Ok(Fill::Within);
+            return keydir.group().map_or(Ok(Fill::Within), |it| self.evict_in_group(it, eviction));
         }
         let count = excess.max(keydir.len() / SPARE_PART).min(AT_ONCE as u64) as usize;
-        let chosen = self.choose_rows(table, &keydir, eviction, count);
+        let random = &mut Random(keydir.changes());
+        let chosen = self.choose_rows((table, &keydir), eviction, (count, COMPARED), random);
         if chosen.is_empty() {
             return Ok(Fill::Stuck);
         }
-        let removed = self.remove_unread(table, &keydir, &chosen, RemovalCause::Evicted)?;
-        self.lock().state().counters.evicted += removed as u64;
-        Ok(if keydir.excess() > 0 { Fill::Over } else { Fill::Within })
+        self.remove_victims((table, &keydir), &chosen)?;
+        Ok(if keydir.is_over() { Fill::Over } else { Fill::Within })
     }
 
-    /// Selects up to `count` rows to evict.
+    fn remove_victims(
+        &self,
+        (table, keydir): (u32, &Arc<Keydir>),
+        victims: &[Victim],
+    ) -> std::result::Result<(), WriteBlocked> {
+        let places: Vec<_> = victims.iter().map(|it| KeyPlace::new(it.hash, it.at)).collect();
+        let removed = self.remove_unread(table, keydir, &places, RemovalCause::Evicted)?;
+        self.lock().state().counters.evicted += removed as u64;
+        Ok(())
+    }
+
+    /// Selects up to `count` rows to evict, in order. Compares up to `compared` rows for each.
     fn choose_rows(
         &self,
-        table: u32,
-        keydir: &Keydir,
+        (table, keydir): (u32, &Keydir),
         eviction: Eviction,
-        count: usize,
-    ) -> Vec<KeyPlace> {
-        let mut random = Random(keydir.changes());
-        let compared = if eviction.compares_use() { COMPARED } else { 1 };
+        (count, compared): (usize, usize),
+        random: &mut Random,
+    ) -> Vec<Victim> {
         let mut found: Vec<(KeyHash, Location)> = Vec::with_capacity(count * compared);
         if eviction.is_volatile() {
             let at = |place: &KeyPlace| keydir.get(place.hash()).filter(|at| place.is_at(*at));
             let mut guard = self.lock();
-            let listed =
-                guard.state().expiry.tables.get_mut(&table).map(|deadlines| match eviction {
-                    Eviction::VolatileTtl => deadlines.soonest(count, |place| at(place).is_some()),
-                    _ => {
-                        let drawn = (count * compared).max(EXPIRING_MIN);
-                        let mut live = deadlines.sample(drawn, || random.next());
-                        live.retain(|place| at(place).is_some());
-                        // Most sampled entries were stale. Scan in expiry order instead, which
-                        // removes stale entries and misses no live row.
-                        if live.len() < drawn / COMPARED {
-                            live.extend(deadlines.soonest(drawn, |place| at(place).is_some()));
-                        }
-                        live
-                    }
-                });
+            let Some(deadlines) = guard.state().expiry.tables.get_mut(&table) else {
+                return Vec::new();
+            };
+            if eviction == Eviction::VolatileTtl {
+                let soonest = deadlines.soonest(count, |place| at(place).is_some());
+                drop(guard);
+                let victim = |(rank, place): (u64, KeyPlace)| {
+                    Some(Victim { rank, at: at(&place)?, hash: place.hash() })
+                };
+                return first(soonest.into_iter().filter_map(victim).collect(), count);
+            }
+            // Many sampled entries may be stale, so the sample does not shrink with `count`.
+            let drawn = AT_ONCE * compared;
+            let mut live = deadlines.sample(drawn, || random.next());
+            live.retain(|place| at(place).is_some());
+            // Most sampled entries were stale. Scan in expiry order instead, which
+            // removes stale entries and misses no live row.
+            if live.len() < drawn / COMPARED {
+                let soonest = deadlines.soonest(drawn, |place| at(place).is_some());
+                live.extend(soonest.into_iter().map(|(_, place)| place));
+            }
             drop(guard);
-            let listed = listed.into_iter().flatten();
-            found.extend(listed.filter_map(|place| Some((place.hash(), at(&place)?))));
+            found.extend(live.iter().filter_map(|place| Some((place.hash(), at(place)?))));
         } else {
+            let compared = if eviction.compares_use() { compared } else { 1 };
             (0..count).for_each(|_| keydir.sample(random.next(), compared, &mut found));
         }
-        // Among equally idle rows, the one written first is evicted first.
-        let mut rank = |(hash, at): (KeyHash, Location)| match eviction.compares_use() {
-            true => (Reverse(keydir.idleness(hash)), at, hash),
-            false => (Reverse(random.next() as u16), at, hash),
+        let salt = random.next();
+        let rank = |hash: KeyHash| match eviction.compares_use() {
+            true => u64::from(u16::MAX - keydir.idleness(hash)),
+            false => Random(salt ^ hash.stored).next(),
         };
-        let mut ranked: Vec<_> = found.into_iter().map(&mut rank).collect();
-        ranked.sort_unstable();
-        ranked.dedup();
-        ranked.truncate(count);
-        ranked.into_iter().map(|(_, at, hash)| KeyPlace::new(hash, at)).collect()
+        first(
+            found.into_iter().map(|(hash, at)| Victim { rank: rank(hash), at, hash }).collect(),
+            count,
+        )
     }
+}
+
+/// Returns the `count` lowest victims, each once.
+fn first(mut victims: Vec<Victim>, count: usize) -> Vec<Victim> {
+    victims.sort_unstable();
+    victims.dedup();
+    victims.truncate(count);
+    victims
 }
 
 /// SplitMix64 (Steele, Lea, Flood 2014). A predictable generator is enough, because it samples keys

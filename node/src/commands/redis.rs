@@ -1,5 +1,6 @@
 //! `redis`: imports the keys of Redis or Valkey, and exports a dump that they load.
 
+mod append_only;
 mod hosted;
 mod source;
 

@@ -23,7 +23,7 @@ pub struct UserArgs {
     /// File with a second secret that clients and followers may send, during a rotation. It may be missing
     #[arg(long, env = "SLOTCASK_OTHER_SECRET_FILE", value_name = "FILE")]
     pub other_secret_file: Option<PathBuf>,
-    /// File of users that ACL LOAD reads and ACL SAVE writes. The store keeps its users without one
+    /// File with the users of a store that has none yet. ACL LOAD reads it again, and ACL SAVE writes it
     #[arg(long, env = "SLOTCASK_ACL_FILE", value_name = "FILE")]
     pub acl_file: Option<PathBuf>,
     /// Give the user `default` all permissions, and only the secret as its password, whatever the store says
@@ -70,7 +70,7 @@ pub fn for_replication(secret: &Secret) -> Result<slotcask::Secret, SecretError>
 /// Creates the users of the process, and begins to follow the files of the secrets.
 ///
 /// # Errors
-/// If the second secret cannot be used.
+/// If the second secret or the file of users cannot be used.
 pub fn start(
     args: &ServeArgs,
     secret: Option<&Arc<Secret>>,
@@ -85,7 +85,10 @@ pub fn start(
     let are_expected = has_users(&args.dir);
     let options =
         UserOptions { file: acl_file, recovers: acl_recover || is_internal, are_expected };
-    let users = Arc::new(Users::new(secret.cloned(), options));
+    let users = Arc::new(Users::new(secret.cloned(), options).with_file().map_err(|error| {
+        let help = "correct the file: without its users, every client could do everything";
+        Failure::usage(format!("--acl-file cannot be used: {error}"), help)
+    })?);
     let Some(secret) = secret else {
         let help = "give the secret with --secret-file FILE";
         let alone = |_| Err(Failure::usage("--other-secret-file needs a first secret", help));

@@ -129,3 +129,102 @@ fn a_follower_loses_the_same_keys() {
     await_answer(follower.address, &all, &expected);
     assert_eq!(follower.client().ask("DBSIZE"), client.ask("DBSIZE"));
 }
+
+/// Sends `command` for each number in a pipeline, with the number in place of `#`. Returns the answers.
+fn each(client: &mut Client, numbers: std::ops::Range<u32>, command: &str) -> Vec<String> {
+    numbers.clone().for_each(|at| client.send(&command.replace('#', &at.to_string())));
+    numbers.map(|_| client.text()).collect()
+}
+
+/// All policies that evict, from the server's own list.
+fn policies() -> Vec<String> {
+    let error = "".parse::<slotcask_redis::Policy>().unwrap_err();
+    let all: Vec<_> =
+        error.split([' ', ',']).filter(|it| it.contains('-')).map(String::from).collect();
+    assert!(all.len() >= 7, "{error}");
+    all
+}
+
+fn await_limit(client: &mut Client, limit: u64) {
+    crate::common::wait_for("keys to leave", || {
+        (number(client, "used_memory_dataset") <= limit).then_some(())
+    });
+}
+
+#[test]
+fn each_policy_compares_the_keys_of_all_databases() {
+    let page = "v".repeat(4000);
+    // A string is one row, and this list is a small head with parts.
+    let pages = [(format!("SET page# {page}"), 20), (format!("RPUSH page# {}", page.repeat(5)), 4)];
+    for (policy, (write, count)) in
+        policies().iter().flat_map(|it| pages.iter().map(move |page| (it, page)))
+    {
+        let place = Place::new();
+        let server =
+            Server::start(&place.db(), &["--maxmemory", "1M", "--maxmemory-policy", policy]);
+        let (mut cache, mut sessions) = (server.client(), server.client());
+        sessions.ask("SELECT 1");
+        each(&mut sessions, 0..300, "SET session# 1 EX 9000");
+        let names: Vec<_> = (0..300).map(|at| format!("session{at}")).collect();
+        let is_random = policy.ends_with("random");
+        for round in 0..if is_random { 20 } else { 30 } {
+            sessions.ask(&format!("MGET {}", names.join(" ")));
+            let numbers = round * count..(round + 1) * count;
+            each(&mut cache, numbers.clone(), write);
+            each(&mut cache, numbers, "EXPIRE page# 900");
+        }
+        await_limit(&mut cache, 1 << 20);
+        let left: u32 = sessions.ask("DBSIZE")[1..].parse().unwrap();
+        // Random eviction of two thirds of the limit spares about half of the old keys.
+        let expected = if is_random { 60..250 } else { 285..301 };
+        assert!(expected.contains(&left), "{policy}, {}: {left}", &write[..5]);
+        assert!(number(&mut cache, "used_memory_dataset") > 600_000, "{policy}");
+    }
+}
+
+#[test]
+fn keys_without_a_time_to_live_stop_at_the_limit() {
+    let value = "v".repeat(20_000);
+    let writes = ["SET kept#", "RPUSH kept", "EVAL return~redis.call('rpush','kept',ARGV[1]) 0"];
+    for policy in policies().iter().filter(|policy| policy.starts_with("volatile")) {
+        for write in writes {
+            let place = Place::new();
+            let server =
+                Server::start(&place.db(), &["--maxmemory", "1M", "--maxmemory-policy", policy]);
+            let mut client = server.client();
+            each(&mut client, 0..300, "SET brief# 1 EX 900");
+            client.ask("SELECT 1");
+            let answers = each(&mut client, 0..100, &format!("{write} {value}"));
+            let accepted = answers.iter().filter(|it| !it.starts_with("-OOM")).count();
+            assert!((45..65).contains(&accepted), "{policy}, {write}: {accepted}");
+            assert_eq!(number(&mut client, "evicted_keys"), 300, "{policy}, {write}");
+        }
+    }
+}
+
+#[test]
+fn memory_usage_follows_the_data_of_each_type() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    for write in ["APPEND k ", "RPUSH k ", "HSET k # ", "SADD k #", "ZADD k 1 #", "XADD k * f "] {
+        for (count, len) in [(4, 50_000), (40, 5000), (400, 500)] {
+            assert_eq!(client.ask("FLUSHALL"), "OK");
+            // The sweeper deletes the parts.
+            await_limit(&mut client, 0);
+            assert_eq!(client.ask("MULTI"), "OK");
+            each(&mut client, 0..count, &format!("{write}{}", "v".repeat(len)));
+            client.ask("MEMORY USAGE k");
+            for command in ["EXEC", "MEMORY USAGE k", "MEMORY USAGE k SAMPLES 0"] {
+                let answer = client.ask(command);
+                let usage: u64 =
+                    answer.rsplit(':').next().unwrap().trim_end_matches(']').parse().unwrap();
+                let stored = number(&mut client, "used_memory_dataset");
+                assert!(
+                    (stored * 3 / 4..stored * 5 / 4).contains(&usage),
+                    "{write}{len}, {command}: {usage} of {stored}"
+                );
+            }
+        }
+    }
+}

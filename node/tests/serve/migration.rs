@@ -373,3 +373,102 @@ fn the_directory_of_a_member_gets_advice_to_name_an_address() {
         assert!(text.contains("name a member's address"), "{text}");
     }
 }
+
+/// Writes a dump of Redis 8.10 without a checksum, and returns its path.
+fn dump_with(place: &Place, name: &str, content: &[u8]) -> String {
+    std::fs::write(place.path(name), [b"REDIS0015", content, b"\xff", &[0; 8]].concat()).unwrap();
+    path(place, name)
+}
+
+/// The bytes follow the source of Redis, and come from no server.
+#[test]
+fn hashes_with_templates_are_imported_and_restored() {
+    const TEMPLATE: &[u8] = b"\xf2\x07\x02\x01a\x01b";
+    const PACKED: &[u8] = b"\x0e\x0e\x00\x00\x00\x03\x00\x07\x01\x01\x01\x81x\x02\xff";
+    const STRINGS: &[u8] = b"\x011\x01x";
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let (mut client, to) = (server.client(), server.address.to_string());
+    let import = |parts: &[&[u8]], code| {
+        complaint(
+            &["redis", "import", &dump_with(&place, "dump", &parts.concat()), &to, "--flush"],
+            code,
+        )
+    };
+    import(&[TEMPLATE, b"\x1e\x01h", PACKED, b"\x20\x01i\x07", STRINGS, b"\0\x01s\x01v"], 0);
+    let found = ["HMGET h a b", "HMGET i a b", "GET s"].map(|it| client.ask(it));
+    assert_eq!(found, ["['1' 'x']", "['1' 'x']", "'v'"]);
+    for templates in [&b""[..], b"\xf2\x07\x01\x01a", b"\xf2\x07\x00", &TEMPLATE.repeat(2)] {
+        assert!(import(&[templates, b"\x1e\x01h", PACKED], 3).contains("invalid template"));
+    }
+    for names in
+        [&b"\x00\x0d\x0d\x00\x00\x00\x02\x00\x81a\x02\x81b\x02\xff"[..], b"\x01\x02\x01a\x01b"]
+    {
+        for (code, values) in [(29, PACKED), (31, STRINGS)] {
+            let payload = [&[code], names, values, &[15], &[0; 9]].concat();
+            client.raw(&encode(&[b"RESTORE", b"r", b"0", &payload]));
+            assert_eq!(
+                [client.text(), client.ask("HMGET r a b"), client.ask("DEL r")],
+                ["OK", "['1' 'x']", ":1"]
+            );
+        }
+    }
+}
+
+#[test]
+fn an_import_names_the_writes_that_it_lacks() {
+    let (place, other) = (Place::new(), Place::new());
+    let Some(redis) = Redis::start(&place) else { return };
+    let (mut client, server) = (Client::to(redis.address), Server::start(&other.db(), &[]));
+    let import = |from: &str, code| {
+        complaint(
+            &["redis", "import", &path(&place, from), &server.address.to_string(), "--flush"],
+            code,
+        )
+    };
+    for command in ["MSET a old b old", "SAVE", "CONFIG SET appendfsync always"] {
+        assert_eq!(client.ask(command), "OK");
+    }
+    assert!(!import("redis/dump.rdb", 0).contains("warning"));
+    assert_eq!(client.ask("CONFIG SET appendonly yes"), "OK");
+    let base = "redis/appendonlydir/appendonly.aof.1.base.rdb";
+    wait_for("the rewrite", || place.path(base).exists().then_some(()));
+    assert!(import(base, 0).contains("warning: this is the base of an append-only directory"));
+    assert_eq!(client.ask("SET a new"), "OK");
+    assert!(import(base, 2).contains(".incr.aof"));
+    let dump = std::fs::File::open(place.path("redis/dump.rdb")).unwrap();
+    dump.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(import("redis/dump.rdb", 0).contains("is newer than the dump"));
+    for dir in ["redis", "redis/appendonlydir"] {
+        assert!(import(dir, 2).contains("--appendonly yes"), "{dir}");
+    }
+    assert_eq!(server.client().ask("CONFIG SET maxmemory-policy allkeys-lru maxmemory 60"), "OK");
+    assert!(import("redis/dump.rdb", 0).contains("has evicted keys"));
+}
+
+#[test]
+fn unix_sockets_serve_as_source_and_target() {
+    let places = [Place::new(), Place::new()];
+    let [from, to] = places.each_ref().map(|place| path(place, "socket"));
+    let servers =
+        places.each_ref().map(|it| Server::start(&it.db(), &["--unixsocket", &path(it, "socket")]));
+    assert_eq!(servers[0].client().ask("SET a 1"), "OK");
+    assert_eq!(json(&["redis", "import", &from, &to], 0)["keys"], 1);
+    assert_eq!(json(&["redis", "export", &to, &path(&places[1], "dump")], 0)["keys"], 1);
+}
+
+#[test]
+fn the_highest_count_of_deliveries_stays() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    assert_eq!([client.ask("XADD x 1-0 a 1"), client.ask("XGROUP CREATE x g 0")], ["'1-0'", "OK"]);
+    let mark = format!("XCLAIM x g c 0 1-0 FORCE RETRYCOUNT {}", i64::MAX);
+    for delivery in
+        [&mark, "XCLAIM x g c 0 1-0", "XAUTOCLAIM x g c 0 0", "XREADGROUP GROUP g c STREAMS x 0"]
+    {
+        assert!(client.ask(delivery).contains("'1-0'"), "{delivery}");
+        let pending = client.ask("XPENDING x g - + 1");
+        assert!(pending.ends_with(&format!(" :{}]]", i64::MAX)), "{delivery}: {pending}");
+    }
+}

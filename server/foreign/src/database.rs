@@ -16,6 +16,7 @@ pub const FROM_REDIS: &str = "`slotcask redis import REDIS_HOST:PORT HOST:PORT -
 const IMPORT_RDB: &str = "import it: slotcask redis import FILE NEW_DIR";
 const OPEN_REDIS: &str =
     "import its dump.rdb, or a running redis-server: slotcask redis import FILE|HOST:PORT NEW_DIR";
+const REPLAY: &str = "start redis-server on its data with `--appendonly yes`, and run: slotcask redis import HOST:PORT NEW_DIR";
 const PIPE: &str = "send it to `slotcask serve`: redis-cli -p PORT --pipe < FILE";
 const OPEN_ETCD: &str = "start etcd on its data, and run: slotcask etcd import HOST:PORT NEW_DIR; or run `slotcask etcd restore` on a snapshot, or on member/snap/db after a clean stop";
 const BOLT: &str = "for a snapshot of etcd, run: slotcask etcd restore FILE NEW_DIR";
@@ -51,10 +52,10 @@ pub const ETCD_DIRECTORY: Foreign = kind("a data directory of etcd", OPEN_ETCD);
 const DIRECTORIES: [(&[&str], Foreign); 11] = [
     (&["member/snap"], ETCD_DIRECTORY),
     (&["snap/db", "wal"], ETCD_DIRECTORY),
+    (&["appendonlydir"], kind("a directory of Redis", REPLAY)),
+    (&["appendonly.aof"], kind("a directory of Redis", REPLAY)),
+    (&["appendonly.aof.manifest"], kind("a directory of Redis", REPLAY)),
     (&["dump.rdb"], kind("a directory of Redis", OPEN_REDIS)),
-    (&["appendonlydir"], kind("a directory of Redis", OPEN_REDIS)),
-    (&["appendonly.aof"], kind("a directory of Redis", OPEN_REDIS)),
-    (&["appendonly.aof.manifest"], kind("a directory of Redis", OPEN_REDIS)),
     (&["CURRENT", "IDENTITY"], kind("a RocksDB database", LDB)),
     (&["CURRENT"], kind("a LevelDB or RocksDB database", LDB)),
     (&["data.mdb"], kind("an LMDB database", MDB)),
@@ -83,7 +84,7 @@ pub(super) fn by_start(bytes: &[u8]) -> Option<Foreign> {
     let line = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let words: Vec<&[u8]> = line.splitn(7, |byte| *byte == b' ').collect();
     matches!(words[..], [b"file", _, b"seq", _, b"type", b"b" | b"h" | b"i", ..])
-        .then_some(kind("the manifest of a Redis log (AOF)", OPEN_REDIS))
+        .then_some(kind("the manifest of a Redis log (AOF)", REPLAY))
 }
 
 /// Skips a line that has `prefix` and a number, and ends with CR LF.

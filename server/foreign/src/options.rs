@@ -5,7 +5,7 @@ type Equivalents = &'static [(&'static [&'static str], &'static str)];
 
 const DIRECTORY: &str = "the directory is the first argument: slotcask serve DIR";
 const NO_USERS: &str =
-    "the store keeps the users: define them with ACL SETUSER, or with --acl-file FILE and ACL LOAD";
+    "the store keeps the users: define them with ACL SETUSER, or with --acl-file FILE";
 const MESSAGES: &str = "logs go to standard error; --log-format and --log-filter shape them";
 
 const REDIS: Equivalents = &[

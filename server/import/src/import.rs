@@ -64,6 +64,7 @@ pub fn import(
     if existing == Existing::Flush {
         target.ask(&[b"FLUSHALL"])?;
     }
+    let evicted_before = number(&mut target, "stats", "evicted_keys")?;
     let mut target = Target::new(target);
     let loaded = load::load(&file, &mut target, feed.is_some(), progress)?;
     drop(file);
@@ -71,7 +72,22 @@ pub fn import(
     target.select(skipped.field("repl-stream-db").and_then(|it| it.parse().ok()).unwrap_or(0));
     let followed = feed.map(|(feed, connect)| follow(feed, &connect, &mut target, progress));
     let Followed { writes, has_late_writes } = followed.transpose()?.unwrap_or_default();
+    let evicted = number(target.connection()?, "stats", "evicted_keys")?;
+    if let evicted @ 1.. = evicted.saturating_sub(evicted_before) {
+        progress.notice(&format!(
+            "warning: the target has evicted keys during the import ({evicted} so far): to keep all, raise its maxmemory, and import again"
+        ));
+    }
     Ok(Imported { keys: loaded.keys, expired: loaded.expired, writes, has_late_writes })
+}
+
+/// Returns a field of `INFO`; 0 if the server lacks it, or refuses the command.
+fn number(server: &mut Connection, section: &str, name: &str) -> Result<u64, Error> {
+    let fields = match server.info(section) {
+        Err(Error::Refused { .. }) => Vec::new(),
+        fields => fields?,
+    };
+    Ok(fields.iter().find(|field| field.0 == name).and_then(|it| it.1.parse().ok()).unwrap_or(0))
 }
 
 /// Returns the source's dump, and its later commands if it is followed.
@@ -83,6 +99,11 @@ fn fetch(
         Source::File(file) => (file, None),
         Source::Server { connect, follows } => {
             let (file, mut source) = (tempfile::tempfile()?, Connection::to_source(&connect)?);
+            if number(&mut source, "cluster", "cluster_enabled")? == 1 {
+                progress.notice(
+                    "warning: the source is one node of a Redis Cluster, and has only its own slots: import each primary, with --merge",
+                );
+            }
             match download::replicate(&mut source, &file, follows, progress) {
                 Ok(position) if follows => {
                     (file, Some((Feed::start(source, connect.clone(), position)?, connect)))
@@ -119,7 +140,9 @@ fn notices(skipped: &Skipped) -> impl Iterator<Item = String> {
     let version = skipped.field("valkey-ver").map(|version| format!("Valkey {version}"));
     let version = version.or_else(|| Some(format!("Redis {}", skipped.field("redis-ver")?)));
     let scripts = fields.iter().any(|(name, _)| name == b"lua");
+    let is_base = skipped.field("aof-base") == Some("1");
     [
+        is_base.then(|| "warning: this is the base of an append-only directory, and lacks all writes since the last rewrite: to get them, start redis-server on that directory, and import from its address".to_owned()),
         version
             .map(|version| format!("the dump is from {version}; its auxiliary fields are skipped")),
         (*functions > 0).then(|| format!("libraries of functions are skipped: {functions}")),

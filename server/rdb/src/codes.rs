@@ -6,12 +6,14 @@ use crc::{CRC_64_REDIS, Crc, Table};
 /// The CRC-64 of Redis, with tables that process 16 bytes at a time.
 pub static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
-/// The newest version that is read: that of Redis 8.8.
-pub const REDIS_VERSION_MAX: u16 = 14;
+/// The newest version that is read: that of Redis 8.10.
+pub const REDIS_VERSION_MAX: u16 = 15;
 /// The version of Valkey 9.0 and 9.1. Older releases of Valkey write the version of Redis 7.2.
 pub const VALKEY_VERSION: u16 = 80;
 /// The first version whose files end with a checksum.
 pub const CHECKSUM_SINCE: u16 = 5;
+/// The first version of Redis that sends payloads with a checksum of zero to its replicas.
+pub const UNCHECKED_SINCE: u16 = 15;
 
 /// A version that can be written. Later releases of Redis, and Valkey, read each of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,8 +86,13 @@ pub const HASH_LISTPACK_EXPIRING: u8 = 25;
 pub const STREAM_4: u8 = 26;
 pub const STREAM_5: u8 = 27;
 pub const ARRAY: u8 = 28;
+pub const HASH_NAMES_LISTPACK: u8 = 29;
+pub const HASH_TEMPLATE_LISTPACK: u8 = 30;
+pub const HASH_NAMES_STRINGS: u8 = 31;
+pub const HASH_TEMPLATE_STRINGS: u8 = 32;
 
 // Codes between the keys of a file.
+pub const TEMPLATE: u8 = 242;
 /// In Redis, a module's data about the next key. In Valkey, an unfinished migration of slots.
 pub const KEY_META: u8 = 243;
 pub const SLOT_INFO: u8 = 244;

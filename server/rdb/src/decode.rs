@@ -3,7 +3,7 @@
 use crate::codes::*;
 use crate::input::Input;
 use crate::packed::{self, Packed};
-use crate::{Cause, Error, Item, Kind, listpack, stream};
+use crate::{Cause, Error, Item, Kind, listpack, stream, template};
 use std::io::Read;
 
 /// The receiver of items.
@@ -32,6 +32,7 @@ pub fn kind(input: &mut Input<impl Read>, code: u8) -> Result<Kind, Error> {
         }
         _ if input.is_valkey => return Err(input.fail(Cause::UnknownType(code))),
         HASH_LISTPACK_EXPIRING_DRAFT | HASH_EXPIRING | HASH_LISTPACK_EXPIRING => Kind::Hash,
+        HASH_NAMES_LISTPACK..=HASH_TEMPLATE_STRINGS => Kind::Hash,
         STREAM_4 | STREAM_5 => Kind::Stream,
         ARRAY => return Err(input.fail(Cause::Unsupported("arrays"))),
         KEY_META => return Err(input.fail(Cause::Unsupported("keys with metadata of modules"))),
@@ -72,6 +73,7 @@ pub fn value<E: From<Error>>(
             input.time()?;
             fields(input, LISTPACK, 3, sink)
         }
+        HASH_NAMES_LISTPACK..=HASH_TEMPLATE_STRINGS => template::decode(input, code, sink),
         _ => stream::decode(input, code, sink),
     }
 }

@@ -15,7 +15,7 @@ pub enum Cause {
     NotRdb,
     /// The input is from a newer release.
     #[error(
-        "RDB version {0} is not supported: the newest are {REDIS_VERSION_MAX} (Redis 8.8) and {VALKEY_VERSION} (Valkey 9.1)"
+        "RDB version {0} is not supported: the newest are {REDIS_VERSION_MAX} (Redis 8.10) and {VALKEY_VERSION} (Valkey 9.1)"
     )]
     Version(u16),
     /// The input ends early.

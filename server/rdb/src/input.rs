@@ -1,6 +1,7 @@
 //! Reads numbers and strings, and keeps the offset and the checksum.
 
 use crate::codes::{CHECKSUM, COMPRESSED, INT_8, INT_16, INT_32, LEN_32, LEN_64};
+use crate::template::Templates;
 use crate::{Cause, Error};
 use crc::{Digest, Table};
 use std::io::{ErrorKind, Read};
@@ -20,6 +21,8 @@ pub struct Input<R> {
     pub is_valkey: bool,
     /// Number of streams whose ids of idempotent producers were dropped.
     pub streams_with_producers: u64,
+    /// The templates of hashes that were read.
+    pub templates: Templates,
 }
 
 impl<R: Read> Input<R> {
@@ -32,6 +35,7 @@ impl<R: Read> Input<R> {
             key: None,
             is_valkey: false,
             streams_with_producers: 0,
+            templates: Templates::default(),
         }
     }
 
@@ -102,7 +106,7 @@ impl<R: Read> Input<R> {
         }
     }
 
-    fn within_limit(&self, len: u64) -> Result<usize, Error> {
+    pub fn within_limit(&self, len: u64) -> Result<usize, Error> {
         let max = self.string_len_max;
         let fitting = usize::try_from(len).ok().filter(|len| *len <= max);
         fitting.ok_or_else(|| self.fail(Cause::TooLong { len, max }))

@@ -20,6 +20,7 @@ mod packed;
 mod payload;
 mod reader;
 mod stream;
+mod template;
 #[cfg(test)]
 mod tests;
 mod writer;

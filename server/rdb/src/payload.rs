@@ -7,7 +7,7 @@
 //! | 2 | version of the format |
 //! | 8 | CRC-64 of everything before |
 
-use crate::codes::{CHECKSUM, REDIS_VERSION_MAX, VALKEY_VERSION};
+use crate::codes::{CHECKSUM, REDIS_VERSION_MAX, UNCHECKED_SINCE, VALKEY_VERSION};
 use crate::encode::{self, Body};
 use crate::input::Input;
 use crate::{Cause, Error, Item, Kind, StreamState, Version, decode};
@@ -32,10 +32,12 @@ impl<'a> Payload<'a> {
         let (checked, checksum) = bytes.split_last_chunk().ok_or_else(truncated)?;
         let (content, version) = checked.split_last_chunk().ok_or_else(truncated)?;
         let (expected, found) = (u64::from_le_bytes(*checksum), CHECKSUM.checksum(checked));
-        if expected != found {
+        let version = u16::from_le_bytes(*version);
+        let is_unchecked = expected == 0 && (UNCHECKED_SINCE..VALKEY_VERSION).contains(&version);
+        if expected != found && !is_unchecked {
             return Err(fail(Cause::Checksum { expected, found }));
         }
-        match u16::from_le_bytes(*version) {
+        match version {
             version @ (1..=REDIS_VERSION_MAX | VALKEY_VERSION) => {
                 Self::without_footer(content, version == VALKEY_VERSION)
             }

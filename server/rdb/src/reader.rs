@@ -2,7 +2,7 @@
 
 use crate::codes::*;
 use crate::input::Input;
-use crate::{Cause, Error, Item, Kind, decode};
+use crate::{Cause, Error, Item, Kind, decode, template};
 use std::io::Read;
 
 /// Limits for the auxiliary fields that are kept.
@@ -126,6 +126,7 @@ impl<R: Read> Reader<R> {
                     input.string()?;
                     self.skipped.functions += 1;
                 }
+                TEMPLATE if !input.is_valkey => template::define(input)?,
                 MODULE_AUX => self.skip_module_data()?,
                 code @ (FUNCTION_DRAFT | KEY_META) => {
                     let what = match (code, input.is_valkey) {

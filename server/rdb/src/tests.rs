@@ -93,7 +93,7 @@ fn unsupported_values_name_their_cause() {
     let error = items(Payload::new(&sample("8.8 arr"))).unwrap_err();
     assert_eq!(error.cause.to_string(), "arrays are not supported");
     for (file, expected) in [
-        (&b"REDIS0015\xff"[..], "RDB version 15 is not supported"),
+        (&b"REDIS0016\xff"[..], "RDB version 16 is not supported"),
         (b"VALKEY081\xff", "RDB version 81 is not supported"),
         (b"name,value\n", "it is not a Redis dump"),
         (b"", "it is not a Redis dump"),

@@ -1,14 +1,18 @@
 //! The state that all connections to one store share.
 
+use crate::acl::initial::Storing;
+use crate::backend::format::Answer;
 use crate::backend::replicas::Replicas;
 use crate::backend::sync_queue::SyncQueue;
 use crate::commands;
 use crate::connection::clients::Clients;
 use crate::connection::stage::Stage;
 use crate::effects::{Kind, add_message};
+use crate::error::CommandError;
 use crate::host::Host;
+use crate::keyspace::maxmemory::Room;
 use crate::keyspace::{Keyspace, sweeper};
-use crate::lanes::Lane;
+use crate::lanes::{Lane, may_block};
 use crate::pubsub::listener::Listener;
 use crate::receipts;
 use crate::settings::Settings;
@@ -20,11 +24,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 /// Log usage in percent above which writes may have to wait for room.
 const BACKPRESSURE_FROM: u64 = 75;
+
+/// Maximum time that a write waits for evictions.
+const EVICTED_WITHIN: Duration = Duration::from_millis(250);
 
 /// How a server makes writes durable.
 #[derive(Debug)]
@@ -66,7 +74,7 @@ pub struct Server {
     /// Writes may have to wait for room in the log once the count of received bytes reaches this value.
     backpressure_from: AtomicU64,
     /// Dropping the sender stops the thread.
-    sweeper: Mutex<Option<(Sender<()>, JoinHandle<()>)>>,
+    sweeper: Mutex<Option<(Sender<sweeper::Request>, JoinHandle<()>)>>,
     /// The task for the receipts of a cluster.
     receipts: OnceLock<AbortHandle>,
 }
@@ -86,7 +94,7 @@ impl Server {
         if let Backend::Local(_) = backend {
             keyspace.become_sole_writer().map_err(std::io::Error::other)?;
         }
-        clients.maxmemory.divide(&keyspace);
+        clients.maxmemory.cover(&keyspace);
         let (is_writable, replicas, cluster) = match backend {
             Backend::ReadOnly => (false, None, None),
             Backend::Local(replicas) => (true, replicas, None),
@@ -113,6 +121,10 @@ impl Server {
             receipts: OnceLock::new(),
         });
         server.adopt_users();
+        if is_writable && server.cluster.is_none() {
+            // Followers then get the users before the writes of any client.
+            Storing::default().attempt(&server, runtime);
+        }
         server.keyspace.audience.configure(&server);
         if is_writable {
             let ((stop, stopped), own, runtime) = (channel(), Arc::clone(&server), runtime.clone());
@@ -143,7 +155,39 @@ impl Server {
     /// Returns whether the keys exceed `maxmemory` and none may be evicted. Always false on followers, which apply
     /// their leader's writes.
     pub(crate) fn is_out_of_memory(&self) -> bool {
-        self.is_writable && self.clients.maxmemory.is_exceeded(&self.keyspace)
+        self.is_writable && self.clients.maxmemory.room(&self.keyspace) == Room::None
+    }
+
+    /// As [`Server::is_out_of_memory`], but first waits if eviction is far behind. Keys that the policy spares could
+    /// otherwise fill more than the limit before the last victim is gone. The caller holds no lock.
+    pub(crate) fn stays_out_of_memory(&self) -> Result<bool, slotcask::Error> {
+        match self.is_writable.then(|| self.clients.maxmemory.room(&self.keyspace)) {
+            Some(Room::Behind) if !may_block() => Err(slotcask::Error::WouldBlock),
+            Some(Room::Behind) => {
+                let (request, done) = channel();
+                // A sweeper that has stopped drops the request, which ends the wait.
+                drop(self.sweeper.lock().as_ref().map(move |(requests, _)| requests.send(request)));
+                let _ = done.recv_timeout(EVICTED_WITHIN);
+                Ok(self.is_out_of_memory())
+            }
+            room => Ok(room == Some(Room::None)),
+        }
+    }
+
+    /// Runs a request of the server itself on the cluster's leader. Blocks until the answer, or until the server stops.
+    pub(crate) fn ask_leader(
+        &self,
+        cluster: &Cluster,
+        runtime: &Handle,
+        request: Vec<u8>,
+    ) -> Result<Answer, CommandError> {
+        let answer = runtime.block_on(async {
+            tokio::select! {
+                answer = cluster.run(request) => answer.map_err(|error| error.to_string()),
+                () = self.stage.drain.begun() => Err("the server stops".to_owned()),
+            }
+        });
+        Ok(Answer::decode(&answer.map_err(CommandError::Text)?).unwrap_or_default())
     }
 
     /// Numbers of values that have expired, and of evicted ones, since the store was opened.
@@ -202,7 +246,7 @@ impl Server {
         self.refresh_users();
         if let Some(cluster) = self.cluster.as_ref().filter(|_| self.users_table.get().is_none()) {
             // This saves the releases, so that the members need not be up when the first user is written.
-            drop(cluster.members_without_users(std::time::Duration::ZERO));
+            drop(cluster.members_without_users(Duration::ZERO));
         }
     }
 

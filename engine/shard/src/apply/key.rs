@@ -233,7 +233,7 @@ impl ShardGuard<'_> {
                 follow_key((keydir, cache), usage, (change.kind, hash, at), || {
                     change.row(sequence)
                 });
-                if change.kind == RecordKind::Put && keydir.excess() > 0 {
+                if change.kind == RecordKind::Put && keydir.is_over() {
                     self.over = Some(table);
                 }
             }

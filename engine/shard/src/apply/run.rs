@@ -140,7 +140,7 @@ impl ShardGuard<'_> {
             |at| (run[at].0, places[at].expect("the put was logged")),
             |old| usage.dead(old),
         );
-        if table.keydir.excess() > 0 {
+        if table.keydir.is_over() {
             self.over = Some(table.table);
         }
     }

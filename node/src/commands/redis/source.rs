@@ -1,6 +1,8 @@
 //! The source of an import. It has its own options, so that it never gets the secret of the target.
 
+use super::append_only;
 use crate::errors::Failure;
+use crate::logging::complain;
 use crate::remote::{ANSWER_WITHIN, Place, Remote};
 use crate::tls::TlsArgs;
 use slotcask_import::{Source, Wire};
@@ -14,7 +16,7 @@ use std::sync::Arc;
 /// The source, and the options for its connection.
 #[derive(Debug, clap::Args)]
 pub struct SourceArgs {
-    /// A dump, `-` for standard input, or a server: HOST:PORT, redis://HOST:PORT or rediss://HOST:PORT
+    /// A dump, `-` for standard input, or a server: HOST:PORT, redis://HOST:PORT, rediss://HOST:PORT or a Unix socket
     source: OsString,
     /// File with the password of the source
     #[arg(long, value_name = "FILE")]
@@ -88,11 +90,13 @@ fn file(path: &Path) -> Result<File, Failure> {
     let failed = |error: std::io::Error| Failure::stream(&path.display().to_string(), &error);
     if path.is_dir() {
         let what = format!("{} is a directory", path.display());
-        return Err(Failure::usage(
-            what,
-            "name a dump such as dump.rdb, or a running Redis server",
-        ));
+        let help = match append_only::files_in(path).is_empty() {
+            true => "name a dump such as dump.rdb, or a running Redis server",
+            false => append_only::REPLAY,
+        };
+        return Err(Failure::usage(what, help));
     }
+    append_only::check(path)?.inspect(|warning| complain(warning, ""));
     let mut pipe: Box<dyn Read> = match (path != Path::new("-")).then(|| File::open(path)) {
         Some(file) if path.is_file() => return file.map_err(failed),
         Some(pipe) => Box::new(pipe.map_err(failed)?),

@@ -69,11 +69,13 @@ fn calls(admin: &mut Client) -> Vec<Call> {
         let has_object = has_keys && name != "sunsubscribe"
             || ["publish", "subscribe", "psubscribe", "slotcask.watch", "slotcask.export"]
                 .contains(&name);
-        let (line, is_for_scripts) =
+        let (mut line, is_for_scripts) =
             (movable.map_or(plain, |line| (*line).to_owned()), !info.contains("noscript"));
         let own = subcommands.iter().filter_map(|it| it.strip_prefix(name)?.strip_prefix('|'));
-        // A script refuses a malformed subcommand before it looks at permissions.
         let has_subcommands = own.clone().next().is_some();
+        if has_subcommands && movable.is_none() && name != "command" {
+            line = format!("{name} help");
+        }
         calls.extend(own.map(|word| Call {
             name: name.to_owned(),
             line: format!("{name} {word}"),
@@ -82,6 +84,13 @@ fn calls(admin: &mut Client) -> Vec<Call> {
         }));
         let is_for_scripts = is_for_scripts && (!has_subcommands || movable.is_some());
         calls.push(Call { name: name.to_owned(), line, has_object, is_for_scripts });
+    }
+    // A malformed subcommand is an error, and no denial.
+    for call in &mut calls {
+        while admin.say(&format!("ACL DRYRUN nothing {}", call.line)).contains("wrong number") {
+            call.line += " k";
+            assert!(call.line.len() < 100, "{}", call.line);
+        }
     }
     assert!(calls.len() > 300 && calls.iter().filter(|call| call.has_object).count() > 150);
     calls
@@ -228,4 +237,24 @@ fn on_a_leader_that_serves_no_store_while_it_waits_for_its_follower() {
     client.ok("AUTH nothing word");
     client.all_get(&lines(&calls, "", |_| true), "-NOPERM ");
     admin.ok("SHUTDOWN ABORT");
+}
+
+#[test]
+fn a_malformed_subcommand_is_no_denial() {
+    let place = Place::new();
+    let server = crate::common::Server::start(&place.db(), &[]);
+    let mut admin = server.client();
+    let helps = lines(&prepare(&mut admin), "", |call| call.line.ends_with(" help"));
+    assert!(helps.len() > 10);
+    let with = |words| helps.iter().map(|line| line.replace("help", words)).collect::<Vec<_>>();
+    for user in ["nothing", "keyless", "queues"] {
+        let mut client = log_in(server.address, user);
+        if user == "queues" {
+            client.ok("MULTI");
+        }
+        client.all_get(&with("maint_notifications k"), "-ERR unknown subcommand");
+        client.all_get(&with("help k"), "-ERR wrong number of arguments");
+    }
+    assert_eq!(admin.say("ACL LOG"), "[]");
+    assert!(admin.say("INFO stats").contains("acl_access_denied_cmd:0"));
 }

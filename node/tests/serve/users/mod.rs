@@ -3,6 +3,7 @@
 
 mod copies;
 mod every_command;
+mod file;
 mod logins;
 mod withdrawn;
 

@@ -120,9 +120,19 @@ impl Consumer {
 }
 
 impl Pending {
+    /// The highest count of deliveries. Redis marks an entry that must not be retried with it.
+    const DELIVERIES_MAX: u64 = i64::MAX as u64;
+
+    /// Returns the count after `more` deliveries. It stops at the highest integer of the protocol.
+    #[must_use]
+    pub fn counted(deliveries: u64, more: u64) -> u64 {
+        deliveries.saturating_add(more).min(Self::DELIVERIES_MAX)
+    }
+
     fn decode(id: Id, value: &[u8]) -> Result<Self> {
         let [consumer, delivered_at, deliveries] = decode_numbers(value)?;
-        Ok(Self { id, consumer, delivered_at, deliveries })
+        // Earlier releases have stored higher counts.
+        Ok(Self { id, consumer, delivered_at, deliveries: deliveries.min(Self::DELIVERIES_MAX) })
     }
 }
 

@@ -23,6 +23,18 @@ const ABSENT_SUBCOMMANDS: [(&str, &str); 5] = [
     ("script", "debug"),
 ];
 
+/// Commands and categories of Redis 8, its modules, and Valkey 9.1 that Redis 7.2 lacks.
+const NEWER: &str = "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
+    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring \
+    arscan arseek arset client|capa client|import-source clusterscan commandlog delex delifeq digest hexpire hexpireat \
+    hexpiretime hgetdel hgetex himport hotkeys hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx msetex \
+    script|show trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
+    xackdel xcfgset xdelex xidmprecord xnack";
+
+/// The starts of further names: the commands of these modules, and subcommands of commands that never run here.
+const FAMILIES: &str =
+    "bf. cf. cms. ft. json. tdigest. topk. ts. cluster| commandlog| himport| hotkeys|";
+
 const ADMIN: &str = "admin slow dangerous";
 
 /// A command, or a subcommand such as `client|list`.
@@ -64,7 +76,8 @@ fn push(entries: &mut Vec<Entry>, name: String, categories: u32, is_served: bool
     entries.push(Entry { name, numbers, categories, is_served });
 }
 
-fn subcommands(command: &Command) -> &'static [Subcommand] {
+/// The subcommands that the server has for a command.
+pub fn subcommands(command: &Command) -> &'static [Subcommand] {
     match command.name {
         "script" => script::SCRIPT,
         "pubsub" => publish::PUBSUB,
@@ -116,6 +129,15 @@ fn add(entries: &mut Vec<Entry>, command: &Command) {
 /// Finds an entry by its name in lower case.
 pub fn find(name: &[u8]) -> Option<&'static Entry> {
     BY_NAME.get(name).copied()
+}
+
+/// Returns whether a name in lower case has a meaning only on other servers. A rule with it has no effect. Other unknown
+/// names are refused, because a mistyped `-flushall` would leave that command allowed.
+pub fn is_foreign(name: &[u8]) -> bool {
+    NEWER.split(' ').any(|newer| name == newer.as_bytes())
+        || FAMILIES
+            .split(' ')
+            .any(|start| name.len() > start.len() && name.starts_with(start.as_bytes()))
 }
 
 impl Entry {

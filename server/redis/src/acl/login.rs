@@ -67,6 +67,8 @@ pub struct Login {
     user: Option<Arc<User>>,
     /// The client has sent a password that was checked, or a cluster's leader has accepted its change of users.
     is_explicit: bool,
+    /// That password was the secret.
+    has_secret: bool,
     grants: BTreeSet<(Grant, Vec<u8>)>,
 }
 
@@ -193,7 +195,11 @@ impl Users {
             client.end(Ended::Revoked);
         }
         // A server that lags cannot tell whether a client without a password came before `default` was closed.
-        let is_anonymous = old.id == 0 && !login.is_explicit;
+        let is_overruled =
+            self.state.read().overruled.as_ref().is_some_and(|it| Arc::ptr_eq(it, old));
+        let is_default = old.id == 0;
+        login.is_explicit &= !is_overruled || login.has_secret;
+        let is_anonymous = is_default && !login.is_explicit;
         let is_shut_out =
             is_anonymous && self.may_lag.load(Ordering::Relaxed) && self.anonymous().is_none();
         client.set_user(&mut login, new.filter(|_| !is_shut_out));
@@ -223,7 +229,7 @@ impl Users {
         // A transaction must not try many passwords for one delay.
         let is_right = |user: &Arc<User>| user.is_on && (has_password | takes(user));
         if user.as_ref().is_some_and(is_right) && !failures.is_due {
-            login.is_explicit = has_password || is_secret;
+            (login.is_explicit, login.has_secret) = (has_password || is_secret, is_secret);
             client.set_user(&mut login, user);
             return Ok(());
         }

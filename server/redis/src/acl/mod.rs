@@ -6,6 +6,7 @@
 pub mod catalogue;
 pub mod file;
 mod guest;
+pub mod initial;
 pub mod log;
 pub mod login;
 pub mod needs;
@@ -54,7 +55,7 @@ const CATCH_UP_EVERY: Duration = Duration::from_millis(50);
 /// Settings for [`Users`].
 #[derive(Debug, Clone, Default)]
 pub struct UserOptions {
-    /// The file of `ACL LOAD` and `ACL SAVE`.
+    /// The file of [`Users::with_file`], `ACL LOAD` and `ACL SAVE`.
     pub file: Option<PathBuf>,
     /// `default` has all permissions and only the secret, whatever the store says.
     pub recovers: bool,
@@ -69,6 +70,10 @@ struct State {
     by_id: HashMap<u64, Arc<User>>,
     /// The checksums of the rows. A user with an unchanged row stays the same object.
     checksums: HashMap<String, u128>,
+    /// The users come from the store, and are not the initial ones.
+    are_stored: bool,
+    /// The `default` of the file, if the store's users have replaced it. Logins with its passwords no longer hold.
+    overruled: Option<Arc<User>>,
 }
 
 /// The users of a process. They persist over changes of its role.
@@ -92,6 +97,7 @@ pub struct Users {
     secrets: RwLock<Vec<Arc<Secret>>>,
     /// Stands in for `default` during a recovery, here or on another member.
     recovery: Arc<User>,
+    initial: Option<initial::Initial>,
     pub(crate) options: UserOptions,
     /// `acl-pubsub-default`.
     pub(crate) has_all_channels: AtomicBool,
@@ -111,6 +117,7 @@ impl Users {
             changing: Mutex::default(),
             secrets: RwLock::new(secret.into_iter().collect()),
             recovery: Arc::new(User::initial(RECOVERY)),
+            initial: None,
             options,
             has_all_channels: AtomicBool::new(false),
             log: Log::default(),
@@ -166,10 +173,26 @@ impl Users {
         }
     }
 
-    /// Returns `default` if the store has no row for it yet.
-    pub(crate) fn unstored_default(&self) -> Option<Arc<User>> {
-        let state = self.state.read();
-        state.by_name.get(DEFAULT).filter(|_| !state.checksums.contains_key(DEFAULT)).cloned()
+    /// Returns whether the store has users.
+    pub(crate) fn are_stored(&self) -> bool {
+        self.state.read().are_stored
+    }
+
+    /// A user as this server treats it: with a secret, `default` does not take any password.
+    pub(crate) fn shown(&self, user: &User) -> User {
+        let mut user = user.clone();
+        user.takes_any_password &= user.name != DEFAULT || !self.has_secret();
+        user
+    }
+
+    /// The text of a file with these users.
+    pub(crate) fn lines<'a>(&self, users: impl IntoIterator<Item = &'a User>) -> Vec<u8> {
+        users.into_iter().flat_map(|user| [self.shown(user).line(), vec![b'\n']].concat()).collect()
+    }
+
+    /// The text of a file with all users.
+    pub(crate) fn text(&self) -> Vec<u8> {
+        self.lines(self.all().iter().map(|user| &**user))
     }
 
     /// All users, by name.
@@ -177,10 +200,12 @@ impl Users {
         self.state.read().by_name.values().cloned().collect()
     }
 
-    /// Replaces all users by those of these rows.
+    /// Replaces all users by those of these rows, or by the initial ones if there are none.
     fn replace(&self, rows: Vec<(String, Vec<u8>)>) {
         let (old, mut new) = (self.state.read(), State::default());
-        for (name, row) in rows {
+        new.are_stored = !rows.is_empty();
+        let are_first = new.are_stored && !old.are_stored;
+        for (name, row) in if new.are_stored { rows } else { self.initial_rows() } {
             let checksum = xxhash_rust::xxh3::xxh3_128(&row);
             let same =
                 old.by_name.get(&name).filter(|_| old.checksums.get(&name) == Some(&checksum));
@@ -194,10 +219,18 @@ impl Users {
             new.checksums.insert(name.clone(), checksum);
             new.by_name.insert(name, user);
         }
+        new.overruled = match are_first && old.checksums.get(DEFAULT) != new.checksums.get(DEFAULT)
+        {
+            true => old.by_name.get(DEFAULT).filter(|_| !old.checksums.is_empty()).cloned(),
+            false => old.overruled.clone(),
+        };
         drop(old);
         new.by_name.entry(DEFAULT.to_owned()).or_insert_with(|| Arc::new(User::initial(0)));
         new.by_id = new.by_name.values().map(|user| (user.id, Arc::clone(user))).collect();
         *self.state.write() = new;
+        if are_first {
+            self.compare_with_file();
+        }
     }
 }
 

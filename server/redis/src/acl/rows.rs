@@ -29,7 +29,12 @@ const DAMAGED: u64 = 1;
 pub fn random() -> u64 {
     let mut bytes = [0; 8];
     OsEntropy.fill(&mut bytes);
-    u64::from_le_bytes(bytes).clamp(2, u64::MAX - 2)
+    ordinary(u64::from_le_bytes(bytes))
+}
+
+/// The nearest stamp or id without a special meaning.
+pub fn ordinary(number: u64) -> u64 {
+    number.clamp(2, u64::MAX - 2)
 }
 
 /// Encodes a user: the version, its id, and its rules with their lengths.

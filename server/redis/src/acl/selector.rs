@@ -12,6 +12,8 @@ const PATTERN_MAX: usize = 512;
 const AFTER_ALL_KEYS: &str = "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns";
 const AFTER_ALL_CHANNELS: &str = "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels";
 const UNKNOWN: &str = "Unknown command or category name in ACL";
+const DATABASES: &str =
+    "a user cannot be limited to databases: remove this rule, and limit its keys with ~pattern";
 const SYNTAX: &str = "Syntax error";
 
 /// A pattern with its text.
@@ -87,6 +89,9 @@ impl Selector {
         match &lower[..] {
             b"allkeys" | b"~*" => add(&mut self.keys, Glob::new(b"*", both)?),
             b"allchannels" | b"&*" => add(&mut self.channels, Glob::new(b"*", both)?),
+            // Valkey writes this for each selector without a limit on databases.
+            b"alldbs" => {}
+            b"resetdbs" | [b'd', b'b', b'=', ..] => return Err(DATABASES),
             b"resetkeys" => self.keys.clear(),
             b"resetchannels" => self.channels.clear(),
             b"allcommands" | b"+@all" => (self.begins_with_all, self.rules) = (true, Vec::new()),
@@ -206,6 +211,7 @@ impl Selector {
 fn check_name(allows: bool, name: &[u8]) -> Result<(), Fault> {
     if name.strip_prefix(b"@").and_then(catalogue::category).is_some()
         || catalogue::find(name).is_some()
+        || catalogue::is_foreign(name) && !has_spaces(name)
     {
         return Ok(());
     }

@@ -5,17 +5,17 @@ use crate::acl::needs::Call;
 use crate::acl::rows::{self, Change};
 use crate::acl::selector::Selector;
 use crate::acl::user::{self, DEFAULT, User};
-use crate::acl::{TOO_MANY_USERS, USERS_MAX, Users, file};
+use crate::acl::{TOO_MANY_USERS, USERS_MAX, Users, file, initial};
 use crate::commands::command::Flags;
 use crate::commands::describe::CATEGORIES;
 use crate::commands::options::{integer, is, text};
 use crate::commands::queue::Queue;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, find};
+use crate::commands::{CommandError, Context, Done, find, gate};
 use crate::server::Server;
 use slotcask_io::{Entropy, OsEntropy};
 use slotcask_resp::{Arguments, Replies};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -53,7 +53,8 @@ pub fn is_change(arguments: Arguments<'_>) -> bool {
 /// `ACL` and one of its subcommands.
 pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (server, users) = (context.server, &context.server.clients.users);
-    if is_forwarded(context) && is(arguments.get(1), "LOAD") && arguments.len() == 3 {
+    if is_forwarded(context) && is(arguments.get(1), "LOAD") && arguments.len() > 2 {
+        let load = if is(arguments.get(3), "NX") { load_initial } else { load };
         return change(context, |_| load(users, arguments.get(2)));
     }
     context.session.asked.has_caught_up = false;
@@ -80,10 +81,10 @@ pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         "DRYRUN" => dry_run(replies, users, arguments)?,
         "GENPASS" => replies.bulk(password(first)?.as_bytes()),
         "GETUSER" => match users.find(arguments.get(2)) {
-            Some(user) => describe(replies, &shown(users, &user)),
+            Some(user) => describe(replies, &users.shown(&user)),
             None => replies.null(),
         },
-        "LIST" => list(replies, users.all().iter().map(|user| shown(users, user).line())),
+        "LIST" => list(replies, users.all().iter().map(|user| users.shown(user).line())),
         "USERS" => list(replies, users.all().iter().map(|user| &user.name)),
         "LOG" if first.is_some_and(|word| is(word, "RESET")) => {
             users.log.clear();
@@ -102,13 +103,6 @@ fn is_forwarded(context: &Context<'_>) -> bool {
 fn list(replies: &mut Replies, items: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
     replies.array(items.len());
     items.for_each(|item| replies.bulk(item.as_ref()));
-}
-
-/// A user as this server treats it: with a secret, `default` does not take any password.
-fn shown(users: &Users, user: &User) -> User {
-    let mut user = user.clone();
-    user.takes_any_password &= user.name != DEFAULT || !users.has_secret();
-    user
 }
 
 /// `ACL GETUSER`.
@@ -157,6 +151,7 @@ fn dry_run(replies: &mut Replies, users: &Users, arguments: Arguments<'_>) -> Do
     if !command.takes(words.len()) {
         return Err(CommandError::ArgumentCount { command: command.name.to_owned() });
     }
+    gate::check_subcommand(command, words)?;
     match user.check(&Call::new(command, words)) {
         Err(denial) if !command.flags.contains(Flags::NO_AUTH) => {
             replies.bulk(denial.in_detail().as_bytes());
@@ -194,29 +189,38 @@ fn change(
         check_releases(server, PROBED_WITHIN)?;
         return Err(slotcask::Error::WouldBlock.into());
     }
-    let _changing = server.clients.users.changing.lock();
-    server.read_users()?;
     let mut count = None;
-    let mut change = plan(&mut count)?;
-    if !change.is_empty() {
-        server.clients.users.unstored_default().inspect(|default| change.put_first(default));
-        check_releases(server, PROBED_WITHIN)?;
-    }
-    match server.cluster {
-        Some(_) => context.session.changed_users = change,
-        None => {
-            if !change.is_empty() {
-                change.commit(store)?;
-                server.read_users()?;
-            }
-            context.view.touch_all();
-        }
+    match prepare(server, || plan(&mut count))? {
+        Some(change) => context.session.changed_users = change,
+        None => context.view.touch_all(),
     }
     match count {
         Some(count) => context.replies.count(count),
         None => context.replies.ok(),
     }
     Ok(())
+}
+
+/// Derives a change from the current users. A single server writes it; a cluster's leader returns it for the log.
+pub fn prepare(
+    server: &Server,
+    plan: impl FnOnce() -> Result<Change, CommandError>,
+) -> Result<Option<Change>, CommandError> {
+    let users = &server.clients.users;
+    let _changing = users.changing.lock();
+    server.read_users()?;
+    let mut change = plan()?;
+    if !change.is_empty() {
+        if !users.are_stored() {
+            users.all().iter().for_each(|user| change.put_first(user));
+        }
+        check_releases(server, PROBED_WITHIN)?;
+        if server.cluster.is_none() {
+            change.commit(server.keyspace.store())?;
+            server.read_users()?;
+        }
+    }
+    Ok(server.cluster.is_some().then_some(change))
 }
 
 /// Refuses the first user while a follower or member has a release that would ignore it. Blocks for up to `within`
@@ -295,7 +299,18 @@ fn read_file(users: &Users) -> Result<Vec<u8>, CommandError> {
 
 /// `ACL LOAD`.
 fn load(users: &Users, text: &[u8]) -> Result<Change, CommandError> {
-    let loaded = file::parse(text, users.parsing());
+    replace(users, file::parse(text, users.parsing()))
+}
+
+/// As [`load`], for the file at a server's start. Changes nothing if the store has users.
+pub fn load_initial(users: &Users, text: &[u8]) -> Result<Change, CommandError> {
+    if users.are_stored() { Ok(Change::default()) } else { replace(users, initial::parse(text)) }
+}
+
+fn replace(
+    users: &Users,
+    loaded: Result<BTreeMap<String, User>, String>,
+) -> Result<Change, CommandError> {
     let loaded =
         loaded.map_err(|why| refusal(format_args!("--acl-file, {why}. No user has changed")))?;
     let mut change = Change::default();
@@ -308,7 +323,12 @@ fn load(users: &Users, text: &[u8]) -> Result<Change, CommandError> {
 /// `ACL SAVE`. Without a file there is nothing to do, because each change is durable.
 fn save(users: &Users) -> Done {
     let Some(path) = &users.options.file else { return Ok(()) };
-    let line = |user: &User| [shown(users, user).line(), vec![b'\n']].concat();
-    let text: Vec<u8> = users.all().iter().flat_map(|user| line(user)).collect();
+    let text = users.text();
+    let in_file = || Some(users.lines(initial::parse(&file::read(path).ok()?).ok()?.values()));
+    if !users.are_stored() && path.exists() && in_file().as_ref() != Some(&text) {
+        return Err(refusal(
+            "the store has no users, and those of --acl-file would be lost: run ACL LOAD, or remove the file",
+        ));
+    }
     file::write(path, &text).map_err(|error| refusal(format_args!("{}: {error}", path.display())))
 }

@@ -94,7 +94,9 @@ fn run_command(
     let (tally, resp3) = (*context.tally, context.replies.resp3);
     let (mut is_rejected, mut touched) = (false, Touched::default());
     let result = match check(context, command, arguments) {
-        Err(CommandError::Store(Error::WouldBlock)) => return Ran::MustBlock(Lane::Reads),
+        Err(CommandError::Store(Error::WouldBlock)) => {
+            return Ran::MustBlock(command.map_or(Lane::Reads, Command::lane_for_waits));
+        }
         Err(mut error) => {
             is_rejected = true;
             gate::report((&context.server.clients, context.client, context.session), &mut error);
@@ -465,8 +467,13 @@ fn check(
         // A worker on a follower would otherwise wait as for an empty queue.
         check_role(context, command)?;
     }
-    if transaction::needs_memory(context.session, command) && context.server.is_out_of_memory() {
-        return Err(CommandError::OutOfMemory);
+    if transaction::needs_memory(context.session, command) {
+        if context.server.stays_out_of_memory()? {
+            return Err(CommandError::OutOfMemory);
+        }
+    } else if command.special == Special::Eval {
+        // A script waits too, but is refused only at its first write.
+        context.server.stays_out_of_memory()?;
     }
     Ok(command)
 }

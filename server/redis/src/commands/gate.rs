@@ -2,11 +2,12 @@
 //! forwarded to a cluster's leader, and again where they run. While there is no store, all but `AUTH`, `HELLO`, `RESET`
 //! and `QUIT` do.
 
+use crate::acl::catalogue::{self, Entry};
 use crate::acl::log::Place;
 use crate::acl::needs::{Call, Need};
 use crate::acl::user::DEFAULT;
 use crate::commands::command::{Command, Flags};
-use crate::commands::{Done, Session, find};
+use crate::commands::{Done, Session, find, subcommands};
 use crate::connection::client::Client;
 use crate::connection::clients::Clients;
 use crate::error::{self, CommandError};
@@ -38,8 +39,20 @@ fn permit(client: &Client, command: Option<&Command>, arguments: Arguments<'_>) 
         return Ok(());
     }
     let user = client.user().ok_or(CommandError::NoSecret)?;
-    let check = |command| user.check(&Call::new(command, arguments));
-    command.map_or(Ok(()), check).map_err(CommandError::Denied)
+    let Some(command) = command else { return Ok(()) };
+    user.check(&Call::new(command, arguments)).or_else(|denial| {
+        // No rule could make a malformed call succeed, so it is no denial.
+        check_subcommand(command, arguments).and(Err(CommandError::Denied(denial)))
+    })
+}
+
+/// Refuses a subcommand that Redis 7.2 does not know either, or one with a wrong number of arguments.
+pub fn check_subcommand(command: &Command, arguments: Arguments<'_>) -> Done {
+    let known = catalogue::subcommands(command);
+    if known.is_empty() || arguments.len() < 2 || !Entry::of(command.name, arguments).is_served {
+        return Ok(());
+    }
+    subcommands::check(command.name, known, arguments).map(drop)
 }
 
 /// Returns whether the client may make a call with a valid number of arguments.

@@ -1,5 +1,6 @@
 //! `OBJECT` and `MEMORY`: how a value is stored. The encodings are those that Redis would choose.
 
+use crate::commands::elements::expect_work;
 use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done};
@@ -24,8 +25,8 @@ const PACKED_LEN_MAX: usize = 64;
 /// As [`PACKED_MAX`], for a hash.
 const PACKED_FIELDS_MAX: usize = 512;
 
-/// The usual size of a part.
-const PART_SIZE: usize = 600;
+/// `MEMORY USAGE` estimates the size of a value with more parts, unless `SAMPLES` is 0 or higher than this.
+const LOOKS_MAX: usize = 64 << 10;
 
 /// Memory for a key whose value is on disk.
 const KEY_SIZE: usize = 16;
@@ -124,18 +125,22 @@ pub fn memory(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         return Ok(());
     }
     let key = arguments.get(2);
-    match arguments.len() {
-        3 => {}
-        5 if is(arguments.get(3), "SAMPLES") => {
-            if integer(arguments.get(4))? < 0 {
-                return Err(CommandError::Syntax);
-            }
-        }
+    let looks_max = match arguments.len() {
+        3 => LOOKS_MAX,
+        5 if is(arguments.get(3), "SAMPLES") => match integer(arguments.get(4))? {
+            ..0 => return Err(CommandError::Syntax),
+            0 => usize::MAX,
+            samples => LOOKS_MAX.max(samples as usize),
+        },
         _ => return Err(CommandError::Syntax),
-    }
+    };
     let len = context.view.stored(key)?.map(|stored| match Value::decode(&stored) {
         Value::Head(Kind::LongString, _) => context.view.text_of(stored).map(|text| text.len()),
-        Value::Head(_, head) => Ok(stored.len() + Summary::of(head)?.count * PART_SIZE),
+        Value::Head(_, head) => {
+            let summary = Summary::of(head)?;
+            expect_work(summary.extent.nodes as usize + summary.extent.buckets as usize)?;
+            Ok(stored.len() + context.view.size_of_parts(summary, looks_max)?)
+        }
         _ => Ok(stored.len()),
     });
     match len.transpose()? {

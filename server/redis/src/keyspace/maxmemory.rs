@@ -1,12 +1,12 @@
 //! `maxmemory` and `maxmemory-policy`: the size limit of the served keys, and the eviction policy.
 //!
-//! Each table evicts keys by itself, when it exceeds its share of the limit. Parts are never evicted: they count towards the
-//! shares, and the sweeper deletes them after their heads. Commands that need memory are refused under `noeviction`, or when the policy finds
-//! no key to evict.
+//! The tables of all databases form one cache group, in which puts evict the coldest keys. Parts are attached bytes of
+//! their heads: the sweeper reports their sizes, and deletes them after an eviction. Commands that need memory are
+//! refused under `noeviction`, or when the policy finds no key to evict.
 
 use crate::keyspace::Keyspace;
 use parking_lot::Mutex;
-use slotcask::{CaskTable, Eviction, Expiry};
+use slotcask::Eviction;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,11 +17,11 @@ const NO_EVICTION: &str = "noeviction";
 /// Size of a row without key and value.
 const ROW_MIN: u64 = 40;
 
-/// Maximum number of times that [`MaxMemory::settle`] asks a table to evict. Each time removes up to 256 keys.
+/// Maximum number of times that [`MaxMemory::settle`] asks the group to evict. Each time removes up to 256 keys.
 const EVICTIONS_MAX: usize = 4096;
 
-/// A database may exceed the free room by this part of the limit. All then shrink, so an idle one yields to a growing one.
-const SLACK_PART: u64 = 64;
+/// Under a volatile policy, writers wait for the sweeper while the keys exceed the limit by more than this part of it.
+const SLACK_PART: u64 = 16;
 
 /// Units of Redis.
 const UNITS: [(&str, u64); 8] = [
@@ -70,20 +70,47 @@ pub fn parse_redis_size(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(*size)
 }
 
+/// The size of the keys, compared with the limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Room {
+    /// Writes may go on.
+    Enough,
+    /// Eviction is far behind the writers.
+    Behind,
+    /// The keys exceed the limit, and none may be evicted.
+    None,
+}
+
+/// The state at the start of a pass of the sweeper.
+#[derive(Debug, Clone, Copy)]
+pub struct Mark {
+    parts: u64,
+    released: u64,
+}
+
+impl Mark {
+    /// Returns `None` if the server has never had a limit with eviction.
+    pub fn of(keyspace: &Keyspace) -> Option<Self> {
+        // Only a keyspace with one shard has parts.
+        let released = keyspace.table().cache_groups().next()?.released();
+        Some(Self { parts: keyspace.size_of_parts(), released })
+    }
+}
+
 /// The settings, which persist over changes of the server's role.
 #[derive(Debug)]
 pub struct MaxMemory {
     /// Maximum size of the keys; 0 for no limit.
     size: AtomicU64,
     policy: Mutex<Policy>,
-    /// Number of times that the tables have got their limits.
-    divisions: AtomicU64,
+    /// The released bytes of the cache group whose parts are known to be deleted.
+    swept: AtomicU64,
 }
 
 impl MaxMemory {
     /// Begins with the settings of the command line.
     pub fn new(size: u64, policy: Policy) -> Self {
-        Self { size: size.into(), policy: policy.into(), divisions: 0.into() }
+        Self { size: size.into(), policy: policy.into(), swept: 0.into() }
     }
 
     /// Maximum size of the keys; 0 for no limit.
@@ -108,55 +135,47 @@ impl MaxMemory {
         self.apply(keyspace, true);
     }
 
-    /// Gives each table its share of `maxmemory`, if that is set.
-    pub fn divide(&self, keyspace: &Keyspace) {
+    /// Puts all tables under `maxmemory`, if that is set.
+    pub fn cover(&self, keyspace: &Keyspace) {
         if self.size() > 0 {
             self.apply(keyspace, false);
         }
     }
 
-    /// Evicts keys until each table is within its share, or has none to evict. Returns the number of the current shares.
+    /// Counts the parts against the limit, and evicts keys until it holds.
     ///
-    /// Divide again only after the parts of these keys are deleted. They would count as live, and cost further keys.
-    pub fn settle(&self, keyspace: &Keyspace) -> u64 {
-        let division = self.division();
-        for (_, table) in keyspace.databases().filter(|_| self.size() > 0) {
-            let is_over = || table.limits().size_max.is_some_and(|max| table.size() > max);
-            (0..EVICTIONS_MAX).all(|_| is_over() && table.make_room());
-        }
-        division
+    /// The sweeper must have deleted the parts of all keys that were gone at `mark`. They would cost further keys.
+    pub fn settle(&self, keyspace: &Keyspace, mark: Mark) {
+        let table = keyspace.table();
+        let Some(group) = table.cache_groups().next() else { return };
+        group.set_attached(mark.parts.min(keyspace.size_of_parts()), mark.released);
+        self.swept.store(mark.released, Ordering::Relaxed);
+        let is_over = || table.cache_groups().any(|group| group.excess() > 0);
+        (0..EVICTIONS_MAX).all(|_| is_over() && table.make_room());
     }
 
-    /// The number of the current shares.
-    pub fn division(&self) -> u64 {
-        self.divisions.load(Ordering::Relaxed)
-    }
-
-    /// Sets the limits of the tables. Each may fill the free room, or must shrink in proportion to the excess. Without
-    /// `maxmemory`, they lose their limits unless `keeps_own` is set.
+    /// Sets the policy and the shared limit. Without `maxmemory`, tables lose their own limits unless `keeps_own` is set.
     fn apply(&self, keyspace: &Keyspace, keeps_own: bool) {
         let policy = self.policy.lock();
-        self.divisions.fetch_add(1, Ordering::Relaxed);
-        let (Policy(eviction), max) = (*policy, self.size());
-        let sizes: Vec<_> = keyspace.databases().map(|(_, table)| (table, table.size())).collect();
-        let all = sizes.iter().map(|(_, size)| size).sum::<u64>() + keyspace.size_of_parts();
-        let is_shared = sizes.iter().filter(|(_, size)| *size > 0).count() > 1;
-        let slack = if is_shared { max / SLACK_PART } else { 0 };
-        for (table, size) in sizes {
-            let share = match max.checked_sub(all) {
-                Some(free) => (size + free).saturating_add(slack),
-                None if size == 0 => max,
-                None => (u128::from(size) * u128::from(max) / u128::from(all)) as u64,
-            };
+        let (Policy(eviction), max, first) = (*policy, self.size(), keyspace.table());
+        let evicts = max > 0 && eviction.is_some();
+        let set_max = |max| first.cache_groups().for_each(|group| group.set_size_max(max));
+        if !evicts {
+            set_max(u64::MAX);
+        }
+        for table in [first].into_iter().chain(keyspace.databases().map(|(_, table)| table)) {
             let mut limits = table.limits();
-            limits.size_max = match max {
-                0 => limits.size_max.filter(|_| keeps_own),
-                _ => eviction.and(Some(share.max(1))),
-            };
+            limits.size_max = limits.size_max.filter(|_| max == 0 && keeps_own);
             limits.eviction = eviction.unwrap_or_default();
             if limits != table.limits() {
                 table.set_limits(limits);
             }
+            if evicts {
+                table.join_cache_groups(first);
+            }
+        }
+        if evicts {
+            set_max(max / first.cache_groups().count().max(1) as u64);
         }
     }
 
@@ -165,48 +184,37 @@ impl MaxMemory {
         self.size() == 0 || keyspace.size() + more as u64 <= self.size()
     }
 
-    /// Returns whether the keys exceed the limit and none may be evicted.
-    pub fn is_exceeded(&self, keyspace: &Keyspace) -> bool {
+    /// Compares the keys with the limit, before a write.
+    pub fn room(&self, keyspace: &Keyspace) -> Room {
         let max = self.size();
-        if max == 0 || keyspace.size().max(ROW_MIN) <= max {
-            return false;
+        if max == 0 {
+            return Room::Enough;
         }
-        let mut used = keyspace.databases().filter(|(_, table)| !table.is_empty()).peekable();
-        match (used.peek().is_some(), self.policy().0) {
-            // Without keys, all parts wait for the sweeper. A limit below the smallest row leaves no room even then.
-            (false, policy) => policy.is_none() && max < ROW_MIN,
-            (true, None) => true,
-            (true, Some(eviction)) => {
-                !used.any(|(_, table)| has_victims(table, eviction) && table.make_room())
-            }
+        let group = keyspace.table().cache_groups().next();
+        // A pass of the sweeper is long after a flush. The parts that it has deleted so far must cost no keys.
+        group.inspect(|group| group.cap_attached(keyspace.size_of_parts()));
+        let size = keyspace.size().max(ROW_MIN);
+        if size <= max {
+            return Room::Enough;
         }
-    }
-
-    /// Returns a database whose only key must go: the keys have parts and exceed the limit, and no other key can be evicted.
-    /// A table never evicts its last key by itself.
-    pub fn last_victim<'a>(&self, keyspace: &'a Keyspace) -> Option<(u8, &'a CaskTable)> {
-        let is_over = (1..keyspace.size()).contains(&self.size()) && keyspace.size_of_parts() > 0;
-        let eviction = self.policy().0.filter(|_| is_over)?;
-        let victims = || {
-            keyspace
-                .databases()
-                .filter(|(_, table)| !table.is_empty() && has_victims(table, eviction))
+        let evicts = match self.policy().0 {
+            // Every key may go, so the excess does not last.
+            Some(eviction) if !eviction.is_volatile() => return Room::Enough,
+            eviction => eviction.is_some(),
         };
-        let (db, table) = victims().next()?;
-        // A second key may have expired meanwhile, so ask again once the table is known to have one.
-        let is_last = victims().all(|(_, table)| table.len() == 1) && table.len() == 1;
-        (is_last && has_victims(table, eviction)).then_some((db, table))
+        if keyspace.databases().all(|(_, table)| table.is_empty()) {
+            // Without keys, all parts wait for the sweeper. A limit below the smallest row leaves no room even then.
+            return if !evicts && max < ROW_MIN { Room::None } else { Room::Enough };
+        }
+        let unswept =
+            group.map_or(0, |it| it.released().saturating_sub(self.swept.load(Ordering::Relaxed)));
+        match size.saturating_sub(unswept).saturating_sub(max) {
+            0 => Room::Enough,
+            _ if !evicts || !keyspace.table().has_victims() => Room::None,
+            excess if excess > max / SLACK_PART => Room::Behind,
+            _ => Room::Enough,
+        }
     }
-}
-
-/// Returns false if a policy spares all keys of a table. With several keys, it may return true wrongly.
-fn has_victims(table: &CaskTable, eviction: Eviction) -> bool {
-    // The count includes the times of values that were replaced or deleted.
-    let last_expires = || {
-        let expiry = table.random_key().ok().flatten().and_then(|key| table.expiry(key).ok()?);
-        expiry.is_some_and(|expiry| expiry != Expiry::Never)
-    };
-    !eviction.is_volatile() || table.expiring_len() > 0 && (table.len() > 1 || last_expires())
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 
 use crate::keyspace::tables::Slot;
 use parking_lot::Mutex;
-use slotcask_collections::Extent;
+use slotcask_collections::{Extent, Summary};
 use std::collections::BTreeSet;
 
 /// The key of a part.
@@ -18,6 +18,25 @@ pub fn part_key(id: u64, number: u32) -> [u8; 12] {
     key[..8].copy_from_slice(&id.to_le_bytes());
     key[8..].copy_from_slice(&number.to_le_bytes());
     key
+}
+
+/// The usual size of a part.
+const PART_SIZE: usize = 600;
+
+/// Returns the bytes of a value's parts: exactly if it has up to `looks_max` numbers, and otherwise from that many.
+/// `size_of` returns the size of the part with a number, or 0.
+pub fn size_of_parts(summary: Summary, looks_max: usize, size_of: impl Fn(u32) -> usize) -> usize {
+    let len = summary.extent.nodes as usize + summary.extent.buckets as usize;
+    let step = len.div_ceil(looks_max).max(1);
+    // Large and small parts may alternate, so the position within each step varies.
+    let varied = |at: usize| at + xxhash_rust::xxh3::xxh3_64(&at.to_le_bytes()) as usize % step;
+    let numbers = (0..len).step_by(step).filter_map(|at| summary.extent.number(varied(at)));
+    let sizes = numbers.map(size_of).filter(|size| *size > 0);
+    let (found, sum) = sizes.fold((0, 0), |(found, sum), size| (found + 1, sum + size));
+    match step {
+        1 => sum,
+        _ => sum.checked_div(found).unwrap_or(PART_SIZE).saturating_mul(summary.count),
+    }
 }
 
 /// The key of an owner row.

@@ -1,21 +1,24 @@
-//! Deletes the parts that no head names, and divides `maxmemory` among the databases.
+//! Deletes the parts that no head names, and counts the others against `maxmemory`.
 //!
 //! The sweeper of the server that leads knows all keys with parts, from their owner rows and the hints of writers. It
 //! watches the index for such keys that vanish or change their size, and then reads their heads. It reads all owner rows
 //! again when it begins to lead, and every [`RELOAD_EVERY`]. A crash only delays it. Followers apply its deletes.
 
-use crate::backend::format::{self, Answer, Head, Kind};
+use crate::acl::initial::Storing;
+use crate::backend::format::{self, Head, Kind};
 use crate::error::CommandError;
-use crate::keyspace::owners::{Hint, Owner, owner_id, owner_key};
+use crate::keyspace::maxmemory::Mark;
+use crate::keyspace::owners::{Hint, Owner, owner_id, owner_key, part_key, size_of_parts};
 use crate::keyspace::tables::Slot;
-use crate::keyspace::view::{Evaluation, Scope, Sweep, View};
+use crate::keyspace::view::{Evaluation, Sweep, View};
 use crate::lanes;
 use crate::server::Server;
 use crate::types::value::Value;
 use slotcask::{CaskTable, Error, Snapshot};
+use slotcask_collections::Summary;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
@@ -32,6 +35,12 @@ const KEYS_MAX: usize = 10_000;
 
 /// Maximum number of ids in one step.
 const IDS_MAX: usize = 256;
+
+/// Number of parts from which the size of a key is estimated.
+const LOOKS_MAX: usize = 256;
+
+/// Asks for a pass at once. The sweeper drops it after the evictions of that pass.
+pub type Request = Sender<()>;
 
 type Key = (Slot, Box<[u8]>);
 
@@ -52,22 +61,30 @@ struct Sweeper {
     cursor: Option<Key>,
     /// The shard's last sequence when the last pass began.
     sequence: Option<(u32, u64)>,
-    /// The shares of `maxmemory` when it began.
-    division: u64,
+    /// The state of the cache when it began.
+    mark: Option<Mark>,
+    /// The requests for the current pass, and for the next one.
+    requests: [Vec<Request>; 2],
     again: VecDeque<(Instant, Hint)>,
     /// Ids whose key has no head that names them.
     suspects: VecDeque<(u64, Sweep)>,
 }
 
-/// Runs until `stop` is dropped.
-pub fn run(server: &Server, runtime: &Handle, stop: &Receiver<()>) {
-    let (mut sweeper, mut pause) = (Sweeper::default(), LOOK_EVERY);
-    while stop.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+/// Runs until the sender of `requests` is dropped. This thread also stores the initial users.
+pub fn run(server: &Server, runtime: &Handle, requests: &Receiver<Request>) {
+    let (mut sweeper, mut pause, mut users) = (Sweeper::default(), LOOK_EVERY, Storing::default());
+    loop {
+        match requests.recv_timeout(pause) {
+            Err(RecvTimeoutError::Disconnected) => return,
+            first => sweeper.requests[1].extend(first.into_iter().chain(requests.try_iter())),
+        }
+        users.attempt(server, runtime);
         pause = match lanes::run(|| sweeper.step(server, runtime)) {
             Ok(true) => Duration::ZERO,
             Ok(false) => LOOK_EVERY,
             Err(error) => {
                 tracing::debug!(%error, "the parts of removed keys cannot be deleted now");
+                sweeper.requests = Default::default();
                 10 * LOOK_EVERY
             }
         };
@@ -79,10 +96,21 @@ impl Sweeper {
     fn step(&mut self, server: &Server, runtime: &Handle) -> Result<bool, CommandError> {
         let (keyspace, maxmemory, now) =
             (&server.keyspace, &server.clients.maxmemory, Instant::now());
+        if self.is_between_passes() {
+            // A table may have been created during a change of the settings.
+            maxmemory.cover(keyspace);
+            // The mark precedes the hints, so that the pass finds the keys of all parts that it counts.
+            let before = std::mem::replace(&mut self.mark, Mark::of(keyspace));
+            if before.is_none() && self.mark.is_some() {
+                // The new cache group needs the sizes of all keys.
+                self.loaded = None;
+            }
+            self.requests[0] = std::mem::take(&mut self.requests[1]);
+        }
         let hints = std::mem::take(&mut *keyspace.owners.hints.lock());
         let (Some(meta), true) = (keyspace.find(Slot::META)?, server.leads()) else {
+            self.mark.inspect(|mark| maxmemory.settle(keyspace, *mark));
             *self = Self::default();
-            maxmemory.divide(keyspace);
             return Ok(false);
         };
         let is_due = |at| now > at + RELOAD_EVERY && self.cursor.is_none();
@@ -98,19 +126,7 @@ impl Sweeper {
             self.again.pop_front().into_iter().for_each(|(_, hint)| self.add(hint));
         }
         if self.suspects.is_empty() {
-            if self.cursor.is_none() {
-                // The last pass has deleted the parts of all keys that these shares evict.
-                if self.division == maxmemory.division() {
-                    maxmemory.divide(keyspace);
-                }
-                self.division = maxmemory.settle(keyspace);
-            }
-            let is_whole_pass = self.cursor.is_none();
             self.look(server)?;
-            // The parts that are left belong to keys.
-            if is_whole_pass && self.suspects.is_empty() && server.may_evict() {
-                evict_last_key(server)?;
-            }
         }
         let count = self.suspects.len().min(IDS_MAX);
         if count > 0 {
@@ -129,8 +145,17 @@ impl Sweeper {
                 }
             }
         }
+        if self.is_between_passes() {
+            self.mark.inspect(|mark| maxmemory.settle(keyspace, *mark));
+            self.requests[0].clear();
+            return Ok(!self.requests[1].is_empty());
+        }
         let is_over_limit = || (1..keyspace.size()).contains(&maxmemory.size());
-        Ok(!self.suspects.is_empty() || self.cursor.is_some() && is_over_limit())
+        Ok(!self.suspects.is_empty() || is_over_limit())
+    }
+
+    fn is_between_passes(&self) -> bool {
+        self.cursor.is_none() && self.suspects.is_empty()
     }
 
     /// Adds the ids of all owner rows.
@@ -169,6 +194,7 @@ impl Sweeper {
                 return Ok(());
             }
         }
+        let parts = keyspace.find(Slot::PARTS)?.filter(|_| self.mark.is_some());
         let begin = self.cursor.take().map_or(Unbounded, Excluded);
         let (mut snapshot, mut unused) = (None::<Snapshot>, Vec::new());
         for (at, (name, known)) in self.known.range_mut((begin, Unbounded)).enumerate() {
@@ -185,6 +211,10 @@ impl Sweeper {
                 };
                 // If the head cannot be read now, its parts stay.
                 if let Ok(head) = head {
+                    if let Some((table, parts)) = table.zip(parts) {
+                        let attached = head.as_deref().map_or(0, |it| attached(&parts.cask, it));
+                        table.set_attached(&name.1, attached);
+                    }
                     let id = head.map_or(0, |head| Value::id_of(&head));
                     self.suspects.extend(
                         known.ids.extract_if(.., |it| *it != id).map(|it| (it, Sweep::From(0))),
@@ -205,24 +235,12 @@ impl Sweeper {
     }
 }
 
-/// Evicts the last key of a database, if only that can restore `maxmemory`.
-fn evict_last_key(server: &Server) -> Result<(), CommandError> {
-    let (keyspace, maxmemory) = (&server.keyspace, &server.clients.maxmemory);
-    if maxmemory.last_victim(keyspace).is_none() {
-        return Ok(());
-    }
-    // No writer may change the choice, or the key's time to live.
-    let _alone = keyspace.exclude_writers()?;
-    let Some((db, table)) = maxmemory.last_victim(keyspace) else { return Ok(()) };
-    let Some(key) = table.random_key()? else { return Ok(()) };
-    let mut evaluation = Evaluation::default();
-    let mut view = View::new(keyspace, &mut evaluation);
-    view.restart(db, Scope::Command, true);
-    if view.delete(&key)? {
-        view.notify(b'e', "evicted", &key);
-    }
-    view.commit(true, drop)?;
-    Ok(())
+/// Estimates the bytes of the parts of a stored value.
+fn attached(parts: &CaskTable, stored: &[u8]) -> u64 {
+    let Value::Head(_, head) = Value::decode(stored) else { return 0 };
+    let summary = Summary::of(head).unwrap_or_default();
+    size_of_parts(summary, LOOKS_MAX, |number| parts.size_on_disk(part_key(summary.id, number)))
+        as u64
 }
 
 /// Commits one step of these sweeps. After a conflict, their states stay.
@@ -241,13 +259,7 @@ fn sweep(
         return Ok(());
     };
     let request = Head { kind: Kind::Sweep(sweeps.to_vec()), ..Head::default() }.encode();
-    let answer = runtime.block_on(async {
-        tokio::select! {
-            answer = cluster.run(request) => answer.map_err(|error| error.to_string()),
-            () = server.stage.drain.begun() => Err("the server stops".to_owned()),
-        }
-    });
-    let answer = Answer::decode(&answer.map_err(CommandError::Text)?).unwrap_or_default();
+    let answer = server.ask_leader(cluster, runtime, request)?;
     match format::decode(&answer.replies) {
         Ok((Head { kind: Kind::Sweep(next), .. }, _)) if next.len() == sweeps.len() => {
             sweeps.copy_from_slice(&next)

@@ -219,6 +219,10 @@ impl Keyspace {
             true => self.store.cask_or_create(&self.names[at], options)?,
             false => self.store.cask(&self.names[at])?,
         };
+        if slot < Slot::PARTS && self.table().cache_groups().next().is_some() {
+            cask.set_limits(cask.limits().eviction(self.table().limits().eviction));
+            cask.join_cache_groups(self.table());
+        }
         Ok(self.tables[at].get_or_init(|| Table::new(cask)))
     }
 

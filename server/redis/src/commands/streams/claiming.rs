@@ -103,7 +103,7 @@ pub fn xclaim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             None if claim.is_forced => 1,
             _ => continue,
         };
-        let counted = before.wrapping_add((!claim.has_only_ids).into());
+        let counted = Pending::counted(before, (!claim.has_only_ids).into());
         visit.give(id, delivered_at, claim.deliveries.unwrap_or(counted))?;
         claimed.push(id);
     }
@@ -154,7 +154,7 @@ pub fn xautoclaim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         visit.give(
             pending.id,
             visit.now,
-            pending.deliveries.wrapping_add((!has_only_ids).into()),
+            Pending::counted(pending.deliveries, (!has_only_ids).into()),
         )?;
     }
     deleted.iter().try_for_each(|id| visit.remove(*id))?;

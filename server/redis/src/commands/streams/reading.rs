@@ -186,7 +186,7 @@ impl<'a> Read<'a> {
             match visit.stream.get(pending.id, |words| write_entry(replies, pending.id, words))? {
                 Some(false) => break,
                 Some(true) => {
-                    let deliveries = pending.deliveries.wrapping_add(1);
+                    let deliveries = Pending::counted(pending.deliveries, 1);
                     visit.put(&Pending { delivered_at: visit.now, deliveries, ..pending })?;
                 }
                 None => {

@@ -5,7 +5,7 @@ use crate::error::CommandError;
 use crate::keyspace::Until;
 use crate::keyspace::build::{Build, Changes, size_of_changes};
 use crate::keyspace::frozen::Frozen;
-use crate::keyspace::owners::{Hint, Owner, owner_key, part_key};
+use crate::keyspace::owners::{Hint, Owner, owner_key, part_key, size_of_parts};
 use crate::keyspace::tables::{self, Slot};
 use crate::lanes::may_block;
 use crate::types::value::{self, Value};
@@ -115,6 +115,16 @@ impl View<'_> {
             frozen: evaluation.frozen.clone(),
             snapshot: self.snapshot()?.cloned(),
             reads: Cell::new(0),
+        }))
+    }
+
+    /// Returns the stored bytes of a value's parts, as [`size_of_parts`] does. Reads only the index.
+    pub fn size_of_parts(&self, summary: Summary, looks_max: usize) -> Result<usize, Error> {
+        let Some(rows) = self.rows(summary.id)? else { return Ok(0) };
+        let stored = rows.build.as_ref().map_or(Some(summary.id), |build| build.base);
+        Ok(size_of_parts(summary, looks_max, |number| match rows.pending(summary.id, number) {
+            Some(part) => part.map_or(0, |part| part.len()),
+            None => stored.map_or(0, |id| rows.table.size_on_disk(part_key(id, number))),
         }))
     }
 

@@ -1,0 +1,130 @@
+//! Cache tables of one shard that share a size limit and a clock, so that eviction can compare their rows.
+//!
+//! A row may have *attached* bytes in another table, which the owner of the group deletes some time after the row's
+//! eviction. They count against the limit until that eviction, and are *released* from then on.
+
+use crate::hash::KeyHash;
+use crate::recency::{START, STEPS};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicU16, AtomicU64};
+
+/// The tables of a [`CacheGroup`].
+#[derive(Debug, Default)]
+pub struct GroupMembers {
+    /// Table ids.
+    pub tables: BTreeSet<u32>,
+    /// Estimates of the attached bytes, by table and row.
+    pub attached: BTreeMap<(u32, KeyHash), u64>,
+}
+
+/// The shared state of the tables.
+#[derive(Debug)]
+pub struct CacheGroup {
+    members: Mutex<GroupMembers>,
+    /// `u64::MAX` if there is no limit.
+    size_max: AtomicU64,
+    /// Upper bound on the size of all rows: puts raise it, and only a recount lowers it.
+    size: AtomicU64,
+    /// Attached bytes, including all that were ever released.
+    attached: AtomicU64,
+    released: AtomicU64,
+    now: AtomicU16,
+    /// Bytes of new rows since the last tick.
+    inserted: AtomicU64,
+}
+
+impl Default for CacheGroup {
+    fn default() -> Self {
+        let (members, size, attached, released, inserted) = Default::default();
+        let (size_max, now) = (u64::MAX.into(), START.into());
+        Self { members, size_max, size, attached, released, now, inserted }
+    }
+}
+
+impl CacheGroup {
+    /// Locks the members, before the shard lock. An eviction holds this lock, so that one excess causes only one.
+    pub fn members(&self) -> MutexGuard<'_, GroupMembers> {
+        self.members.lock()
+    }
+
+    /// The limit in bytes; `u64::MAX` if there is none.
+    #[must_use]
+    pub fn size_max(&self) -> u64 {
+        self.size_max.load(Relaxed)
+    }
+
+    /// Changes the limit.
+    pub fn set_size_max(&self, bytes: u64) {
+        self.size_max.store(bytes, Relaxed);
+    }
+
+    /// Sets the exact size of all rows. The caller excludes writers.
+    pub fn recount(&self, size: u64) {
+        self.size.store(size, Relaxed);
+    }
+
+    /// Upper bound on the bytes above the limit. It is exact after [`CacheGroup::recount`].
+    #[must_use]
+    #[inline]
+    pub fn excess(&self) -> u64 {
+        (self.size.load(Relaxed) + self.attached()).saturating_sub(self.size_max())
+    }
+
+    /// Attached bytes that count against the limit.
+    #[must_use]
+    #[inline]
+    pub fn attached(&self) -> u64 {
+        self.attached.load(Acquire).saturating_sub(self.released())
+    }
+
+    /// Sum of the attached bytes of all rows that were ever evicted.
+    #[must_use]
+    #[inline]
+    pub fn released(&self) -> u64 {
+        self.released.load(Acquire)
+    }
+
+    /// Records the attached bytes of a row, after its eviction.
+    pub fn release(&self, bytes: u64) {
+        self.released.fetch_add(bytes, Release);
+    }
+
+    /// Sets the attached bytes of all rows, as of the time when [`CacheGroup::released`] returned `released`.
+    pub fn set_attached(&self, bytes: u64, released: u64) {
+        let before = self.attached.swap(bytes + released, Release);
+        if (bytes + released).saturating_sub(before) > self.size_max() / STEPS {
+            self.now.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Lowers the attached bytes to `bytes`, if they are higher.
+    #[inline]
+    pub fn cap_attached(&self, bytes: u64) {
+        if self.attached() > bytes {
+            self.attached.fetch_min(bytes + self.released(), Release);
+        }
+    }
+
+    /// The time. It counts bytes and not rows, because the rows of the tables may differ greatly in size.
+    #[inline]
+    pub(crate) fn now(&self) -> u16 {
+        self.now.load(Relaxed)
+    }
+
+    /// Records the sizes of a row before and after a put. The caller excludes other writers.
+    #[inline]
+    pub(crate) fn note_put(&self, old: Option<u64>, new: u64) {
+        let size = (self.size.load(Relaxed) + new).saturating_sub(old.unwrap_or(0));
+        self.size.store(size, Relaxed);
+        if old.is_none() {
+            let mut inserted = self.inserted.load(Relaxed) + new;
+            if inserted > size / STEPS {
+                self.now.fetch_add(1, Relaxed);
+                inserted = 0;
+            }
+            self.inserted.store(inserted, Relaxed);
+        }
+    }
+}
