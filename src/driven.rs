@@ -8,6 +8,8 @@ pub use crate::guard::{guarded, opening, writing};
 pub use crate::lock::LockLeases;
 pub use commit::{RowWrite, commit};
 pub use conversion::{begin_epoch_above, is_restored, move_maps_to_casks};
+#[doc(hidden)]
+pub use slotcask_directory as directory;
 
 use crate::cask::CaskTable;
 use crate::options::{Expiration, Options, WriteOptions};

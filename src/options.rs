@@ -65,8 +65,6 @@ pub struct Options {
     pub(crate) history_time: Duration,
     pub(crate) watchers_max: usize,
     pub(crate) name_expired_keys: bool,
-    /// The store is created without a superblock, so it cannot be opened before it is complete.
-    pub(crate) is_unfinished: bool,
     /// Identity and history of the source, if the new store is a copy.
     pub(crate) origin: Option<Arc<Origin>>,
     /// Promotes a copy: it stops following and begins an epoch of its own.
@@ -124,7 +122,6 @@ impl Default for Options {
             history_time: Duration::ZERO,
             watchers_max: 100_000,
             name_expired_keys: false,
-            is_unfinished: false,
             origin: None,
             promote: false,
             follow: false,
@@ -460,7 +457,6 @@ impl Options {
             log_size: self.log_size,
             segment_size: self.segment_size,
             torn_page_protection: self.torn_page_protection,
-            is_unfinished: self.is_unfinished,
             origin: self.origin.clone(),
         }
     }

@@ -3,7 +3,7 @@
 use crate::text::shown;
 use slotcask::{Error, Follower};
 use slotcask_foreign::database;
-use slotcask_format::file_name::{LOCK, SUPERBLOCK, UNFINISHED};
+use slotcask_format::file_name::{LOCK, SUPERBLOCK};
 use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_io::{IoError, IoErrorKind};
 use std::net::IpAddr;
@@ -246,12 +246,13 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
             Exit::Usage,
             "use that table, or choose another name; `slotcask stat DIR` lists the tables",
         ),
-        Error::NotAStore { path, .. } if path.join(UNFINISHED).is_file() => {
-            (Exit::Usage, "repeat the backup, import or restore that has made this directory")
-        }
-        Error::NotAStore { path, .. } if path.join(slotcask::archive::parts::STAGED).exists() => (
+        Error::NotAStore { path, .. } if is_unfinished(path) => (
             Exit::Usage,
-            "a restore was interrupted there: remove the directory, and restore again",
+            "repeat the command that was making this store, or name another directory",
+        ),
+        Error::NotAStore { path, .. } if path.join("member.new/member").is_file() => (
+            Exit::Usage,
+            "its conversion to a member was interrupted; `slotcask serve DIR --cluster ..` completes it",
         ),
         Error::NotAStore { path, .. } if path.is_file() => {
             (Exit::Usage, "name a directory, such as the one that has this file")
@@ -349,6 +350,11 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         Error::Io(error) => io_meaning(error),
         _ => (Exit::Io, "run it again; `slotcask check DIR` verifies the store"),
     }
+}
+
+/// Returns whether a running or interrupted command has marked `dir` as its target.
+pub fn is_unfinished(dir: &Path) -> bool {
+    slotcask_directory::refuse_unfinished(&crate::opening::environment(), dir).is_err()
 }
 
 fn has_files(dir: &Path) -> bool {

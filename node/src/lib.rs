@@ -30,6 +30,7 @@ mod shape;
 mod shell;
 mod signals;
 mod status;
+mod target;
 mod text;
 mod tls;
 mod types;

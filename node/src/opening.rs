@@ -96,7 +96,7 @@ pub fn for_loading(dir: &Path, may_create: bool, wait: Duration) -> Result<Store
     crate::keys::options().create(may_create).lock_timeout(wait).open(dir).map_err(|error| {
         let is_missing = !may_create && matches!(error, Error::NotAStore { .. });
         let mut failure = Failure::from(error);
-        if is_missing {
+        if is_missing && !crate::errors::is_unfinished(dir) {
             failure.help = "give --kind cask, --kind large, or --key-len and --value-len, to create it together with the table".to_owned();
         }
         failure

@@ -10,7 +10,6 @@ use crate::copy::{Sequences, begin_copy, is_ddl};
 use crate::options::Options;
 use crate::store::Store;
 use slotcask_archive::{Description, Error, Kind, Piece, PieceKind, Result};
-use slotcask_directory::mark_unfinished;
 use slotcask_format::history::History;
 use slotcask_format::record::take_apart;
 use slotcask_format::schema::Ddl;
@@ -82,7 +81,6 @@ impl<'a> Copy<'a> {
         }
         let options = Options { sorts: false, ..replay.options.clone() };
         let store = begin_copy(replay.env, replay.dir, &superblock, history.clone(), options)?;
-        mark_unfinished(replay.env, replay.dir)?;
         Ok(Self { replay, store, history, base_ends })
     }
 

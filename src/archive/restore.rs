@@ -1,7 +1,4 @@
 //! Makes a new store from an archive.
-//!
-//! The store is built in a subdirectory of its destination. Its files move up when it is complete, the superblock last.
-//! So an interrupted restore leaves no store, even on a mount point.
 
 use crate::TableKind;
 use crate::archive::options::RestoreOptions;
@@ -10,16 +7,15 @@ use crate::archive::replay::Copy;
 use crate::driven;
 use crate::options::Options;
 use slotcask_archive::{Error, Plan, Result, Survey, Time};
-use slotcask_directory::{make_root, mark_finished, mark_unfinished};
-use slotcask_format::file_name::SUPERBLOCK;
+use slotcask_directory::{Target, WORK};
 use slotcask_format::history::dated_epoch;
 use slotcask_format::mutants;
-use slotcask_io::{Env, IoErrorKind};
+use slotcask_io::Env;
 use std::cell::Cell;
 use std::path::Path;
 
 /// The subdirectory in which the store is built.
-pub const STAGED: &str = "unfinished-restore";
+pub const STAGED: &str = WORK;
 
 /// Result of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,18 +53,6 @@ pub struct Replay<'a> {
     pub options: &'a Options,
 }
 
-impl Replay<'_> {
-    /// Runs `fill`, during which the open store has no superblock. So a killed restore leaves nothing that opens.
-    ///
-    /// # Errors
-    /// Errors of `fill`, and of the disk.
-    pub fn unfinished(&self, fill: impl FnOnce() -> Result<()>) -> Result<()> {
-        mark_unfinished(self.env, self.dir)?;
-        fill()?;
-        Ok(mark_finished(self.env, self.dir)?)
-    }
-}
-
 impl std::fmt::Debug for Replay<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Replay").field("dir", &self.dir).finish_non_exhaustive()
@@ -85,7 +69,7 @@ impl Archive {
     ///
     /// # Errors
     /// [`Error::NotEmpty`], [`Error::OutOfRange`], [`Error::Missing`], [`Error::Damaged`]; errors of keys, of the back
-    /// end, and of the new store. A failed restore removes its files.
+    /// end, and of the new store. A failed restore removes its files. After a crash, call this again.
     pub fn restore(
         &self,
         path: impl AsRef<Path>,
@@ -103,25 +87,20 @@ impl Archive {
         options: &RestoreOptions,
     ) -> Result<RestoreReport> {
         let env = &self.store_options(options).encrypting(env);
-        let (root, disk) = (&*env.disk.absolute(path)?, &env.disk);
+        let root = &*env.disk.absolute(path)?;
         if self.bucket.contains(root) {
             let reason = format!("{} lies inside the archive", path.display());
             return Err(Error::Options { reason, advice: "restore to another directory" });
         }
-        if matches!(disk.stat(&root.join(STAGED)), Ok(Some(_))) {
-            let reason =
-                format!("{} has a restore that is running, or was interrupted", path.display());
-            return Err(Error::Options {
-                reason,
-                advice: "if none is running, remove the directory, and restore again",
-            });
-        }
-        let (not_empty, found) = (|| Error::NotEmpty { path: path.to_owned() }, disk.stat(root)?);
-        if let Some(found) = found
-            && (!found.is_dir || disk.list(root)?.iter().any(|entry| entry.name != "lost+found"))
-        {
-            return Err(not_empty());
-        }
+        let refusal = |error| match error {
+            crate::Error::NotAStore { .. } => Error::NotEmpty { path: path.to_owned() },
+            crate::Error::Locked { .. } => Error::Options {
+                reason: format!("another process is writing to {}", path.display()),
+                advice: "wait until it has ended, or restore to another directory",
+            },
+            error => error.into(),
+        };
+        let target = Target::begin(env, root).map_err(refusal)?.unmarked_on_failure();
         let survey = self.survey()?;
         let plan = survey.plan(options.at, options.line, None)?;
         self.entries_of(&plan)?;
@@ -132,20 +111,8 @@ impl Archive {
         {
             return Err(Error::Interrupted);
         }
-        make_root(env, root)?;
-        let staged = root.join(STAGED);
-        match disk.create_dir(&staged) {
-            Err(error) if error.kind == IoErrorKind::AlreadyExists => return Err(not_empty()),
-            created => created?,
-        }
-        let report = self.build_from_any_base(env, &staged, (&survey, plan), options);
-        let report = report.and_then(|report| move_up(env, &staged, root).map(|()| report));
-        let removed = disk.remove_dir_all(&staged).and_then(|()| match found {
-            None if report.is_err() && disk.list(root)?.is_empty() => disk.remove_dir_all(root),
-            _ => disk.sync_dir(root),
-        });
-        let report = report?;
-        removed?;
+        let report = self.build_from_any_base(env, target.dir(), (&survey, plan), options)?;
+        target.publish().map_err(refusal)?;
         Ok(report)
     }
 
@@ -221,14 +188,4 @@ impl Archive {
         let (base, bytes) = (Time::from_ms(plan.base.time_ms), plan.base_size() + plan.log_size());
         Ok(RestoreReport { time: plan.time, base, bytes, rows, rows_estimated, epoch })
     }
-}
-
-/// Moves a closed store to the directory above it.
-fn move_up(env: &Env, staged: &Path, root: &Path) -> Result<()> {
-    let names = env.disk.list(staged)?.into_iter().map(|entry| entry.name);
-    for name in names.filter(|name| name != SUPERBLOCK) {
-        env.disk.rename(&staged.join(&name), &root.join(&name))?;
-    }
-    env.disk.sync_dir(root)?;
-    Ok(env.disk.rename(&staged.join(SUPERBLOCK), &root.join(SUPERBLOCK))?)
 }

@@ -3,7 +3,7 @@
 use crate::copy::steps::{Backup, BackupPart};
 use crate::options::{Durability, Options};
 use crate::store::Store;
-use slotcask_directory::{Origin, look, mark_finished, write_history, write_superblock};
+use slotcask_directory::{Origin, look, write_history, write_superblock};
 use slotcask_format::history::History;
 use slotcask_format::superblock::{
     FEATURE_COPY, FEATURE_SORTED_FILES, FEATURE_TORN_PAGE_PROTECTION, Superblock,
@@ -48,7 +48,7 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::NotAStore`] when `path` is not empty; [`Error::DiskFull`] on either disk. An error or a crash leaves an
-    /// incomplete backup, which cannot be opened and should be removed. If the store is closed meanwhile, the backup
+    /// incomplete backup, which cannot be opened and which the next call replaces. If the store is closed meanwhile, the backup
     /// completes or returns [`Error::Closed`].
     pub fn backup(&self, path: impl AsRef<Path>) -> Result<BackupReport> {
         self.backup_with(path, &|_| {})
@@ -106,7 +106,6 @@ impl Store {
         let sorts = self.inner.shards.iter().any(|shard| shard.sorts());
         self.close()?;
         write_history(&env, &root, self.inner.id, &history, self.inner.shard_count as u8)?;
-        mark_finished(&env, &root)?;
         give_away(&env, &root, !(FEATURE_COPY | if sorts { 0 } else { FEATURE_SORTED_FILES }))
     }
 
@@ -124,7 +123,7 @@ impl Store {
     }
 }
 
-/// Creates an empty store in `root` as the target of a copy. `superblock` and `history` are those of the source.
+/// Creates the store for a copy in `root`, which must be empty. `superblock` and `history` are those of the source.
 pub(crate) fn begin_copy(
     env: &Env,
     root: &Path,
@@ -147,12 +146,7 @@ pub(crate) fn begin_copy(
     history.epochs.iter_mut().for_each(|epoch| epoch.cuts.fill(0));
     let origin = Origin { store: superblock.store, secret: superblock.secret, history };
     options.origin = Some(Arc::new(origin));
-    let copy = options.open_in(env.clone(), root)?;
-    if !copy.recovery().created {
-        let reason = "a store is there already".to_owned();
-        return Err(Error::NotAStore { path: root.to_owned(), reason });
-    }
-    Ok(copy)
+    options.open_in(env.clone(), root)
 }
 
 /// Clears the owner of a closed store, so that the first process to open it becomes the owner. Keeps only the required

@@ -7,7 +7,7 @@ use crate::copy::apply::Sequences;
 use crate::copy::backup::{BackupReport, begin_copy};
 use crate::options::Options;
 use crate::store::Store;
-use slotcask_directory::{look, mark_unfinished};
+use slotcask_directory::{Target, look};
 use slotcask_io::Env;
 use slotcask_log::{Cursor, LogError};
 use slotcask_shard::{Error, Image, Result};
@@ -19,6 +19,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct Backup {
     source: Store,
     copy: Store,
+    /// Declared after `copy`, which must be closed before its files are removed.
+    target: Target,
     /// Bytes of copied records.
     bytes: AtomicU64,
 }
@@ -59,10 +61,13 @@ impl Backup {
         let options = Options::new().huge_pages(inner.options.huge_pages);
         // A cluster sends its backups to members that may still run an earlier release.
         let options = Options { sorts: false, ..options };
-        let copy = begin_copy(env, root, &superblock, source.history(), options)?;
-        mark_unfinished(env, &copy.inner.root)?;
+        let target = Target::begin(env, root)?;
+        let copy = begin_copy(env, target.dir(), &superblock, source.history(), options)?;
         let parts = (0..inner.shards.len()).map(|shard| BackupPart { shard, ..Default::default() });
-        Ok((Self { source: source.clone(), copy, bytes: AtomicU64::new(0) }, parts.collect()))
+        Ok((
+            Self { source: source.clone(), copy, target, bytes: AtomicU64::new(0) },
+            parts.collect(),
+        ))
     }
 
     /// Copies about `max` bytes of a shard. Returns the bytes of the whole backup so far, or `None` if the shard is
@@ -102,15 +107,15 @@ impl Backup {
             let found = shard.lock().last_sequence();
             if part.end != Some(found) {
                 let end = part.end.unwrap_or_default();
-                let reason = format!(
-                    "the backup ends at sequence {found}, not at {end}: remove it, and make it again"
-                );
+                let reason =
+                    format!("the backup ends at sequence {found}, not at {end}: make it again");
                 return Err(self.cause_of(Error::corrupt(&shard.log.ident().dir, 0, reason)));
             }
             sequences.push(found);
         }
         self.source.inner.timer.pass_on(&self.copy.inner.outside, self.copy.path())?;
         self.copy.release(self.source.history(), &sequences)?;
+        self.target.publish()?;
         Ok(BackupReport { sequences, bytes: self.bytes.into_inner() })
     }
 

@@ -29,7 +29,9 @@ pub struct Aside {
 /// # Errors
 /// Errors of the disk.
 pub fn list(dir: impl AsRef<Path>) -> Result<Vec<Aside>> {
-    list_in(&Env::system(OsOptions::default()), dir.as_ref())
+    let env = Env::system(OsOptions::default());
+    slotcask_directory::refuse_unfinished(&env, dir.as_ref())?;
+    list_in(&env, dir.as_ref())
 }
 
 /// Deletes a store that was set aside. `name` is one of the names that [`list`] returns.

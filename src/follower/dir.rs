@@ -7,7 +7,7 @@ use crate::options::Options;
 use crate::store::Store;
 use parking_lot::Mutex;
 use slotcask_directory::swap::{INSTALL, NEXT, OLD, commit, is_vacant, remove_store};
-use slotcask_directory::{Found, lock, look, make_root};
+use slotcask_directory::{Found, lock, look, make_root, refuse_unfinished};
 use slotcask_format::history::{Epoch, History};
 use slotcask_format::mutants;
 use slotcask_io::{Env, FileLock};
@@ -62,6 +62,7 @@ impl CopyDir {
         let (state, held) = (Mutex::default(), Mutex::new(None));
         let dir = Self { env, root, options, leader, drops_old: false, state, held };
         if is_vacant(&dir.env, &dir.root)? {
+            refuse_unfinished(&dir.env, &dir.root)?;
             make_root(&dir.env, &dir.root)?;
             *dir.held.lock() = Some(dir.lock()?);
         } else {

@@ -19,7 +19,8 @@ pub fn rekey(path: impl AsRef<Path>, keys: &EncryptionKeys) -> Result<RekeyRepor
     slotcask_crypt::rekey(&env, &path, keys).map_err(|error| match error.kind {
         IoErrorKind::Locked => Error::Locked { path },
         IoErrorKind::NotFound if error.path == path => {
-            Error::NotAStore { path, reason: error.message }
+            let unfinished = slotcask_directory::refuse_unfinished(&env, &path).err();
+            unfinished.unwrap_or(Error::NotAStore { path, reason: error.message })
         }
         _ => error.into(),
     })

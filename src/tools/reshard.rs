@@ -8,7 +8,7 @@ use crate::store::is_left_over;
 use crate::store::{NamedTable, Store, is_hidden};
 use crate::table::Table;
 use crate::write::WriteTable;
-use slotcask_directory::{Found, look, place_superblock};
+use slotcask_directory::{Target, look};
 use slotcask_format::LeaseId;
 use slotcask_format::guards::{GUARDS_TABLE, GuardKind};
 use slotcask_format::schema::{Placement, TableKind, TableSchema};
@@ -17,7 +17,7 @@ use slotcask_format::superblock::REDIS_USERS_TABLE;
 use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, SEGMENT_COUNT_MIN, Superblock};
 use slotcask_io::Env;
 use slotcask_shard::unguarded;
-use slotcask_shard::{Change, Error, Result, ShardGuard, WaitPolicy};
+use slotcask_shard::{Change, Result, ShardGuard, WaitPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
@@ -66,8 +66,8 @@ impl ReshardOptions {
 /// complete.
 ///
 /// # Errors
-/// [`Error::Locked`], at once, if the source is open for writing. [`Error::NotAStore`] if `to` is not empty.
-/// [`Error::Options`] for an invalid number of shards. After an error, `to` can be removed.
+/// [`crate::Error::Locked`], at once, if the source is open for writing. [`crate::Error::NotAStore`] if `to` is not empty.
+/// [`crate::Error::Options`] for an invalid number of shards. After an error or a crash, call this again.
 pub fn reshard(env: &Env, root: &Path, to: &Path, shards: u32) -> Result<ReshardReport> {
     reshard_with(env, root, to, shards, &ReshardOptions::default())
 }
@@ -84,23 +84,19 @@ pub fn reshard_with(
     options: &ReshardOptions,
 ) -> Result<ReshardReport> {
     let asked = Options::new().shards(shards).background(false);
-    let asked = Options { is_unfinished: true, ..asked };
     asked.validate()?;
+    let target = Target::begin(env, to)?;
     let closed = Options::new().create(false).read_only(true).lock_timeout(Duration::ZERO);
     let source = closed.open_in(env.clone(), root)?;
-    if !matches!(look(env, to), Ok(Found::Nothing)) {
-        let reason = "it is not empty, and a copy needs a directory of its own".to_owned();
-        return Err(Error::NotAStore { path: to.to_owned(), reason });
-    }
     let (superblock, _) = look(env, root)?.store(root)?;
-    let copy = like(asked, &superblock, shards).open_in(env.clone(), to)?;
+    let copy = like(asked, &superblock, shards).open_in(env.clone(), target.dir())?;
     copy.inner.succeed(&source.inner, &superblock)?;
-    source.inner.timer.pass_on(env, to)?;
+    source.inner.timer.pass_on(env, target.dir())?;
     let report = unguarded(|| fill(&source, &copy, &options.together))?;
     copy.sync()?;
     copy.inner.inherit_restore(&source.inner, options.may_lag)?;
     copy.close()?;
-    place_superblock(env, to)?;
+    target.publish()?;
     Ok(report)
 }
 

@@ -5,9 +5,9 @@ use crate::large::LargeTable;
 use crate::options::Options;
 use crate::store::NamedTable;
 use slotcask_directory::tools::{Finding, Salvage, Tables, history_of};
-use slotcask_directory::{kept_closed, look};
+use slotcask_directory::{Target, kept_closed, look};
 use slotcask_io::Env;
-use slotcask_shard::{ClockMarks, Error, Result, ShardContext};
+use slotcask_shard::{ClockMarks, Result, ShardContext};
 use std::cmp::Reverse;
 use std::path::Path;
 
@@ -30,20 +30,20 @@ pub struct SalvageReport {
 /// Takes about 100 bytes of memory for each key of a fixed or cask table. The keys of large tables take none.
 ///
 /// # Errors
-/// [`Error::Locked`], at once, when the store is open for writing. [`Error::NotAStore`] if `to` has a store. Errors of
-/// reading the superblock, without which records cannot be recognised. Errors of writing the new store; `to` can then
-/// be removed.
+/// [`crate::Error::Locked`], at once, when the store is open for writing. [`crate::Error::NotAStore`] if `to` is not empty. Errors of
+/// reading the superblock, without which records cannot be recognised. Errors of writing the new store. The new store
+/// cannot be opened before it is complete; after an error or a crash, call this again.
 pub fn salvage(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
-    kept_closed(env, root, || take_over(env, root, to))
-        .map_err(|error| error.refusing("the salvage"))
+    let salvage = || {
+        let target = Target::begin(env, to)?;
+        let report = kept_closed(env, root, || take_over(env, root, target.dir()))?;
+        target.publish().map(|()| report)
+    };
+    salvage().map_err(|error| error.refusing("the salvage"))
 }
 
 fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
     let (superblock, _) = look(env, root)?.store(root)?;
-    if look(env, to).and_then(|found| found.store(to)).is_ok() {
-        let reason = "a store is there already, and a salvage needs a directory of its own";
-        return Err(Error::NotAStore { path: to.to_owned(), reason: reason.to_owned() });
-    }
     slotcask_directory::tools::check_keys(env, root, superblock.shard_count.get())?;
     let (history, lost) = history_of(env, root, &superblock);
     let has_no_history = lost.is_some();

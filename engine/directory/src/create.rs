@@ -3,7 +3,7 @@
 use crate::creation::Creation;
 use crate::history::write_history;
 use crate::look::{TEMPORARIES, entries_of, is_of_creation};
-use crate::superblock::{lock_identity, place_superblock, prepare_superblock};
+use crate::superblock::{lock_identity, write_superblock};
 use slotcask_format::StoreId;
 use slotcask_format::file_name::{HISTORY, shard_dir};
 use slotcask_format::superblock::{
@@ -97,9 +97,6 @@ pub fn create(env: &Env, root: &Path, creation: &Creation) -> Result<Superblock>
     }
     let history = creation.origin.as_ref().map(|origin| origin.history.clone());
     write_history(env, root, store, &history.unwrap_or_default(), shards as u8)?;
-    prepare_superblock(env, root, &superblock)?;
-    if !creation.is_unfinished {
-        place_superblock(env, root)?;
-    }
+    write_superblock(env, root, &superblock)?;
     Ok(superblock)
 }

@@ -39,8 +39,6 @@ pub struct Creation {
     pub segment_size: Option<u64>,
     /// Write pages to the double-write area first.
     pub torn_page_protection: Option<bool>,
-    /// Leave the superblock under its temporary name. The caller renames it when the contents are complete.
-    pub is_unfinished: bool,
     /// Source, if the store is created as a copy.
     pub origin: Option<Arc<Origin>>,
 }

@@ -12,7 +12,9 @@ mod lock;
 mod look;
 mod superblock;
 pub mod swap;
+mod target;
 pub mod tools;
+mod unfinished;
 mod witness;
 
 pub use create::{create, make_root, sweep};
@@ -22,9 +24,8 @@ pub use identity::{adopt, verify_identity};
 pub use lock::{
     SharedLock, guarded, keep_closed, kept_closed, lock, lock_to_read, poison_when_lost,
 };
-pub use look::{Found, look, look_before_lock};
-pub use superblock::{
-    mark_finished, mark_unfinished, place_superblock, prepare_superblock, require_feature,
-    write_superblock,
-};
+pub use look::{Found, LOST_AND_FOUND, look, look_before_lock};
+pub use superblock::{place_superblock, prepare_superblock, require_feature, write_superblock};
+pub use target::Target;
+pub use unfinished::{WORK, is_work_name, refuse_unfinished};
 pub use witness::undisturbed;

@@ -21,7 +21,7 @@ pub fn lock(env: &Env, root: &Path, timeout: Duration) -> Result<Box<dyn FileLoc
     attempts(env, root, timeout, |path| env.disk.lock(path))
 }
 
-fn attempts(
+pub(crate) fn attempts(
     env: &Env,
     root: &Path,
     timeout: Duration,

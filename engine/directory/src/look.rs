@@ -7,8 +7,9 @@
 
 use crate::files::{read_front, refuse};
 use crate::swap::is_pending;
+use crate::unfinished::{refusal, refuse_unfinished};
 use slotcask_format::file_name::{
-    HISTORY, LOCK, SUPERBLOCK, ShardFile, TEMPORARY, UNFINISHED, parse_shard_dir,
+    HISTORY, LOCK, SUPERBLOCK, ShardFile, TEMPORARY, parse_shard_dir,
 };
 use slotcask_format::history::History;
 use slotcask_format::superblock::{SUPERBLOCK_FILE_SIZE, Superblock};
@@ -48,6 +49,7 @@ impl Found {
 pub fn look(env: &Env, root: &Path) -> Result<Found> {
     let not_ours =
         |reason: &str| Err(Error::NotAStore { path: root.to_owned(), reason: reason.to_owned() });
+    refuse_unfinished(env, root)?;
     match env.disk.stat(root)? {
         None => return Ok(Found::Nothing),
         Some(stat) if !stat.is_dir => return not_ours("this is a file, not a directory"),
@@ -75,16 +77,15 @@ pub fn look(env: &Env, root: &Path) -> Result<Found> {
             Err(reason) => Err(refuse(&path, 0, reason)),
         };
     }
-    if entries.iter().any(|entry| entry.name == UNFINISHED) {
-        return not_ours(
-            "it holds an import, a restore or a backup that is not complete; if none is running, remove it",
-        );
-    }
     // Only a lock file: a creation may be about to begin.
     if entries.iter().all(|entry| entry.name == LOCK && !entry.stat.is_dir) {
         return Ok(Found::Nothing);
     }
     let lost = |what: &str| {
+        // A `reshard` of 0.2.0 kept the superblock under its temporary name until the end.
+        if entries.iter().any(|entry| entry.name.strip_suffix(TEMPORARY) == Some(SUPERBLOCK)) {
+            return Err(refusal(root, None, false));
+        }
         let reason =
             format!("the superblock is missing, but {what}: put it back, or finish copying");
         Err(Error::corrupt(&path, 0, reason))
@@ -133,7 +134,7 @@ pub(super) fn entries_of(env: &Env, root: &Path) -> Result<Vec<DirEntry>> {
 }
 
 /// Directory in which the repair tools of ext4 and xfs put orphaned files. It exists at the root of a new file system.
-const LOST_AND_FOUND: &str = "lost+found";
+pub const LOST_AND_FOUND: &str = "lost+found";
 
 /// Names of the temporary files that are written and then renamed while a store is created.
 pub(super) const TEMPORARIES: [&str; 2] = ["store.tmp", "history.tmp"];

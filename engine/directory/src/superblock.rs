@@ -1,7 +1,7 @@
 //! Writes the superblock, and reads the identity of the lock file. That identity ties the superblock to its directory.
 
 use crate::files::{read_front, refuse};
-use slotcask_format::file_name::{LOCK, SUPERBLOCK, TEMPORARY, UNFINISHED};
+use slotcask_format::file_name::{LOCK, SUPERBLOCK, TEMPORARY};
 use slotcask_format::superblock::{SUPERBLOCK_FILE_SIZE, Superblock};
 use slotcask_io::{AlignedBuf, Env, OpenMode};
 use slotcask_shard::Result;
@@ -13,24 +13,15 @@ pub fn write_superblock(env: &Env, root: &Path, superblock: &Superblock) -> Resu
     place_superblock(env, root)
 }
 
-/// Adds a required feature to the superblock of an open store, durably. The store may be unfinished.
+/// Adds a required feature to the superblock of an open store, durably.
 pub fn require_feature(env: &Env, root: &Path, feature: u64) -> Result<()> {
-    let mut path = root.join(SUPERBLOCK);
-    for other in [root.join(UNFINISHED), temporary_in(root)] {
-        if env.disk.stat(&path)?.is_none() {
-            path = other;
-        }
-    }
+    let path = root.join(SUPERBLOCK);
     let bytes = read_front(&*env.disk.open(&path, OpenMode::Read)?, SUPERBLOCK_FILE_SIZE as u64)?;
     let (mut superblock, _) =
         Superblock::decode_file(&bytes).map_err(|reason| refuse(&path, 0, reason))?;
     superblock.features_required = (superblock.features_required.get() | feature).into();
     superblock.seal();
-    prepare_superblock(env, root, &superblock)?;
-    if path != temporary_in(root) {
-        env.disk.rename(&temporary_in(root), &path)?;
-    }
-    Ok(env.disk.sync_dir(root)?)
+    write_superblock(env, root, &superblock)
 }
 
 fn temporary_in(root: &Path) -> PathBuf {
@@ -59,25 +50,4 @@ pub fn place_superblock(env: &Env, root: &Path) -> Result<()> {
 /// Inode of the lock file, if it exists. In a copied directory, the lock file has a different inode.
 pub fn lock_identity(env: &Env, root: &Path) -> Result<Option<u64>> {
     Ok(env.disk.stat(&root.join(LOCK))?.map(|stat| stat.identity))
-}
-
-/// Renames the superblock of an open store, so that the directory cannot be opened as a store if this process is
-/// interrupted.
-///
-/// # Errors
-/// Errors of the disk.
-pub fn mark_unfinished(env: &Env, root: &Path) -> Result<()> {
-    env.disk.rename(&root.join(SUPERBLOCK), &root.join(UNFINISHED))?;
-    Ok(env.disk.sync_dir(root)?)
-}
-
-/// Undoes [`mark_unfinished`]; no-op if the store is not marked. The next sync of the directory makes this durable.
-///
-/// # Errors
-/// Errors of the disk.
-pub fn mark_finished(env: &Env, root: &Path) -> Result<()> {
-    if env.disk.stat(&root.join(UNFINISHED))?.is_some() {
-        env.disk.rename(&root.join(UNFINISHED), &root.join(SUPERBLOCK))?;
-    }
-    Ok(())
 }

@@ -3,6 +3,7 @@
 //! The copy is built in the subdirectory `next`. Renaming `next` to `install` commits the replacement. If the process
 //! ends before all files are moved, the next opening for writing completes the replacement.
 
+use crate::look::LOST_AND_FOUND;
 use slotcask_format::file_name::{LOCK, SUPERBLOCK};
 use slotcask_io::{DirEntry, Env, OpenMode};
 use slotcask_shard::Result;
@@ -18,6 +19,8 @@ pub const OLD: &str = "old";
 pub const MARK: &str = "copy-of-shard-";
 /// Prefix of directories that keep records which the leader does not have.
 pub const ASIDE: &str = "aside-";
+/// File in which a server records its last backup.
+pub const LAST_BACKUP: &str = "last-backup";
 
 /// True if `root` holds no store. Files of an interrupted copy may still be present.
 pub fn is_vacant(env: &Env, root: &Path) -> Result<bool> {
@@ -37,7 +40,9 @@ pub fn is_vacant(env: &Env, root: &Path) -> Result<bool> {
 
 /// True for directory entries that are not part of the store's own data.
 fn is_left(name: &str) -> bool {
-    [LOCK, NEXT, OLD].contains(&name) || name.starts_with(ASIDE)
+    [LOCK, NEXT, OLD, LOST_AND_FOUND].contains(&name)
+        || name.starts_with(LAST_BACKUP)
+        || name.starts_with(ASIDE)
 }
 
 /// Removes the closed store in `root`, but keeps the entries for which the function `is_left` returns true. Moves the

@@ -8,6 +8,7 @@ use crate::output::Output;
 use crate::progress::Bytes;
 use crate::remote::{Place, Remote, SecretArgs};
 use crate::status::{Role, State, Status, lag};
+use crate::target::into_place;
 use crate::text::{display_size, printable, shell_word};
 use crate::{backup, keys, opening};
 use serde_json::json;
@@ -135,7 +136,7 @@ fn here(
     let bar = Bytes::new("backup", backup::size_of(&store)?);
     let progress = |bytes| bar.set(bytes);
     let report = match converted {
-        Some(env) => backup::into_place(to, |dir| Ok(store.backup_in(&env, dir, &progress)?))?,
+        Some(env) => into_place(to, |dir| Ok(store.backup_in(&env, dir, &progress)?))?,
         None => backup::make(&store, to, &progress)?,
     };
     drop(bar);

@@ -113,12 +113,12 @@ struct Asked {
 }
 
 /// Converts an error of `reset` or `leave`, in which no member takes part in anything.
-fn copy_failure(error: slotcask_raft::Error) -> Failure {
+fn copy_failure(error: slotcask_raft::Error, dir: &std::path::Path) -> Failure {
     match error {
         slotcask_raft::Error::Founding { reason } => {
             Failure::usage(reason, "see docs/operating/CLUSTER.md")
         }
-        error => raft_failure(&error),
+        error => crate::target::name_full_disk(raft_failure(&error), dir, dir),
     }
 }
 
@@ -138,7 +138,7 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         Action::Reset { from, dir, member } => {
             let entry = reset_in(environment(), from, dir, member, advance_counters)
-                .map_err(copy_failure)?;
+                .map_err(|error| copy_failure(error, dir))?;
             let name = dir.display().to_string();
             let mut text = format!("{} has the first member, at {member}", printable(&name));
             if entry > 0 {
@@ -148,7 +148,7 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
             return Ok(Exit::Done);
         }
         Action::Leave { from, dir } => {
-            leave_in(environment(), from, dir).map_err(copy_failure)?;
+            leave_in(environment(), from, dir).map_err(|error| copy_failure(error, dir))?;
             let name = dir.display().to_string();
             output
                 .result(&json!({ "dir": name }), &format!("{} has the store", printable(&name)))?;

@@ -5,6 +5,7 @@ use crate::marks::Heads;
 use crate::opening::{self, AnyTable, StoredRow, TableArgs};
 use crate::output::Output;
 use crate::signals::Interrupt;
+use crate::target::into_store;
 use crate::text::{count, shown};
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 const EXAMPLES: &str = "\
 The new table gets the lengths and options of the first, and must not exist yet. Values expire at the same time as in \
 the original. All rows are durable when the command ends. If the copy fails or is interrupted (Ctrl-C), the new table \
-is dropped. After a kill, remove it with `slotcask drop`.
+is dropped. After a kill, remove it with `slotcask drop`. A new store opens only when the copy is complete.
 
 Examples:
   slotcask copy db users users-before
@@ -48,24 +49,28 @@ pub fn run(args: &CopyArgs, output: &mut Output) -> Result<Exit, Failure> {
     let source = opening::for_change(&args.at.dir, other.is_none(), output.wait())?;
     let table = AnyTable::open(&source, &args.at.table)?;
     let heads = Heads::of(&source, &table)?;
-    let target = match other {
-        Some(dir) => opening::for_loading(dir, true, output.wait())?,
-        None => source.clone(),
-    };
-    let copy = table.create_like(&target, name)?;
-    let copied = copy_rows((&table, &heads), &copy, other.is_none(), &Interrupt::install());
-    let copied = copied.and_then(|rows| {
-        // Tables of the other kinds open as maps without recorded types.
-        if let AnyTable::Fixed(_) = table
-            && let Some(types) = source.map_types(&args.at.table)?
-        {
-            target.set_map_types(name, types)?;
-        }
-        target.sync()?;
+    let fill = |target: Store| -> Result<u64, Failure> {
+        let copy = table.create_like(&target, name)?;
+        let copied = copy_rows((&table, &heads), &copy, other.is_none(), &Interrupt::install());
+        let copied = copied.and_then(|rows| {
+            // Tables of the other kinds open as maps without recorded types.
+            if let AnyTable::Fixed(_) = table
+                && let Some(types) = source.map_types(&args.at.table)?
+            {
+                target.set_map_types(name, types)?;
+            }
+            target.sync()?;
+            Ok(rows)
+        });
+        let rows = copied.map_err(|failure| without_copy(failure, &target, name))?;
+        target.close()?;
         Ok(rows)
-    });
-    let rows = copied.map_err(|failure| without_copy(failure, &target, name))?;
-    target.close()?;
+    };
+    let wait = output.wait();
+    let rows = match other {
+        Some(to) => into_store(to, wait, |dir| fill(opening::for_loading(dir, true, wait)?))?,
+        None => fill(source.clone())?,
+    };
     if other.is_some() {
         source.close()?;
     }

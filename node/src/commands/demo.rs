@@ -39,6 +39,7 @@ pub fn run(args: &DemoArgs, output: &mut Output) -> Result<Exit, Failure> {
         return Err(Failure::usage("the demo shows text, not hex digits", "leave out --hex"));
     }
     let dir = args.dir.display().to_string();
+    slotcask_directory::refuse_unfinished(&opening::environment(), &args.dir)?;
     if args.dir.join("LOCK").exists() {
         return Err(Failure::usage(
             format!("{} is a store already", shell_word(&dir)),

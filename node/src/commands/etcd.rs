@@ -1,16 +1,15 @@
 //! `etcd`: imports the keys of an etcd server, and benchmarks servers of etcd's API.
 
-use crate::backup::into_place;
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
 use crate::secrets::Password;
 use crate::serve::etcd::failure;
+use crate::target::into_place;
 use crate::text::{count, parse_duration, printable};
 use crate::tls::TlsArgs;
 use clap::Subcommand;
 use serde_json::json;
 use slotcask::Store;
-use slotcask_directory::{mark_finished, mark_unfinished};
 use slotcask_etcd::copy::{self, Backend, BackendError, BoltError, Copied, CopyError, is_bolt};
 use slotcask_etcd::{Client, Status, load};
 use slotcask_net::tls::advice;
@@ -278,13 +277,6 @@ fn fill(
     output: &mut Output,
 ) -> Result<Exit, Failure> {
     let name = dir.display().to_string();
-    if dir.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(Failure::usage(
-            format!("{name} is not empty"),
-            "name a directory that is not there yet",
-        ));
-    }
-    let existed = dir.exists();
     let Copied {
         revision,
         source_revision,
@@ -297,21 +289,9 @@ fn fill(
         is_auth_enabled,
         ..
     } = into_place(dir, |dir| {
-        let options = crate::keys::options().shards(1);
-        let (env, store) = (options.env(), options.open(dir)?);
-        // A part of the copy has keys without their revision, and without the users that protect them.
-        mark_unfinished(&env, dir)?;
-        let copied = copy(&store).map_err(|error| {
-            let mut failure = explain(&error, source);
-            if existed {
-                failure.help += &format!("; first remove the incomplete store in {name}");
-            }
-            failure
-        });
+        let store = crate::keys::options().shards(1).open(dir)?;
+        let copied = copy(&store).map_err(|error| explain(&error, source))?;
         store.close()?;
-        let copied = copied?;
-        mark_finished(&env, dir)?;
-        env.disk.sync_dir(dir).map_err(slotcask::Error::from)?;
         Ok(copied)
     })?;
     let object = json!({ "dir": name, "revision": revision, "source_revision": source_revision, "keys": keys, "leases": leases, "missed_revisions": missed_revisions, "keys_without_lease": keys_without_lease, "users": users, "roles": roles, "auth_enabled": is_auth_enabled });

@@ -13,6 +13,7 @@ use crate::remote::{Place, Remote, SecretArgs};
 use crate::text::count;
 use clap::Subcommand;
 use serde_json::json;
+use slotcask_directory::Target;
 use slotcask_import::{Connection, Error, Existing, Imported, Progress, Side, Stage};
 use slotcask_rdb::{Cause, Version};
 use slotcask_redis::{Export, Keyspace};
@@ -114,7 +115,7 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
             };
             let (source, mut stages) = (source.open(*follow)?, Stages::new());
             let (is_hosted, is_new) = match &place {
-                Place::Dir(dir) => (true, !dir.exists()),
+                Place::Dir(dir) => (true, Target::check(&opening::environment(), dir).is_ok()),
                 Place::Server(_) => (false, false),
             };
             let import = move |target: Remote| {

@@ -1,13 +1,12 @@
 //! `reshard`: copies a store to another number of shards.
 
-use crate::backup;
 use crate::errors::{Exit, Failure};
 use crate::opening::{self, environment, patiently};
 use crate::output::Output;
 use crate::serve::reserved::ETCD;
+use crate::target::into_place;
 use crate::text::{count, printable, shown};
 use serde_json::json;
-use slotcask::Error;
 use slotcask::tools::{ReshardOptions, reshard_with};
 use slotcask_raft::cluster::is_store_of_member;
 use slotcask_redis::offline::Family;
@@ -51,17 +50,8 @@ pub fn run(args: &ReshardArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         store.close()?;
     }
-    let report = backup::into_place(&args.to, |to| {
-        let copied =
-            patiently(output.wait(), || reshard_with(&env, &args.dir, to, args.shards, &options));
-        copied.map_err(|error| {
-            let is_taken = matches!(&error, Error::NotAStore { path, .. } if path == to);
-            let mut failure = Failure::from(error);
-            if is_taken {
-                "name a directory that is not there yet".clone_into(&mut failure.help);
-            }
-            failure
-        })
+    let report = into_place(&args.to, |to| {
+        Ok(patiently(output.wait(), || reshard_with(&env, &args.dir, to, args.shards, &options))?)
     })?;
     let object = json!({
         "dir": args.to.display().to_string(),

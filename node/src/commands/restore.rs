@@ -1,17 +1,19 @@
 //! `restore`: creates a store from a backup or an archive.
 
 use crate::archive::is_archive;
-use crate::backup;
 use crate::commands::archive::restore::FromArchive;
 use crate::counts::RowCount;
 use crate::errors::{Exit, Failure};
 use crate::opening::{environment, patiently};
 use crate::output::Output;
 use crate::progress::Bytes;
+use crate::target::into_place;
 use crate::text::{printable, shell_word};
 use serde_json::json;
 use slotcask::tools::{self, Severity};
 use slotcask::{Error, Store};
+use slotcask_directory::swap::{ASIDE, LAST_BACKUP, NEXT, OLD};
+use slotcask_directory::{LOST_AND_FOUND, is_work_name};
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_io::{Disk, inherit_owner};
 use std::fs::File;
@@ -31,9 +33,8 @@ Examples:
   slotcask restore /mnt/backups/db-monday db-restored
   slotcask serve db-restored";
 
-/// Directories in a store that contain other copies of it.
-const OTHERS: [&str; 2] = ["next", "old"];
-const ASIDE: &str = "aside-";
+/// Directories in a store that are not part of it.
+const OTHERS: [&str; 3] = [NEXT, OLD, LOST_AND_FOUND];
 
 const ANOTHER: &str =
     "restore another backup; `slotcask check BACKUP` lists all damage of this one";
@@ -70,11 +71,10 @@ pub fn run(args: &RestoreArgs, output: &mut Output) -> Result<Exit, Failure> {
             "leave out --at, --line and --extend-expiry, or name the server's --archive",
         ));
     }
-    refuse_what_is_there(&args.dir)?;
-    verify(&args.backup, output)?;
-    let files = files_of(&args.backup)?;
-    let total = files.iter().map(|(_, size)| size).sum();
-    let store = backup::into_place(&args.dir, |to| {
+    let store = into_place(&args.dir, |to| {
+        verify(&args.backup, output)?;
+        let files = files_of(&args.backup)?;
+        let total = files.iter().map(|(_, size)| size).sum();
         let bar = Bytes::new("restore", total);
         copy(&args.backup, to, &files, &bar)?;
         drop(bar);
@@ -82,9 +82,9 @@ pub fn run(args: &RestoreArgs, output: &mut Output) -> Result<Exit, Failure> {
         slotcask_etcd::skip_revisions(&store).map_err(|it| crate::serve::etcd::failure(&it))?;
         let (epoch, rows) = (store.history().last(), RowCount::of_store(&store)?);
         store.close()?;
-        Ok((epoch, rows))
+        Ok((epoch, rows, total))
     });
-    let (epoch, rows) = store?;
+    let (epoch, rows, total) = store?;
     let dir = args.dir.display().to_string();
     let object = json!({ "dir": dir, "bytes": total, "rows": rows.rows, "rows_estimated": rows.is_estimate, "epoch": epoch });
     let text = format!(
@@ -95,20 +95,6 @@ pub fn run(args: &RestoreArgs, output: &mut Output) -> Result<Exit, Failure> {
     );
     output.result(&object, &text)?;
     Ok(Exit::Done)
-}
-
-fn refuse_what_is_there(dir: &Path) -> Result<(), Failure> {
-    let is_free = match std::fs::read_dir(dir) {
-        Ok(mut entries) => entries.next().is_none(),
-        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
-    };
-    if is_free {
-        return Ok(());
-    }
-    Err(Failure::usage(
-        format!("{} is there already, and is not overwritten", dir.display()),
-        "restore into a new directory, check the store there, and start the server on it",
-    ))
 }
 
 fn verify(backup: &Path, output: &Output) -> Result<(), Failure> {
@@ -176,16 +162,16 @@ fn files_of(root: &Path) -> Result<Vec<(PathBuf, u64)>, Failure> {
             let entry = entry.map_err(|error| failed(&path, &error))?;
             let metadata = entry.metadata().map_err(|error| failed(&entry.path(), &error))?;
             let name = entry.file_name();
-            let is_other = |name: &str| OTHERS.contains(&name) || name.starts_with(ASIDE);
-            if metadata.is_file() {
+            let is_other = |name: &str| {
+                OTHERS.contains(&name) || name.starts_with(ASIDE) || is_work_name(name)
+            };
+            if metadata.is_file() && name != LAST_BACKUP {
                 files.push((dir.join(name), metadata.len()));
             } else if metadata.is_dir() && !name.to_str().is_some_and(is_other) {
                 dirs.push(dir.join(name));
             }
         }
     }
-    // Without its superblock, an interrupted copy does not open.
-    files.sort_by_key(|(name, _)| name == Path::new(SUPERBLOCK));
     Ok(files)
 }
 

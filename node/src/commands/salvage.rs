@@ -1,11 +1,11 @@
 //! `salvage`: creates a store from the readable records of a damaged one.
 
 use super::check::{describe, finding_object};
-use crate::backup;
 use crate::errors::{Exit, Failure};
 use crate::opening::{self, environment, patiently};
 use crate::output::Output;
 use crate::serve::reserved::ETCD;
+use crate::target::into_place;
 use crate::text::{count, printable};
 use serde_json::json;
 use slotcask::tools::{self, Finding};
@@ -39,7 +39,7 @@ pub struct SalvageArgs {
 pub fn run(args: &SalvageArgs, output: &mut Output) -> Result<Exit, Failure> {
     let env = environment();
     let (mut values, mut has_etcd) = (Report::default(), false);
-    let report = backup::into_place(&args.to, |to| {
+    let report = into_place(&args.to, |to| {
         let report = patiently(output.wait(), || tools::salvage(&env, &args.dir, to))?;
         if Family::may_be_in(&env, to) {
             let store = opening::for_writing(to, output.wait())?;

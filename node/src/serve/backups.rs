@@ -3,11 +3,14 @@
 use crate::archive::is_url;
 use crate::backup;
 use crate::errors::Failure;
+use crate::opening::environment;
+use crate::serve::last_backup::LastBackup;
 use crate::status::{Backup, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS, Progress};
 use crate::text::is_unprintable;
 use parking_lot::Mutex;
-use slotcask::Store;
 use slotcask::archive::ArchiveOptions;
+use slotcask::{Error, Store};
+use slotcask_directory::Target;
 use slotcask_foreign::url;
 use slotcask_format::file_name::SUPERBLOCK;
 use std::path::{Component, Path, PathBuf};
@@ -19,44 +22,58 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 #[derive(Debug, Clone)]
 pub struct Backups {
     dir: Option<PathBuf>,
+    /// Directory of the server, which keeps the [`LastBackup`].
+    home: PathBuf,
     /// Start of the server, in seconds since 1970.
     began_s: u64,
     last: Arc<Mutex<Last>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Last {
-    /// Start of the last successful backup, in seconds since 1970.
-    good_s: u64,
-    run: Option<Run>,
+    ended: LastBackup,
+    running: Option<Arc<Run>>,
 }
 
-/// A running or completed backup.
+/// A running backup.
 #[derive(Debug)]
 struct Run {
     to: PathBuf,
     total: Option<u64>,
-    copied: Arc<AtomicU64>,
+    copied: AtomicU64,
     began: Instant,
-    ended: Option<Ended>,
 }
 
-#[derive(Debug)]
-struct Ended {
-    after_s: f64,
-    result: Result<Vec<u64>, Failure>,
+impl Run {
+    /// The status now. `result` has the last sequences, once the backup has ended.
+    fn status(&self, result: Option<&Result<Vec<u64>, Failure>>) -> Backup {
+        let (bytes, total) =
+            (self.copied.load(Ordering::Relaxed), self.total.filter(|_| result.is_none()));
+        let failure = result.and_then(|result| result.as_ref().err());
+        Backup {
+            to: self.to.display().to_string(),
+            running: result.is_none(),
+            progress: Progress::new(bytes, total, self.began.elapsed().as_secs_f64()),
+            sequences: result.and_then(|result| result.clone().ok()).unwrap_or_default(),
+            error: failure.map(|failure| failure.what.clone()),
+            exit_code: failure.map(|failure| failure.exit.code()),
+            help: failure.map(|failure| failure.help.clone()),
+        }
+    }
 }
 
 impl Backups {
-    /// Uses `dir` for backups.
-    pub fn new(dir: Option<PathBuf>) -> Self {
+    /// Uses `dir` for backups. `home` is the directory of the server.
+    pub fn new(dir: Option<PathBuf>, home: &Path) -> Self {
         if let Some(Err(error)) =
             dir.as_deref().filter(|dir| is_url(dir)).map(|url| ArchiveOptions::new(url).validate())
         {
             tracing::warn!("--backups: {error}");
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self { dir, began_s: now.as_secs(), last: Arc::default() }
+        let ended = if dir.is_some() { LastBackup::load(home) } else { LastBackup::default() };
+        let last = Arc::new(Mutex::new(Last { ended, running: None }));
+        Self { dir, home: home.to_owned(), began_s: now.as_secs(), last }
     }
 
     /// Begins a backup on its own thread, and returns its directory. If `name` is `None`, the directory is named after
@@ -86,7 +103,7 @@ impl Backups {
             .iter()
             .try_for_each(ArchiveOptions::validate)
             .map_err(|error| format!("ERR {error}"))?;
-        if is_taken(&to) {
+        if let Err(Error::NotAStore { .. }) = Target::check(&environment(), &to) {
             return Err(format!("ERR {} exists already: {OTHER_NAME}", to.display()));
         }
         let mut parents = to.ancestors().skip(1).take_while(|parent| parent != dir);
@@ -94,16 +111,18 @@ impl Backups {
             return Err(format!("ERR {} is a store: {OTHER_NAME}", other.display()));
         }
         let mut last = self.last.lock();
-        if last.run.as_ref().is_some_and(|run| run.ended.is_none()) {
+        if last.running.is_some() {
             return Err("ERR Background save already in progress".to_owned());
         }
         let (store, shared, path) = (store.clone(), Arc::clone(&self.last), to.clone());
-        let copied = Arc::new(AtomicU64::new(0));
-        let (total, count) = (backup::size_of(&store).ok(), Arc::clone(&copied));
+        let (total, copied) = (backup::size_of(&store).ok(), AtomicU64::new(0));
+        let run = Arc::new(Run { to: to.clone(), total, copied, began: Instant::now() });
+        let (running, home, mut good_s) = (Arc::clone(&run), self.home.clone(), last.ended.good_s);
         let thread = std::thread::Builder::new().name("serve-backup".to_owned()).spawn(move || {
+            LastBackup { good_s, newest: Some(run.status(None)) }.save(&home);
             let progress = |bytes| {
                 // Several threads report their progress, in any order.
-                count.fetch_max(bytes, Ordering::Relaxed);
+                run.copied.fetch_max(bytes, Ordering::Relaxed);
             };
             let result = match remote {
                 Some(options) => store.backup_to(&options, &progress).map_err(Failure::from),
@@ -111,29 +130,29 @@ impl Backups {
                     .map_err(|error| Failure::stream(&path.display().to_string(), &error))
                     .and_then(|()| backup::make(&store, &path, &progress)),
             };
-            let mut last = shared.lock();
             match &result {
                 Ok(report) => {
-                    last.good_s = now.as_secs();
+                    good_s = now.as_secs();
                     tracing::info!(to = %path.display(), bytes = report.bytes, "a backup was made");
                 }
                 Err(failure) => {
                     tracing::error!(to = %path.display(), error = %failure.what, "a backup failed");
                 }
             }
-            if let Some(run) = &mut last.run {
-                let result = result.map(|report| report.sequences);
-                run.ended = Some(Ended { after_s: run.began.elapsed().as_secs_f64(), result });
-            }
+            let result = result.map(|report| report.sequences);
+            let ended = LastBackup { good_s, newest: Some(run.status(Some(&result))) };
+            // Clients see the end only when a restart would report it too.
+            ended.save(&home);
+            *shared.lock() = Last { ended, running: None };
         });
         thread.map_err(|error| format!("ERR no thread for the backup: {error}"))?;
-        last.run = Some(Run { to: to.clone(), total, copied, began: Instant::now(), ended: None });
+        last.running = Some(running);
         Ok(to)
     }
 
     /// Start of the last successful backup, in seconds since 1970; 0 for none.
     pub fn last(&self) -> u64 {
-        self.last.lock().good_s
+        self.last.lock().ended.good_s
     }
 
     /// As [`Backups::last`], but returns the server's start time before the first backup, as Redis does.
@@ -144,28 +163,8 @@ impl Backups {
     /// Status of the running backup, or else of the last one.
     pub fn status(&self) -> Option<Backup> {
         let last = self.last.lock();
-        let run = last.run.as_ref()?;
-        let bytes = run.copied.load(Ordering::Relaxed);
-        let elapsed =
-            run.ended.as_ref().map_or_else(|| run.began.elapsed().as_secs_f64(), |end| end.after_s);
-        let total = run.total.filter(|_| run.ended.is_none());
-        let result = run.ended.as_ref().map(|ended| &ended.result);
-        let failure = result.and_then(|result| result.as_ref().err());
-        Some(Backup {
-            to: run.to.display().to_string(),
-            running: run.ended.is_none(),
-            progress: Progress::new(bytes, total, elapsed),
-            sequences: result.and_then(|result| result.clone().ok()).unwrap_or_default(),
-            error: failure.map(|failure| failure.what.clone()),
-            exit_code: failure.map(|failure| failure.exit.code()),
-            help: failure.map(|failure| failure.help.clone()),
-        })
+        last.running.as_ref().map(|run| run.status(None)).or_else(|| last.ended.newest.clone())
     }
-}
-
-/// Returns true if `to` exists and is not an empty directory.
-fn is_taken(to: &Path) -> bool {
-    std::fs::read_dir(to).map_or_else(|_| to.exists(), |mut entries| entries.next().is_some())
 }
 
 /// Returns the directory `name` in `dir`. Refuses paths outside, because clients must not choose where the server

@@ -14,6 +14,7 @@ mod etcd_listeners;
 mod foreign_server;
 mod hand_over;
 mod http;
+mod last_backup;
 mod leader_address;
 mod loading;
 mod member;

@@ -139,7 +139,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         Ok(())
     };
-    let backups = Backups::new(args.backups.clone());
+    let backups = Backups::new(args.backups.clone(), &args.dir);
     let mut upload_time = args.shutdown_timeout;
     let ended = loop {
         if let Some(page) = &page {

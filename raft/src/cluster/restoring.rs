@@ -39,29 +39,25 @@ impl Entries for Archived {
         if plan.base.ends != [replayed.end()] {
             return Err(plan.damaged("its store has another last entry"));
         }
-        replay.unfinished(|| {
-            plan.read_log(&mut |pieces, size| {
-                for piece in pieces {
-                    let (term, was_void, payload) =
-                        decode(piece.bytes).map_err(|reason| plan.damaged(reason))?;
-                    let index = replayed.end();
-                    if piece.last != index + 1 {
-                        return Err(
-                            plan.damaged(format!("the log after it lacks the entry {index}"))
-                        );
-                    }
-                    if replayed
-                        .apply(&Entry { id: LogId::new(term, index), payload })
-                        .map_err(of_raft)?
-                        != was_void
-                    {
-                        return Err(
-                            plan.damaged(format!("the entry {index} belongs to another history"))
-                        );
-                    }
+        plan.read_log(&mut |pieces, size| {
+            for piece in pieces {
+                let (term, was_void, payload) =
+                    decode(piece.bytes).map_err(|reason| plan.damaged(reason))?;
+                let index = replayed.end();
+                if piece.last != index + 1 {
+                    return Err(plan.damaged(format!("the log after it lacks the entry {index}")));
                 }
-                (replay.advance)(size)
-            })
+                if replayed
+                    .apply(&Entry { id: LogId::new(term, index), payload })
+                    .map_err(of_raft)?
+                    != was_void
+                {
+                    return Err(
+                        plan.damaged(format!("the entry {index} belongs to another history"))
+                    );
+                }
+            }
+            (replay.advance)(size)
         })?;
         stores::make_plain(replay.env, &store, replay.epoch.into()).map_err(of_raft)?;
         Ok(store)

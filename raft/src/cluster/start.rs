@@ -81,12 +81,12 @@ fn open(env: &Env, dir: &Path, options: &ClusterOptions) -> Result<(RaftLog, Ide
     }
     stores::finish_conversion(env, dir)?;
     // Refuses a wrong key before a missing log is created with it.
-    Identity::read(env, dir)?;
-    let log = RaftLog::open_in(env.clone(), dir.join("log"), options.log.clone())?;
-    let known = Identity::read(env, dir)?;
-    if known.is_none() {
+    if Identity::read(env, dir)?.is_none() {
         stores::check_new(env, dir)?;
     }
+    create_dir(env, dir)?;
+    let log = RaftLog::open_in(env.clone(), dir.join("log"), options.log.clone())?;
+    let known = Identity::read(env, dir)?;
     let listening = listening.map_or_else(|| listen(known.as_ref()), Ok)?;
     let identity = match known {
         Some(known) => known,
@@ -106,7 +106,6 @@ pub(crate) fn start(
 ) -> Result<(Link, Threads)> {
     let env = options.env();
     let dir = env.disk.absolute(dir)?;
-    create_dir(&env, &dir)?;
     let (log, identity, Listening { listener, is_unresolved, .. }) = open(&env, &dir, options)?;
     let claims = Mutex::new(Claims::read(&env, &dir)?);
     let guarded = slotcask::driven::guarded(options.store.clone());

@@ -10,6 +10,8 @@ use crate::cluster::claims::mark_unconfirmed;
 use crate::cluster::embedded::adoption;
 use crate::cluster::identity::{self, Identity};
 use crate::cluster::leader::lessor;
+use crate::cluster::leader::overlay::{OWN, Rows};
+use crate::cluster::leader::tables::types_key;
 use crate::consensus::sole_member;
 use crate::error::{Error, Result};
 use crate::ids::{GroupId, Vote};
@@ -17,6 +19,7 @@ use crate::log::directory::create_dir;
 use crate::log::{RaftLog, RaftLogConfig};
 use crate::machine::StateMachine;
 use crate::store::{self, TableMachine};
+use slotcask::driven::directory::{LOST_AND_FOUND, Target, refuse_unfinished, swap};
 use slotcask::{Durability, Options, Store, driven};
 use slotcask_format::file_name::{HISTORY, LOCK, SUPERBLOCK, parse_shard_dir};
 use slotcask_format::mutants;
@@ -80,11 +83,14 @@ impl Source {
     }
 }
 
-fn check_empty(env: &Env, dir: &Path) -> Result<()> {
-    if env.disk.stat(dir)?.is_some() && !env.disk.list(dir)?.is_empty() {
-        return Err(refused(format!("{} is not empty: name a new directory", dir.display())));
+/// Converts an error of a [`Target`].
+fn of_target(error: slotcask::Error) -> Error {
+    match error {
+        slotcask::Error::NotAStore { path, reason } => {
+            refused(format!("{}: {reason}", path.display()))
+        }
+        error => error.into(),
     }
-    Ok(())
 }
 
 fn refused(reason: String) -> Error {
@@ -168,14 +174,16 @@ pub fn leave(from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
 pub fn leave_in(env: Env, from: impl AsRef<Path>, to: impl AsRef<Path>) -> Result<()> {
     let (from, to) = (env.disk.absolute(from.as_ref())?, env.disk.absolute(to.as_ref())?);
     if Identity::read(&env, &from)?.is_none() {
+        refuse_unfinished(&env, &from).map_err(of_target)?;
         return Err(refused(format!("{} belongs to no member of a cluster", from.display())));
     }
-    check_empty(&env, &to)?;
+    let target = Target::begin(&env, &to).map_err(of_target)?;
     let source = Source::of(&env, &from, |_| Ok(()))?;
-    copy_whole(&env, &from, &to)?;
-    let store = open(&env, &to)?;
+    copy_whole(&env, &from, target.dir())?;
+    let store = open(&env, target.dir())?;
     make_plain(&env, &store, source.term)?;
-    store.close().map_err(Error::machine)
+    store.close()?;
+    target.publish().map_err(of_target)
 }
 
 /// Turns the copy of a member's store into a plain store, whose epoch is above `term`.
@@ -183,7 +191,21 @@ pub(super) fn make_plain(env: &Env, store: &Store, term: u64) -> Result<()> {
     let term = Source { term, may_lag: true }.retire(env, store, |_| Ok(()))?;
     driven::begin_epoch_above(store, u32::try_from(term).unwrap_or(u32::MAX))?;
     store::forget_entries(store)?;
+    driven::writing(|| record_types(store))?;
     Ok(driven::writing(|| lessor::leave(store))?)
+}
+
+/// Copies the types of maps from the cluster's own rows to those of a plain store.
+fn record_types(store: &Store) -> slotcask::Result<()> {
+    for table in store.tables()? {
+        let row = Rows::new(store).get(OWN, &types_key(&table.name))?.unwrap_or_default();
+        let row = String::from_utf8_lossy(&row);
+        // If a type's name has the separator, a guess could lock its program out. The first opening records such types.
+        if let [key, value] = row.split(" to ").collect::<Vec<_>>()[..] {
+            store.set_map_types(&table.name, (key.to_owned(), value.to_owned()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Creates a single-member cluster in the new directory `dir`, from a copy of the store in `from`. More members can be
@@ -230,16 +252,15 @@ pub fn reset_in(
             "{address} is no address: give host and port, such as db1:7070"
         )));
     }
-    // Refuses a store that is in use before the directory is created.
+    let target = Target::begin(&env, &dir).map_err(of_target)?;
     let source = Source::of(&env, &from, adoption::check)?;
-    check_empty(&env, &dir)?;
-    create_dir(&env, &dir)?;
-    let (mut identity, index) = create(&env, (&from, source), &dir, address, advance)?;
-    mark_unconfirmed(&env, &dir)?;
+    let (mut identity, index) = create(&env, (&from, source), target.dir(), address, advance)?;
+    mark_unconfirmed(&env, target.dir())?;
     let mut cluster = [0; 16];
     env.entropy.fill(&mut cluster);
     identity.cluster = Some(cluster);
-    identity.save(&env, &dir).map(|()| index)
+    identity.save(&env, target.dir())?;
+    target.publish().map_err(of_target).map(|()| index)
 }
 
 /// Creates the store of a sole voter in `dir`. Its first start creates the log, with the member's own options. Returns its identity, and the last entry of `from`.
@@ -298,13 +319,15 @@ pub(crate) fn convert(env: &Env, dir: &Path, address: &str, on_restore: OnRestor
     }
     // Refuses a store that is in use, also by another conversion.
     let source = Source::of(env, dir, adoption::check)?;
-    if env.disk.stat(&staged)?.is_some() {
+    // The store may have changed since an earlier conversion completed its copy.
+    if let Err(slotcask::Error::NotAStore { .. }) = Target::check(env, &staged) {
         env.disk.remove_dir_all(&staged)?;
     }
     tracing::info!(dir = %dir.display(), "copying the store, which becomes the first state of the cluster");
-    create_dir(env, &staged)?;
-    let (identity, _) = create(env, (dir, source), &staged, address, on_restore)?;
-    Identity { has_store: true, ..identity }.save(env, &staged)?;
+    let target = Target::begin(env, &staged).map_err(of_target)?;
+    let (identity, _) = create(env, (dir, source), target.dir(), address, on_restore)?;
+    Identity { has_store: true, ..identity }.save(env, target.dir())?;
+    target.publish().map_err(of_target)?;
     let _alone = env.disk.lock(&dir.join(LOCK))?;
     create_dir(env, &original)?;
     env.disk.rename(&dir.join(SUPERBLOCK), &original.join(SUPERBLOCK))?;
@@ -335,15 +358,40 @@ pub(crate) fn finish_conversion(env: &Env, dir: &Path) -> Result<()> {
     Ok(env.disk.remove_dir_all(&staged)?)
 }
 
-/// Refuses a directory that has data but no `member` file: either [`reset`] was interrupted, or the file was lost.
+/// Refuses a directory without the file `member` if it holds data, which a new member would ignore. Other files, such as
+/// a secret, only cause a warning.
 pub(crate) fn check_new(env: &Env, dir: &Path) -> Result<()> {
-    if env.disk.stat(&dir.join("data"))?.is_none() {
+    refuse_unfinished(env, dir).map_err(of_target)?;
+    if env.disk.stat(dir)?.is_none() {
         return Ok(());
     }
-    Err(refused(format!(
-        "{} has the data of a member, but not its file `member`: name an empty directory, and the other members bring it up to date",
-        dir.display()
-    )))
+    let is_file = |path: PathBuf| matches!(env.disk.stat(&path), Ok(Some(stat)) if !stat.is_dir);
+    let is_store =
+        |name: &str| [SUPERBLOCK, identity::FILE].iter().any(|it| is_file(dir.join(name).join(it)));
+    let mut others = Vec::new();
+    for entry in env.disk.list(dir)? {
+        let found = match (entry.name.as_str(), entry.stat.is_dir) {
+            ("log" | "snapshots" | LOCK | LOST_AND_FOUND | ORIGINAL, _) => continue,
+            ("data", _) => "the data of a member, but not its file `member`: name an empty directory, and the other members bring it up to date".to_owned(),
+            ("lines" | "base", true) => {
+                "an archive: restore it to a new directory, and start the member there".to_owned()
+            }
+            (swap::NEXT | swap::INSTALL, true) => "a follower's copy that is not complete: start that follower again, or name an empty directory".to_owned(),
+            (name, true) if parse_shard_dir(name).is_some() => "a store that is not complete: restore it again, or name an empty directory".to_owned(),
+            (name, _) if is_store(name) => format!(
+                "a store or backup in {name:?}: name that directory to use its rows, or an empty directory"
+            ),
+            _ => {
+                others.push(entry.name);
+                continue;
+            }
+        };
+        return Err(refused(format!("{} has {found}", dir.display())));
+    }
+    if let Some(name) = others.first() {
+        tracing::warn!(dir = %dir.display(), ?name, "the new member starts without rows, and ignores the other files in its directory");
+    }
+    Ok(())
 }
 
 /// The error for a member whose directory was copied.

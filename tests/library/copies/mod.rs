@@ -11,4 +11,5 @@ mod reshard;
 mod restored;
 mod sync_replicas;
 mod tables_change;
+mod targets;
 mod watch_replicated;

@@ -95,10 +95,7 @@ fn watch_signals(dir: String) -> Interrupt {
             std::thread::sleep(Duration::from_millis(100));
         }
         std::thread::sleep(CLEAN_UP_TIME);
-        complain(
-            &format!("interrupted: remove {}, which has an unfinished restore", printable(&dir)),
-            "",
-        );
+        complain(&format!("interrupted: repeat the restore, or remove {}", printable(&dir)), "");
         std::process::exit(Exit::Interrupted.code().into());
     }));
     interrupt

@@ -1,10 +1,10 @@
 //! A server inside the process, through which an import writes to the directory of a store.
 
-use crate::backup::into_place;
 use crate::errors::Failure;
 use crate::output::{Global, Output};
 use crate::remote::{Remote, SecretArgs};
 use crate::serve::args::ServeArgs;
+use crate::target::into_store;
 use crate::tls::TlsArgs;
 use clap::builder::Resettable;
 use clap::{Args, FromArgMatches};
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// Interval at which the start of the server is awaited.
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// Serves `dir` on loopback, with a random secret, while `work` runs. A new directory appears only if `work` succeeds.
+/// Serves `dir` on loopback, with a random secret, while `work` runs. A new store appears only if `work` succeeds.
 pub fn with_server<T>(
     dir: &Path,
     table: &str,
@@ -38,7 +38,7 @@ pub fn with_server<T>(
     let access =
         SecretArgs { secret_file: Some(secret.path().into()), user: None, tls: TlsArgs::default() };
     let connect = || Remote::connect(&format!("127.0.0.1:{port}"), &access);
-    into_place(dir, |dir| {
+    into_store(dir, wait, |dir| {
         // The environment must not turn this server into a follower or a member.
         let definition = ServeArgs::augment_args(clap::Command::new("serve"));
         let definition = definition.mut_args(|argument| argument.env(Resettable::Reset));

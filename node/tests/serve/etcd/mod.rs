@@ -148,7 +148,7 @@ async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
 }
 
 /// Connects as soon as the server answers reads.
-async fn connect(address: &str) -> Client {
+pub async fn connect(address: &str) -> Client {
     until("a server", async || {
         let client = Client::connect(address).await.ok()?;
         client.call::<_, RangeResponse>(RANGE, key("any")).await.ok().map(|_| client)

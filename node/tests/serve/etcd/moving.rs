@@ -61,7 +61,7 @@ async fn an_import_and_a_restored_snapshot_equal_their_source() {
         run(&["etcd", "restore", &file, dir.to_str().unwrap()], code);
         assert!(!dir.exists());
     }
-    // A directory that was there stays, with the part that was copied.
+    // A directory that was there stays, and is marked.
     std::fs::write(&file, &flipped).unwrap();
     std::fs::create_dir(&dir).unwrap();
     let dir = dir.to_str().unwrap();

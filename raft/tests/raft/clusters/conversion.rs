@@ -40,10 +40,12 @@ fn maps_leases_and_tokens_survive_both_conversions() {
     assert_eq!((numbers.len(), member.cask("hosts").unwrap().len()), (2, 0));
     let lock = Lock::new(&member.cask("locks").unwrap(), "job", HOUR);
     let during = lock.acquire("", PATIENCE).unwrap().token();
+    settled(|| member.map::<String, u32>("ages")).unwrap();
     member.stop().unwrap();
 
     leave(&path, &plain).unwrap();
     let store = Store::open(plain).unwrap();
+    assert_eq!(store.map_types("ages").unwrap(), Some(("String".into(), "u32".into())));
     assert_eq!(store.map::<u64, u64>("numbers").unwrap().get(&1).unwrap(), Some(100));
     let after = token_of(&store);
     assert!(before < during && during < after, "{before}, {during}, {after}");
