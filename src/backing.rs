@@ -20,8 +20,8 @@ use crate::expiry::Expiry;
 use crate::options::WriteOptions;
 use slotcask_shard::Error;
 use slotcask_typed::{
-    AsyncRows, BackendTable, BulkRows, ReadRows, Rows, Timed, Transaction, TransactionBackend,
-    WatchRows,
+    AsyncRows, BackendTable, BulkRows, Malformed, ReadRows, Rows, Timed, Transaction,
+    TransactionBackend, WatchRows,
 };
 use std::borrow::Cow;
 use std::fmt::Debug;
@@ -34,6 +34,12 @@ pub type Running<'a, G> = (&'a mut G, &'a mut Vec<<G as TransactionBackend>::Rea
 
 /// A value, with options that give another value the same expiry time or lease.
 pub type Living = (Vec<u8>, WriteOptions);
+
+/// The error for a value that cannot be encoded.
+#[must_use]
+pub fn unstorable(table: &str, Malformed { expected, reason }: Malformed) -> Error {
+    Error::Unstorable { table: table.to_owned(), reason: format!("{expected}: {reason}") }
+}
 
 /// An error of a store or of a cluster.
 pub trait Failure: From<Error> + Clone + Debug + Send + Sync + 'static {
@@ -86,6 +92,11 @@ pub trait Backing:
 
     /// The threads for futures.
     fn pool(&self) -> &Pool;
+
+    /// The value of [`Options::atomic_range_deletes`](crate::Options::atomic_range_deletes).
+    fn has_atomic_range_deletes(&self) -> bool {
+        false
+    }
 
     /// A random number.
     fn random(&self) -> u64;

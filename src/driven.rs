@@ -34,6 +34,12 @@ pub fn source_options(plain: Options) -> Options {
     Options { notes_restore: true, ..options(plain) }
 }
 
+/// The value of [`Options::atomic_range_deletes`].
+#[must_use]
+pub fn has_atomic_range_deletes(store: &Store) -> bool {
+    store.inner.options.atomic_range_deletes
+}
+
 /// Sets the time of a store in milliseconds since 1970. No-op for an earlier time, and for a store with a clock.
 pub fn advance(store: &Store, time_ms: u64) {
     if let Some(driven) = &store.inner.timer.driven {

@@ -65,6 +65,7 @@ pub struct Options {
     pub(crate) history_time: Duration,
     pub(crate) watchers_max: usize,
     pub(crate) name_expired_keys: bool,
+    pub(crate) atomic_range_deletes: bool,
     /// Identity and history of the source, if the new store is a copy.
     pub(crate) origin: Option<Arc<Origin>>,
     /// Promotes a copy: it stops following and begins an epoch of its own.
@@ -122,6 +123,7 @@ impl Default for Options {
             history_time: Duration::ZERO,
             watchers_max: 100_000,
             name_expired_keys: false,
+            atomic_range_deletes: false,
             origin: None,
             promote: false,
             follow: false,
@@ -391,6 +393,15 @@ impl Options {
     #[must_use]
     pub fn name_expired_keys(mut self, yes: bool) -> Self {
         self.name_expired_keys = yes;
+        self
+    }
+
+    /// Makes `delete_range` and `delete_prefix` atomic per shard at any size: they refuse a range that they would
+    /// otherwise remove in parts, and leave its shard unchanged. The error is [`Error::RangeTooLarge`], or that of too large
+    /// a transaction in a cluster and in a map with indexes. Default: false.
+    #[must_use]
+    pub fn atomic_range_deletes(mut self, yes: bool) -> Self {
+        self.atomic_range_deletes = yes;
         self
     }
 

@@ -356,6 +356,13 @@ pub const TARGETS: &[Target] = &[
         layout: None,
     },
     Target {
+        name: "serde_value",
+        run: typed_key::serde_value,
+        seeds: typed_key::serde_values,
+        reseal: None,
+        layout: None,
+    },
+    Target {
         name: "index_list",
         run: typed_key::index_list,
         seeds: typed_key::index_lists,

@@ -139,9 +139,21 @@ impl<T: BackendTable<R::Backend>, R: Backing> ViaTransactions<'_, T, R> {
         }
     }
 
-    /// Removes the rows of a range, in steps.
+    /// Removes the rows of a range, in steps unless the options forbid that.
     pub fn delete_range(&self, span: Span) -> Outcome<u64, R> {
-        self.retain(span, &mut |_, _| Ok(false))
+        if !self.rows.has_atomic_range_deletes() {
+            return self.retain(span, &mut |_, _| Ok(false));
+        }
+        self.rows.transact(&WriteOptions::new(), |tx| {
+            let (mut span, mut removed) = (span.clone(), 0);
+            loop {
+                let (rows, rest) = read_some(tx, self.rows, &span, usize::MAX)?;
+                rows.iter().try_for_each(|(key, _)| self.set(tx, key, None))?;
+                removed += rows.len() as u64;
+                let Rest::After(key) = rest else { return Ok(removed) };
+                span.0 = after(Some(key));
+            }
+        })
     }
 
     /// As [`ViaTransactions::retain`], for all rows.

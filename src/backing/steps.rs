@@ -56,7 +56,7 @@ pub(crate) fn after(cursor: Option<Vec<u8>>) -> Bound<Vec<u8>> {
     cursor.map_or(Unbounded, Excluded)
 }
 
-/// Reads the first rows of a range, `limit` at most. The transaction has not written to the table.
+/// Reads the first rows of a range, `limit` at most. The transaction has not written to the range.
 #[expect(clippy::type_complexity, reason = "rows of bytes")]
 pub(crate) fn read_some<R: Backing>(
     transaction: &Transaction<R::Backend>,

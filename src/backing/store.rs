@@ -126,6 +126,10 @@ impl Backing for MapTable {
         &self.inner().pool
     }
 
+    fn has_atomic_range_deletes(&self) -> bool {
+        self.inner().options.atomic_range_deletes
+    }
+
     fn random(&self) -> u64 {
         self.inner().random()
     }

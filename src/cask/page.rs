@@ -7,7 +7,7 @@ use crate::cask::shared::{CaskRoute, CaskTable};
 use slotcask_cask::{KeyHash, Location};
 use slotcask_format::hint::HINT_STRIPES;
 use slotcask_shard::Result;
-use std::hash::{BuildHasher, RandomState};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Number of low bits of a position, which hold the leading bits of the key's hash.
 const HASH_BITS: u32 = 35;
@@ -15,6 +15,9 @@ const HASH_BITS: u32 = 35;
 /// Number of bits above the hash, which hold the stripe. The next eight bits hold the shard. Positions stay below 2^53,
 /// so JavaScript's numbers represent them exactly.
 const STRIPE_BITS: u32 = HINT_STRIPES.ilog2();
+
+/// Number of neighbouring keys among which a random key is drawn.
+const DRAWN_AMONG: usize = 16;
 
 /// The position of a key.
 pub(crate) fn position_of(route: CaskRoute) -> u64 {
@@ -43,25 +46,32 @@ impl CaskTable {
         Ok((keys, next))
     }
 
-    /// Returns the first live key from a random position on, or `None` if there is none. The choice is not uniform: a
-    /// key after a large gap between hashes is more likely.
+    /// Returns a random live key, or `None` if there is none. It is drawn among the 16 keys after a random position, so the
+    /// choice is uniform in small tables, and roughly so in others.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn random_key(&self) -> Result<Option<Vec<u8>>> {
+        self.check_readable()?;
+        crate::reentry::refuse_in_update()?;
         let end = (self.shared.keydirs.len() as u64) << (STRIPE_BITS + HASH_BITS);
-        let begin = RandomState::new().hash_one(()) % end;
-        // Search to the end, then wrap around.
-        for mut position in [begin, 0] {
-            loop {
-                let (mut keys, next) = self.keys_from(position, 1)?;
-                if let Some(key) = keys.pop() {
+        let mut random = self.store.random();
+        let (mut position, mut wraps) = (random % end, 0);
+        let count = (self.len() as usize).clamp(1, DRAWN_AMONG);
+        // After the second wrap, all keys were tried.
+        while wraps < 2 {
+            let mut places = Vec::new();
+            while places.len() < count && wraps < 2 {
+                let (more, next) = self.places_from(position, count - places.len());
+                places.extend(more);
+                (position, wraps) = (next, wraps + u8::from(next == 0));
+            }
+            while !places.is_empty() {
+                random = xxh3_64(&random.to_le_bytes());
+                let (route, _) = places.swap_remove(random as usize % places.len());
+                if let Some(key) = self.key_of(route)? {
                     return Ok(Some(key));
                 }
-                if next == 0 {
-                    break;
-                }
-                position = next;
             }
         }
         Ok(None)

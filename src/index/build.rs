@@ -20,7 +20,7 @@ const SAMPLE: usize = 64;
 /// Number of runs of a change whose guard keeps being dropped.
 const TRIES: usize = 4;
 /// A crash loses steps only together with their cursor, and the commit that ends the work makes all of them durable.
-const SOON: WriteOptions = WriteOptions {
+pub(super) const SOON: WriteOptions = WriteOptions {
     durability: Some(Durability::Buffered),
     timeout: None,
     vanish: None,
@@ -43,7 +43,8 @@ impl<R: Backing> IndexedTable<R> {
             filled?;
         }
         self.declare()?;
-        self.verify(Some(SAMPLE)).map(drop)
+        self.verify(Some(SAMPLE))?;
+        self.beside_drops(|| self.remove_leftovers())
     }
 
     /// Makes the list what this handle declares, and removes the entries of the indexes that this retires.
@@ -184,7 +185,7 @@ impl<R: Backing> IndexedTable<R> {
     }
 
     /// Returns the guard, with a pass for it, if the list still has this index in this state.
-    fn guard_of(
+    pub(super) fn guard_of(
         &self,
         transaction: &Transaction<R::Backend>,
         index: &Stored,

@@ -14,12 +14,14 @@
 //! | `rows` | the traits that maps and transactions use |
 //! | `lookup` | reads |
 //! | `build` | adds and removes indexes |
+//! | `leftovers` | removes the entries of rows that a writer could not decode |
 //! | `verify` | compares entries and rows |
 
 mod build;
 mod declared;
 mod direct;
 mod entries;
+mod leftovers;
 mod lookup;
 mod rows;
 mod stored;
@@ -92,7 +94,8 @@ impl<K: Key + Debug + 'static, V: Value + 'static, R: Backing> IndexedMap<K, V, 
 
     /// Builds the declared indexes that the map lacks, and removes earlier versions of them that are not declared. Other
     /// threads and members can write meanwhile, and can call this too. After a crash, the next call resumes. Call it at
-    /// each start: once all is built, it only looks for the entries of the first rows.
+    /// each start: once all is built, it only looks for the entries of the first rows. It also removes the entries
+    /// of rows that a program has replaced or deleted without being able to decode them.
     ///
     /// # Errors
     /// - `Duplicate` if two rows have the same key in a unique index. Change one of them, and call this again. If the index

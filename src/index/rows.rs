@@ -199,6 +199,10 @@ impl<R: Backing> BackendTable<R::Backend> for IndexedTable<R> {
         ReadRows::malformed(self.rows(), error)
     }
 
+    fn refused(&self, error: Malformed) -> R::Error {
+        self.rows().unstorable(error)
+    }
+
     fn staged(&self, backend: &R::Backend, key: &[u8]) -> Option<Option<Vec<u8>>> {
         self.rows().staged(backend, key)
     }

@@ -3,15 +3,24 @@
 //! | key | value |
 //! | --- | --- |
 //! | `00` | the list of indexes: a [`Stored`] for each. Once it is empty, it stays so until the table is dropped |
+//! | `00 00`, hash of the key of a row | a random token. The row may have entries for keys that it lacks |
 //! | `00`, number | during a build, the key of the last row that it has covered |
 //! | number, key in a unique index | the key of the row |
 //! | number, key in another index, key of the row | the key of the row |
 
 use super::declared::Declared;
 use slotcask_typed::{AsKey, Key, Malformed, Place};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Key of the list of indexes.
 pub const LIST: &[u8] = &[0];
+/// Prefix of the marks of rows that may have [left entries](super::leftovers).
+pub(super) const MARKS: &[u8] = &[0, 0];
+
+/// Key of the mark of a row. It has a hash, because the row's key may have the maximum length.
+pub(super) fn mark_of(row: &[u8]) -> Vec<u8> {
+    [MARKS, &xxh3_64(row).to_le_bytes()].concat()
+}
 
 /// The state of an index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -210,8 +210,9 @@ impl<R: Backing> IndexedTable<R> {
         let entries_of = |value: &[u8]| indexes.entries(&self.0.declared, row, value);
         let new = value.map_or_else(|| Ok(Entries::default()), entries_of);
         let new = new.map_err(|error| rows.unstorable(error))?;
-        // A row that cannot be decoded must remain removable. Lookups skip any entries that it leaves.
-        let old = old.and_then(|(value, _)| entries_of(&value).ok()).unwrap_or_default();
+        // A row that cannot be decoded must remain removable.
+        let old = old.map_or_else(|| Ok(Entries::default()), |(value, _)| entries_of(&value));
+        let (leaves_entries, old) = (old.is_err(), old.unwrap_or_default());
         // The entries of a row that expires, or did, are written again: they need the new time.
         let is_lasting = old_end == Some(None);
         let mut added =
@@ -224,6 +225,15 @@ impl<R: Backing> IndexedTable<R> {
         let lasting = WriteOptions::new();
         let life = if mutants::active("entry_outlives_row") { Some(&lasting) } else { life };
         let mut stage_entries = || {
+            if leaves_entries {
+                let token = rows.random().to_le_bytes();
+                guard.stage_passing(
+                    backend,
+                    &stored::mark_of(row),
+                    Some(&token),
+                    Some(&lasting),
+                )?;
+            }
             for (entry, at) in old.iter().filter(|(entry, _)| !new.contains(entry)) {
                 let index = &indexes.stored[at];
                 let mut remove = || {

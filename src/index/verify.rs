@@ -1,7 +1,7 @@
 //! Compares the entries of indexes with their rows.
 
 use super::entries::Indexes;
-use super::stored::{State, Stored};
+use super::stored::{State, Stored, mark_of};
 use super::table::IndexedTable;
 use crate::backing::{Backing, Outcome};
 use crate::options::WriteOptions;
@@ -78,7 +78,9 @@ impl<R: Backing> IndexedTable<R> {
             let own = rows.get_with(&row, |value| entries_of(&row, value))?.transpose()?;
             if own.is_some_and(|own| own.contains(&entry)) {
                 count += 1;
-            } else if !is_leased(guard.life_at(snapshot, &entry)?) {
+            } else if !is_leased(guard.life_at(snapshot, &entry)?)
+                && entries.get_with(&mark_of(&row), |_| ())?.is_none()
+            {
                 return differs(&row, "has an entry for a key that it lacks,", &entry);
             }
         }

@@ -35,6 +35,10 @@ impl Backing for LargeTable {
         &self.store.pool
     }
 
+    fn has_atomic_range_deletes(&self) -> bool {
+        self.store.options.atomic_range_deletes
+    }
+
     fn random(&self) -> u64 {
         self.store.random()
     }

@@ -162,8 +162,8 @@ impl Rows for LargeTable {
         Self::is_empty(self)
     }
 
-    fn unstorable(&self, Malformed { expected, reason }: Malformed) -> Error {
-        Error::Unstorable { table: self.name().to_owned(), reason: format!("{expected}: {reason}") }
+    fn unstorable(&self, error: Malformed) -> Error {
+        crate::backing::unstorable(self.name(), error)
     }
 
     fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {

@@ -13,6 +13,10 @@ impl BackendTable<TransactionBackend> for MapTable {
         either!(self, table => BackendTable::malformed(table, error))
     }
 
+    fn refused(&self, error: Malformed) -> Error {
+        crate::backing::unstorable(self.name(), error)
+    }
+
     fn staged(&self, backend: &TransactionBackend, key: &[u8]) -> Option<Option<Vec<u8>>> {
         either!(self, table => table.staged(backend, key))
     }

@@ -120,8 +120,7 @@ impl Rows for MapTable {
     }
 
     fn unstorable(&self, error: Malformed) -> Error {
-        let Malformed { expected, reason } = error;
-        Error::Unstorable { table: self.name().to_owned(), reason: format!("{expected}: {reason}") }
+        crate::backing::unstorable(self.name(), error)
     }
 
     fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {

@@ -176,7 +176,8 @@ macro_rules! ordered {
             ///
             /// # Errors
             /// As `delete`; [`crate::Error::NotOrdered`]; [`crate::Error::KeyTooLong`] when a bound is longer than any
-            /// key can be; [`crate::Error::RangeTooLarge`] when two keys of the range exceed a log segment.
+            /// key can be; [`crate::Error::RangeTooLarge`] when two keys of the range exceed a log segment, or
+            /// when [`crate::Options::atomic_range_deletes`] forbids parts.
             pub fn delete_range<K: AsRef<[u8]>>(&self, bounds: impl RangeBounds<K>) -> Result<u64> {
                 self.delete_range_with(bounds, &WriteOptions::default())
             }

@@ -23,7 +23,7 @@ pub(crate) fn delete_range<T: OrderedTable + WriteTable>(
             removed += done.count;
         };
         match store.accept(shard, policy, |guard| guard.delete_range(shared, range)) {
-            Err(Error::RangeTooLarge { .. }) => {
+            Err(Error::RangeTooLarge { .. }) if !store.options.atomic_range_deletes => {
                 let (mut rest, mut is_done) = (range.clone(), false);
                 while !is_done {
                     let done;

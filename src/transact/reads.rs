@@ -179,6 +179,10 @@ macro_rules! transacted {
                 Error::Malformed { table: self.name().to_owned(), reason: error.to_string() }
             }
 
+            fn refused(&self, error: Malformed) -> Error {
+                crate::backing::unstorable(self.name(), error)
+            }
+
             fn staged(&self, backend: &TransactionBackend, key: &[u8]) -> Option<Option<Vec<u8>>> {
                 let staged = backend.batch.staged(&self.store, self.shared.id, key);
                 staged.map(|value| value.map(<[u8]>::to_vec))

@@ -17,8 +17,6 @@ const SMALL_STEP: usize = 64 << 10;
 /// Unused bytes that `trim` leaves mapped after the used ones: the next slots need them, and
 /// freeing less is not worth a system call.
 const TRIM_SLACK: usize = 64 << 10;
-/// Size of a small page, or a multiple of it.
-const SMALL_PAGE: usize = 4096;
 pub(crate) const WRITABLE: libc::c_int = libc::PROT_READ | libc::PROT_WRITE;
 
 /// The state of the addresses after the accessible part of a region.
@@ -160,7 +158,7 @@ impl Region {
             return false;
         }
         self.trimmed.store(used, Ordering::Relaxed);
-        let from = (used + TRIM_SLACK).next_multiple_of(SMALL_PAGE);
+        let from = (used + TRIM_SLACK).next_multiple_of(SMALL_STEP);
         let to = used.next_multiple_of(STEP).max(self.populated.load(Ordering::Relaxed));
         if from + TRIM_SLACK > to {
             return false;
@@ -234,6 +232,18 @@ pub(crate) fn map(
 mod tests {
     use super::*;
     use crate::addresses::Claim;
+
+    #[test]
+    fn a_trim_begins_at_a_boundary_of_the_largest_pages() {
+        let claim = Claim::new(STEP).unwrap();
+        let base =
+            NonNull::new(std::ptr::with_exposed_provenance_mut::<u8>(claim.start())).unwrap();
+        // SAFETY: the claim outlives the region.
+        let region = unsafe { Region::new(base, STEP, Rest::Claimed) };
+        region.open_to(STEP).unwrap();
+        assert_eq!([(); 2].map(|()| region.trim(HUGE_FROM + 1)), [false, true]);
+        assert_eq!(region.populated.load(Ordering::Relaxed) % (64 << 10), 0);
+    }
 
     #[test]
     fn a_region_leaves_a_foreign_mapping_in_its_range_alone() {

@@ -73,7 +73,7 @@ pub enum Error {
         /// Name of the table.
         table: String,
     },
-    /// The keys of a range delete are so long that no log record has room for the ends of a part.
+    /// A range delete exceeds one log record. Either the options forbid parts, or no record has room for the ends of one.
     #[error(
         "the range holds more than {max} keys of table {table:?} on shard {shard}, the most that are deleted at once; delete it in parts, or clear the table"
     )]

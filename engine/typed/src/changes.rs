@@ -211,7 +211,8 @@ impl<K: Key, V: Value, R: WatchRows> Changes<K, V, R> {
         self.watcher.has_ended()
     }
 
-    /// The position after the last change that was taken. `to_string` and `parse` convert it to text and back.
+    /// The position after the last change that was taken. It also moves while only other keys change, so save it before
+    /// the program ends. `to_string` and `parse` convert it to text and back.
     pub fn position(&self) -> R::Position {
         self.watcher.position()
     }

@@ -331,7 +331,7 @@ where
 
     /// Removes all keys in `range`, however many, and returns their number. The removal is atomic per shard as long as it
     /// fits one record of the log. Beyond that, and in a map with indexes, the keys go in parts, from the lowest on: after
-    /// an error or a crash, repeat the call.
+    /// an error or a crash, repeat the call. The store's option `atomic_range_deletes` forbids parts.
     pub fn delete_range(&self, range: impl KeyRange<K>) -> Result<u64, Error> {
         self.table.delete_range(range.span())
     }

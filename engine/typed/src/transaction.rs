@@ -47,6 +47,11 @@ pub trait BackendTable<G: TransactionBackend> {
     /// Converts a decoding error into the backend's error type.
     fn malformed(&self, error: Malformed) -> G::Error;
 
+    /// Converts an encoding error into the backend's error type.
+    fn refused(&self, error: Malformed) -> G::Error {
+        self.malformed(error)
+    }
+
     /// Returns the transaction's own write to a key: `Some(None)` for a delete.
     fn staged(&self, backend: &G, key: &[u8]) -> Option<Option<Vec<u8>>>;
 
@@ -250,7 +255,7 @@ where
         let done = value.lend_value(|value| {
             key.lend(|key| table.stage_reading((backend, reads), key, Some(value), options))
         });
-        typed::<G, _>(table, done)?
+        done.map_err(|error| table.refused(error))?
     }
 
     /// Removes `key`; no-op if it is absent.

@@ -19,6 +19,14 @@ enum Caught<R> {
     Up,
 }
 
+/// The last place up to `passed` in the history of this log, if a watch can go on from there.
+pub(crate) fn kept_up_to(source: &impl Source, shard: u8, mut passed: Place) -> Option<Place> {
+    if let Standing::Parted(common) = source.standing(shard, passed) {
+        passed.sequence = common;
+    }
+    matches!(source.standing(shard, passed), Standing::Kept).then_some(passed)
+}
+
 impl<S: Source> Hub<S> {
     /// Reads one run of records for a watcher on each shard where it is behind. Returns false if there was nothing to
     /// read.
@@ -27,6 +35,9 @@ impl<S: Source> Hub<S> {
         let shards = self.watching(id).map(|at| at.behind.iter().map(|behind| behind.shard));
         for shard in shards.into_iter().flatten().collect::<Vec<u8>>() {
             done |= self.catch_up_on(id, shard);
+        }
+        if let Some(watching) = self.watching(id).filter(|_| done) {
+            watching.publish_behind();
         }
         if self.watching(id).is_none_or(|watching| watching.behind.is_empty()) {
             self.ready.remove(&id);
@@ -77,7 +88,15 @@ impl<S: Source> Hub<S> {
             }
             Err(ReadError::Gone) => {
                 self.bytes = bytes;
-                self.compact(id, behind);
+                let passed = kept_up_to(&self.source, shard, behind.passed);
+                let Some(to) = passed.filter(|to| to.sequence >= behind.next) else {
+                    self.compact(id, behind);
+                    return true;
+                };
+                // The lost records did not concern this watcher. Read on before the log drops more.
+                let ahead = to.sequence >= live;
+                watching.behind.push(Behind { ahead, ..Behind::after(shard, to) });
+                self.catch_up_on(id, shard);
                 return true;
             }
             Err(ReadError::Failed(reason)) => Err(reason),
@@ -117,6 +136,17 @@ impl<S: Source> Hub<S> {
             let unit = Unit { shard, epoch, time_ms: run.time_ms, changes: &changes };
             if unit.last() < behind.next {
                 continue;
+            }
+            if unit.first() <= behind.passed.sequence {
+                // The first watch skipped the writes before its start. After reporting one of them, skip no other.
+                let mut ids = Vec::new();
+                changes
+                    .iter()
+                    .filter(|it| it.record.sequence >= behind.next)
+                    .for_each(|it| self.find(it, &mut ids));
+                if ids.contains(&id) {
+                    behind.passed = behind.place;
+                }
             }
             let Some(watching) = &mut self.watchers[id as usize] else { return Ok(Caught::Up) };
             let from = if mutants::active("watch_repeats_batch") { 0 } else { behind.next };

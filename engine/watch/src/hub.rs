@@ -12,6 +12,7 @@
 
 use crate::change::{Change, What, next_unit};
 use crate::event::{CancelReason, EventKind};
+use crate::front::Front;
 use crate::position::{Place, Position};
 use crate::queue::{Item, Letter, Mailbox, Reached};
 use crate::register::ALL_TABLES;
@@ -79,7 +80,7 @@ impl<S: Source> Hub<S> {
         Self {
             source,
             watchers_max,
-            mailbox: Arc::new(Mailbox::new(Box::new(ring))),
+            mailbox: Arc::new(Mailbox::new(Front::new(shards as usize), Box::new(ring))),
             watchers: Vec::new(),
             free: Vec::new(),
             tables: BTreeMap::new(),
@@ -210,6 +211,7 @@ impl<S: Source> Hub<S> {
             // While this reader exists, the log keeps its newest flushes in memory.
             let reader = self.source.reader(shard as u8, sequence + 1).ok();
             *live = Live { next: sequence + 1, place, reader };
+            self.mailbox.front.set(shard as u8, place, 0);
         }
     }
 
@@ -236,6 +238,7 @@ impl<S: Source> Hub<S> {
                 let epoch = self.source.epoch(Some(run.epoch));
                 live.place = Place { epoch, sequence: run.last };
                 live.next = run.last + 1;
+                self.mailbox.front.set(shard, live.place, bytes.len());
                 true
             }
             Err(ReadError::Gone) => self.fall_behind(shard),
@@ -310,7 +313,7 @@ impl<S: Source> Hub<S> {
 
     /// Collects the watchers that may match a change.
     #[inline]
-    fn find(&self, change: &Change<'_>, ids: &mut Vec<u32>) {
+    pub(crate) fn find(&self, change: &Change<'_>, ids: &mut Vec<u32>) {
         for table in [change.table, ALL_TABLES].iter().filter_map(|id| self.tables.get(id)) {
             self.find_in(&table.routes, change, ids);
         }
@@ -349,8 +352,8 @@ impl<S: Source> Hub<S> {
         if !is_told {
             let next = unit.first() + u64::from(mutants::active("watch_resumes_too_late"));
             let place = Place { epoch: unit.epoch, sequence: next - 1 };
-            let (shard, ahead, reader) = (unit.shard, false, None);
-            watching.behind.push(Behind { shard, next, place, ahead, reader });
+            watching.behind.push(Behind::after(unit.shard, place));
+            watching.publish_behind();
         }
         Ok(())
     }
@@ -370,7 +373,7 @@ impl<S: Source> Hub<S> {
     /// read.
     fn fall_behind(&mut self, shard: u8) -> bool {
         let live = &mut self.live[usize::from(shard)];
-        let (next, place) = (live.next, live.place);
+        let place = live.place;
         let sequence = self.source.durable(shard);
         let epoch = self.source.epoch(None);
         *live = Live { next: sequence + 1, place: Place { epoch, sequence }, reader: None };
@@ -379,7 +382,8 @@ impl<S: Source> Hub<S> {
         }
         for (id, watching) in self.watchers.iter_mut().enumerate() {
             if let Some(watching) = watching.as_mut().filter(|watching| watching.is_live(shard)) {
-                watching.behind.push(Behind { shard, next, place, ahead: false, reader: None });
+                watching.behind.push(Behind::after(shard, place));
+                watching.publish_behind();
                 self.ready.insert(id as u32);
             }
         }

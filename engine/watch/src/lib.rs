@@ -12,6 +12,7 @@ mod change;
 mod error;
 mod event;
 mod event_types;
+mod front;
 mod hub;
 mod intervals;
 mod position;

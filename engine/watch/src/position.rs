@@ -1,5 +1,11 @@
 //! Position of a watch: the last record that the watch has seen on each shard. Its text form is a token that is valid
 //! in other processes and for all copies of the store.
+//!
+//! A position also says how far the watch has *passed* records that did not concern it. A later watch uses that only if
+//! the log has lost the earlier place. So a copy that lacks some of the passed records still accepts the position.
+//!
+//! In a token, each passed place follows the used epochs as two further entries: its epoch, and then its shard and
+//! sequence. Earlier releases ignore such entries.
 
 use slotcask_format::StoreId;
 use slotcask_format::checksum::Seed;
@@ -35,10 +41,13 @@ pub struct Place {
 #[derive(Clone)]
 pub struct Position {
     store: StoreId,
+    /// One place per shard; then, if `has_passed`, one passed place per shard.
     places: Arc<[Place]>,
-    /// Overrides the entry of one shard in `places`. Successive events mostly come from the same shard, so `places` is
-    /// rarely copied.
-    moved: Option<(u8, Place)>,
+    has_passed: bool,
+    /// The shard whose entry in `places` is overridden by `moved_to`. Successive events mostly come from the same shard,
+    /// so `places` is rarely copied.
+    moved: Option<u8>,
+    moved_to: Place,
 }
 
 /// The text is not a position.
@@ -52,7 +61,13 @@ impl Position {
     /// Creates a position from one place per shard.
     #[must_use]
     pub fn new(store: StoreId, places: impl Into<Arc<[Place]>>) -> Self {
-        Self { store, places: places.into(), moved: None }
+        Self {
+            store,
+            places: places.into(),
+            has_passed: false,
+            moved: None,
+            moved_to: Place::default(),
+        }
     }
 
     /// Id of the store, shared by all its copies.
@@ -64,7 +79,7 @@ impl Position {
     /// Number of shards.
     #[must_use]
     pub fn shard_count(&self) -> usize {
-        self.places.len()
+        self.places.len() >> u8::from(self.has_passed)
     }
 
     /// Returns the place on a shard.
@@ -74,27 +89,69 @@ impl Position {
     #[must_use]
     pub fn place(&self, shard: u8) -> Place {
         match self.moved {
-            Some((moved, place)) if moved == shard => place,
-            _ => self.places[usize::from(shard)],
+            Some(moved) if moved == shard => self.moved_to,
+            _ => self.places[..self.shard_count()][usize::from(shard)],
         }
     }
 
     /// Returns a copy of the position in which the place of `shard` is replaced.
     #[must_use]
     pub fn with(&self, shard: u8, place: Place) -> Self {
-        let is_same = self.moved.is_none_or(|(moved, _)| moved == shard);
-        let places = if is_same { self.places.clone() } else { self.places().collect() };
-        Self { store: self.store, places, moved: Some((shard, place)) }
+        let places = match self.moved.is_none_or(|moved| moved == shard) {
+            true => self.places.clone(),
+            false if !self.has_passed => self.places().collect(),
+            false => self.places().chain(self.all_passed()).collect(),
+        };
+        Self { places, moved: Some(shard), moved_to: place, ..*self }
+    }
+
+    /// The place up to which a shard has no further event for the watch.
+    ///
+    /// # Panics
+    /// If the shard does not exist.
+    #[must_use]
+    pub fn passed(&self, shard: u8) -> Place {
+        match self.has_passed && self.moved != Some(shard) {
+            true => self.places[self.shard_count() + usize::from(shard)],
+            false => self.place(shard),
+        }
+    }
+
+    /// Returns a copy that has passed these places too, one per shard.
+    pub(crate) fn passing(&self, places: &[Place]) -> Self {
+        let later = |shard: usize| {
+            let (old, new) = (self.passed(shard as u8), places[shard]);
+            // A later epoch may have cut off records that were passed.
+            let floor =
+                if new.epoch.number > old.epoch.number { self.place(shard as u8) } else { old };
+            if new.sequence > floor.sequence { new } else { old }
+        };
+        let passed = || (0..places.len()).map(later);
+        if passed().eq(self.all_passed()) {
+            return self.clone();
+        }
+        Self {
+            places: self.places().chain(passed()).collect(),
+            has_passed: true,
+            moved: None,
+            ..*self
+        }
     }
 
     fn places(&self) -> impl Iterator<Item = Place> {
-        (0..self.places.len()).map(|shard| self.place(shard as u8))
+        (0..self.shard_count()).map(|shard| self.place(shard as u8))
+    }
+
+    fn all_passed(&self) -> impl Iterator<Item = Place> {
+        (0..self.shard_count()).map(|shard| self.passed(shard as u8))
     }
 }
 
 impl PartialEq for Position {
     fn eq(&self, other: &Self) -> bool {
-        self.store == other.store && self.places().eq(other.places())
+        self.store == other.store
+            && self.places().eq(other.places())
+            && self.all_passed().eq(other.all_passed())
     }
 }
 
@@ -120,6 +177,14 @@ impl fmt::Display for Position {
             put_number(&mut shards, at as u64);
             put_number(&mut shards, place.sequence);
         }
+        for (number, passed) in (0..).zip(self.all_passed()) {
+            if passed != self.place(number as u8) {
+                epochs.extend([
+                    passed.epoch,
+                    EpochMark { number, id: passed.sequence.to_le_bytes() },
+                ]);
+            }
+        }
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&self.store.0);
         put_number(&mut bytes, epochs.len() as u64);
@@ -127,7 +192,7 @@ impl fmt::Display for Position {
             put_number(&mut bytes, u64::from(epoch.number));
             bytes.extend_from_slice(&epoch.id);
         }
-        put_number(&mut bytes, self.places.len() as u64);
+        put_number(&mut bytes, self.shard_count() as u64);
         bytes.extend_from_slice(&shards);
         bytes.extend_from_slice(&check(&self.store, &bytes).to_le_bytes());
         bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -170,12 +235,20 @@ fn read(store: StoreId, rest: &mut &[u8]) -> Option<Position> {
         epochs.push(EpochMark { number, id: take(rest)? });
     }
     let count = take_number(rest).filter(|count| (1..=255).contains(count))?;
+    let mut used = 0;
     let places = (0..count).map(|_| {
-        let epoch = *epochs.get(usize::try_from(take_number(rest)?).ok()?)?;
+        let at = usize::try_from(take_number(rest)?).ok()?;
+        let epoch = *epochs.get(at)?;
+        used = used.max(at + 1);
         Some(Place { epoch, sequence: take_number(rest)? })
     });
     let places: Vec<Place> = places.collect::<Option<_>>()?;
-    Some(Position::new(store, places))
+    let mut passed = places.clone();
+    for [epoch, EpochMark { number, id }] in epochs[used..].as_chunks().0 {
+        *passed.get_mut(*number as usize)? =
+            Place { epoch: *epoch, sequence: u64::from_le_bytes(*id) };
+    }
+    Some(Position::new(store, places).passing(&passed))
 }
 
 fn check(store: &StoreId, bytes: &[u8]) -> u32 {

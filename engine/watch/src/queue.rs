@@ -2,6 +2,7 @@
 //! change.
 
 use crate::event::EventKind;
+use crate::front::Front;
 use crate::position::{Place, Position};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use slotcask_format::mutants;
@@ -11,8 +12,9 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
-/// Messages from receivers to their hub.
+/// Messages between receivers and their hub.
 pub(crate) struct Mailbox {
+    pub front: Front,
     letters: Mutex<Vec<Letter>>,
     /// Wakers of tasks with a new event. They are called without locks held.
     wakers: Mutex<Vec<Waker>>,
@@ -32,8 +34,8 @@ pub(crate) enum Letter {
 }
 
 impl Mailbox {
-    pub(crate) fn new(ring: Box<dyn Fn() + Send + Sync>) -> Self {
-        Self { letters: Mutex::default(), wakers: Mutex::default(), ring }
+    pub(crate) fn new(front: Front, ring: Box<dyn Fn() + Send + Sync>) -> Self {
+        Self { front, letters: Mutex::default(), wakers: Mutex::default(), ring }
     }
 
     pub(crate) fn post(&self, letter: Letter) {
@@ -126,6 +128,8 @@ struct State {
     refused: bool,
     /// The last event is queued.
     ended: bool,
+    /// The shards on which the watcher does not follow the [`Front`], each with the place that it has reached.
+    held: Vec<(u8, Place)>,
 }
 
 /// Result of taking an event.
@@ -182,9 +186,37 @@ impl Queue {
         let mut state = self.state.lock();
         if !state.ended {
             state.ended = true;
+            state.held = (0..=u8::MAX).zip(self.reached(&state)).collect();
             state.items.push_back(Item::notice(Reached::Same, kind));
             self.wake(state);
         }
+    }
+
+    /// Names the shards on which the watcher is behind. The hub calls this before it moves the [`Front`].
+    pub(crate) fn hold(&self, held: Vec<(u8, Place)>) {
+        self.state.lock().held = held;
+    }
+
+    /// For each shard, a place before which all events were queued.
+    fn reached(&self, state: &State) -> Vec<Place> {
+        let mut places = self.mailbox.front.places();
+        state.held.iter().for_each(|(shard, place)| places[usize::from(*shard)] = *place);
+        places
+    }
+
+    /// For each shard, a place before which all changes were taken. Looks at `limit` queued events at most.
+    pub(crate) fn passed(&self, limit: usize) -> Vec<Place> {
+        let state = self.state.lock();
+        let mut places = self.reached(&state);
+        if state.items.len() > limit {
+            places.fill(Place::default());
+        }
+        for item in state.items.iter().take(limit).rev() {
+            if let Reached::Record(shard, next) = item.told.at {
+                places[usize::from(shard)] = Place { sequence: next.sequence - 1, ..next };
+            }
+        }
+        places
     }
 
     fn wake(&self, mut state: MutexGuard<'_, State>) {

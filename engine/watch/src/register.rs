@@ -1,5 +1,6 @@
 //! Start of a watch.
 
+use crate::catch_up::kept_up_to;
 use crate::change::Filter;
 use crate::error::WatchError;
 use crate::event::EventKind;
@@ -115,7 +116,7 @@ impl<S: Source> Hub<S> {
             self.due.insert((self.source.now() + interval, id));
         }
         let routing = ask.only.is_none().then_some(ident.routing);
-        let watcher = Watcher::new(queue.clone(), position, routing);
+        let watcher = Watcher::new(queue.clone(), position, routing, ask.only);
         let watching = Watching {
             table: ask.table,
             filter: Filter { scope: ask.scope, hash, puts: ask.puts, deletes: ask.deletes },
@@ -127,6 +128,7 @@ impl<S: Source> Hub<S> {
             shards_left: if ask.only.is_some() { 1 } else { self.live.len() },
             remembered: Remembered::default(),
         };
+        watching.publish_behind();
         match self.watchers.get_mut(id as usize) {
             Some(place) => *place = Some(watching),
             None => self.watchers.push(Some(watching)),
@@ -160,10 +162,12 @@ impl<S: Source> Hub<S> {
             let next = if mutants::active("watch_begins_late") { next + 1 } else { next };
             places.push(place);
             if next != live.next && ask.only.is_none_or(|only| only == shard) {
-                behind.push(Behind { shard, next, place, ahead, reader: None });
+                let passed = ask.from.as_ref().map_or(place, |from| from.passed(shard));
+                behind.push(Behind { shard, next, place, ahead, passed, reader: None });
             }
         }
-        (Position::new(self.source.ident().store, places), behind)
+        let now = || Position::new(self.source.ident().store, places);
+        (ask.from.clone().unwrap_or_else(now), behind)
     }
 
     /// Checks that a watch can continue from a position.
@@ -179,6 +183,8 @@ impl<S: Source> Hub<S> {
         for shard in shards {
             match self.source.standing(shard, from.place(shard)) {
                 Standing::Kept => {}
+                Standing::Gone if kept_up_to(&self.source, shard, from.passed(shard)).is_some() => {
+                }
                 Standing::Gone => {
                     oldest = oldest.with(shard, self.oldest(shard));
                     gone = true;

@@ -1,7 +1,7 @@
 //! The user's handles of a watch.
 
 use crate::event::{CancelReason, Event, EventKind};
-use crate::position::Position;
+use crate::position::{Place, Position};
 use crate::queue::{Letter, Queue, Reached, Taken};
 use crate::scope::Routing;
 use futures_core::Stream;
@@ -11,6 +11,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+
+/// Number of queued events that [`Receiver::position`] looks at.
+const LOOK_AHEAD: usize = 16;
 
 /// A watch, which ends when it is dropped. It does not keep the store open.
 ///
@@ -27,6 +30,10 @@ pub struct Receiver {
     queue: Arc<Queue>,
     position: Position,
     routing: Option<Routing>,
+    /// The shard of the watched keys, if they all lie on one shard.
+    only: Option<u8>,
+    /// The lap of the hub in which `position` last passed the records of other shards.
+    lap: usize,
     process: Process,
     ended: bool,
 }
@@ -36,9 +43,14 @@ pub struct Receiver {
 pub struct Events(Receiver);
 
 impl Watcher {
-    pub(crate) fn new(queue: Arc<Queue>, position: Position, routing: Option<Routing>) -> Self {
-        let process = Process::this();
-        Self { receiver: Receiver { queue, position, routing, process, ended: false } }
+    pub(crate) fn new(
+        queue: Arc<Queue>,
+        position: Position,
+        routing: Option<Routing>,
+        only: Option<u8>,
+    ) -> Self {
+        let (process, lap) = (Process::this(), queue.mailbox.front.lap());
+        Self { receiver: Receiver { queue, position, routing, only, lap, process, ended: false } }
     }
 
     /// Requests an event of the kind [`EventKind::Progress`], sent once all changes that are durable now have been
@@ -106,10 +118,31 @@ impl Receiver {
         if self.process.is_this() { self.queue.len() } else { 0 }
     }
 
-    /// Position after the last event taken.
+    /// Position after the last event taken. It follows the log while only other keys change, so a watch of the same keys
+    /// can go on from it even after the log has dropped that event.
     #[must_use]
     pub fn position(&self) -> Position {
-        self.position.clone()
+        if self.process.is_this() { self.passing(LOOK_AHEAD) } else { self.position.clone() }
+    }
+
+    fn passing(&self, look_ahead: usize) -> Position {
+        let mut places = self.queue.passed(look_ahead);
+        for (shard, place) in places.iter_mut().enumerate() {
+            if self.only.is_some_and(|only| usize::from(only) != shard) {
+                *place = Place::default();
+            }
+        }
+        self.position.passing(&places)
+    }
+
+    /// Returns whether an event is to carry the passed places. That is needed once per lap: at the end, and in a watch of
+    /// several shards, where each change moves the place of only one.
+    fn is_new_lap(&mut self) -> bool {
+        if !self.ended && (self.only.is_some() || self.position.shard_count() == 1) {
+            return false;
+        }
+        let lap = self.queue.mailbox.front.lap();
+        std::mem::replace(&mut self.lap, lap) != lap
     }
 
     fn take(&mut self, from: impl FnOnce(&Queue) -> Taken) -> Option<Event> {
@@ -136,8 +169,12 @@ impl Receiver {
                     Reached::Record(shard, _) => Some((told.table, shard)),
                     Reached::All(_) | Reached::Same => None,
                 };
-                let event = self.event(told.at, told.kind);
+                let mut event = self.event(told.at, told.kind);
                 self.ended = event.is_last();
+                if (self.ended || origin.is_some()) && self.is_new_lap() {
+                    self.position = self.passing(usize::MAX);
+                    event.position = self.position.clone();
+                }
                 Some(Event { time_ms: told.time_ms, more, origin, ..event })
             }
         }

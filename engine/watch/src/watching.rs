@@ -41,7 +41,16 @@ pub(crate) struct Behind<R> {
     pub place: Place,
     /// The watcher's start position was beyond the end of the shard's log.
     pub ahead: bool,
+    /// The place that the start position had passed.
+    pub passed: Place,
     pub reader: Option<R>,
+}
+
+impl<R> Behind<R> {
+    /// The position of a watcher that goes on after `place`.
+    pub(crate) const fn after(shard: u8, place: Place) -> Self {
+        Self { shard, next: place.sequence + 1, place, ahead: false, passed: place, reader: None }
+    }
 }
 
 /// A batch, or a single record outside a batch, during delivery.
@@ -67,6 +76,11 @@ impl<R> Watching<R> {
     pub(crate) fn is_live(&self, shard: u8) -> bool {
         let is_its = self.only.is_none_or(|only| only == shard);
         is_its && self.behind.iter().all(|behind| behind.shard != shard)
+    }
+
+    /// Tells the receiver on which shards it is behind.
+    pub(crate) fn publish_behind(&self) {
+        self.queue.hold(self.behind.iter().map(|behind| (behind.shard, behind.place)).collect());
     }
 
     /// Delivers a single-key record that the index has matched to this watcher. Returns false if the queue is full.

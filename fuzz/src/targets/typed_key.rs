@@ -1,7 +1,8 @@
-//! Keys of typed maps, and the list of indexes, which consists of such keys.
+//! Keys and values of typed maps, and the list of indexes, which consists of such keys.
 
 use crate::target::Outcome;
-use slotcask::{AsKey, Key};
+use slotcask::{AsKey, AsValue, Key, Serde, Value};
+use std::net::{IpAddr, SocketAddr};
 
 /// A key with every kind of part.
 type Mixed = (String, Option<i16>, (Vec<u8>, char, bool), [u16; 2], f32, String);
@@ -39,4 +40,21 @@ pub fn index_lists() -> Vec<Vec<u8>> {
         list.clone()
     };
     indexes.iter().map(add).collect()
+}
+
+type Peers = Serde<Vec<(String, IpAddr, Option<SocketAddr>)>>;
+
+/// A value that was read can be written. Other bytes go through the search for compact addresses.
+pub fn serde_value(data: &[u8]) -> Outcome {
+    let Ok(value) = Peers::of_value(data) else { return Outcome::Rejected };
+    AsValue::<Peers>::to_value(&value).expect("the value was read");
+    Outcome::Accepted
+}
+
+/// A value in the compact form, and one in the human-readable form.
+pub fn serde_values() -> Vec<Vec<u8>> {
+    vec![
+        b"\x91\x93\xa1a\x81\xa2V4\x94\x7f\0\0\x01\x81\xa2V4\x92\x94\x7f\0\0\x01\x50".to_vec(),
+        b"\x91\x93\xa1a\xa3::1\xc0".to_vec(),
+    ]
 }

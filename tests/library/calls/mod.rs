@@ -34,4 +34,5 @@ mod transaction_costs;
 mod transactions;
 mod unsafe_code;
 mod watch;
+mod watch_quiet;
 mod write_options;

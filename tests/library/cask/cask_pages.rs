@@ -3,9 +3,11 @@
 
 use crate::common::{ROOT, tiny};
 use slotcask::{CaskOptions, CaskTable, Durability, Options, WriteOptions};
-use slotcask_io::sim::{OpFilter, OpKind, env_of};
-use slotcask_io::{SimDisk, SimOptions};
+use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
+use slotcask_io::{Env, SimDisk, SimOptions};
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Reads a page from a position, and returns the position of the next one.
 type Page<'a> = &'a dyn Fn(u64) -> (Vec<Vec<u8>>, u64);
@@ -154,4 +156,31 @@ fn one_ticket_for_all_that_a_shard_accepted() {
     let stats = store.stats().unwrap();
     assert!(stats.shards.iter().all(|shard| shard.durable_sequence == shard.last_sequence));
     assert!(store.accepted(2).is_err());
+}
+
+#[test]
+fn random_keys_do_not_depend_on_the_gaps_between_hashes() {
+    let (store, _disk) = crate::common::store(1, 2);
+    for count in [2, 3, 16, 100] {
+        let table = store.cask(&count.to_string()).unwrap();
+        (0..count).for_each(|key| table.put([key], "").unwrap());
+        let mut draws = vec![0; usize::from(count)];
+        for _ in 0..100 * draws.len() {
+            draws[usize::from(table.random_key().unwrap().unwrap()[0])] += 1;
+        }
+        let least = if count <= 16 { 50 } else { 15 };
+        assert!(draws.iter().all(|drawn| *drawn >= least), "{draws:?}");
+    }
+}
+
+#[test]
+fn a_random_key_is_found_among_expired_ones() {
+    let (clock, (env, _disk)) = (Arc::new(SimClock::new()), crate::common::world(1));
+    let store = tiny(2).open_in(Env { clock: clock.clone(), ..env }, ROOT).unwrap();
+    let (table, ttl) = (store.cask("t").unwrap(), Duration::from_secs(1));
+    (0..100).for_each(|key| table.put_with([key], "", &WriteOptions::new().ttl(ttl)).unwrap());
+    clock.advance(2 * ttl);
+    assert_eq!(table.random_key().unwrap(), None);
+    table.put("live", "").unwrap();
+    (0..50).for_each(|_| assert_eq!(table.random_key().unwrap().unwrap(), b"live"));
 }

@@ -331,6 +331,28 @@ fn a_range_that_one_record_cannot_name_is_deleted_in_parts() {
 }
 
 #[test]
+fn an_atomic_range_that_one_record_cannot_name_is_refused_whole() {
+    let (env, _disk) = crate::common::world(1);
+    let store = tiny(1).atomic_range_deletes(true).open_in(env, ROOT).unwrap();
+    macro_rules! check {
+        ($map:expr, $value:expr, $error:ident) => {
+            let map = $map;
+            map.put_many(&(0..5000_u32).map(|key| (key, $value)).collect::<Vec<_>>()).unwrap();
+            let refused = map.delete_range(..);
+            assert!(matches!(refused, Err(Error::$error { .. })), "{refused:?}");
+            assert_eq!((map.len(), map.delete_range(10..60).unwrap(), map.len()), (5000, 50, 4950));
+        };
+    }
+    check!(store.map::<u32, u8>("fixed").unwrap(), 0_u8, RangeTooLarge);
+    check!(store.map::<u32, String>("cask").unwrap(), "", RangeTooLarge);
+    const VALUE: slotcask::Index<u8, u8> = slotcask::Index::new("value", 1, |value| vec![*value]);
+    let indexed = store.indexed_map::<u32, u8>("indexed", &[&VALUE]).unwrap();
+    indexed.build_indexes().unwrap();
+    check!(&indexed, 0_u8, BatchTooLarge);
+    assert_eq!(indexed.verify_indexes().unwrap(), 4950);
+}
+
+#[test]
 fn typed_maps_have_ranges() {
     let world = World::new(2);
     let store = world.open();

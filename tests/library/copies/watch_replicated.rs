@@ -146,3 +146,33 @@ fn a_follower_learns_expired_keys_of_a_leader_without_watchers() {
     let kind = kinds.find(|kind| !matches!(kind, EventKind::Created | EventKind::Put { .. }));
     assert!(matches!(&kind, Some(EventKind::Expire { key, .. }) if key[..] == *b"key"), "{kind:?}");
 }
+
+#[test]
+fn quiet_watchers_resume_on_a_promoted_copy_that_lacks_only_other_changes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let store = options().open(dir.path().join("leader")).expect("a store");
+    let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
+    let (other, leader) = (store.cask("other").unwrap(), lead(&store));
+    let follower = follow(&dir.path().join("copy"), &leader);
+    let copy = follower.store().expect("a copy");
+    let quiet = [&store, &copy].map(|it| it.open_table("t").unwrap().watch().start().unwrap());
+    let mut busy =
+        [&store, &copy].map(|it| it.open_cask("other").unwrap().watch().start().unwrap());
+    let early = table.watch().start().unwrap().position();
+    let write = |count: u64, busy: &mut [Watcher]| {
+        for number in 0..count {
+            other.put((number % 16).to_le_bytes(), vec![7; 100_000]).unwrap();
+            busy.iter_mut().for_each(|watcher| drop(take(watcher, 1)));
+        }
+    };
+    write(200, &mut busy);
+    leader.stop();
+    write(4, &mut busy[..1]);
+    let table = follower.promote().expect("a store").open_table("t").expect("its table");
+    put(&table, 0..10);
+    assert!(matches!(table.watch().from(early).start(), Err(Error::Compacted { .. })));
+    for watcher in quiet {
+        let mut again = table.watch().from(watcher.position()).start().unwrap();
+        assert!(take(&mut again, 10).into_iter().eq(0..10));
+    }
+}

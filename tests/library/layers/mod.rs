@@ -9,10 +9,17 @@ mod planted;
 mod renames;
 #[path = "../../common/layers/mod.rs"]
 mod shared;
+#[cfg(feature = "serde")]
+#[path = "../../common/layers/values.rs"]
+mod shared_values;
+#[cfg(feature = "serde")]
+mod values;
 mod workers;
 
 pub use shared::until;
 
+#[cfg(feature = "serde")]
+use crate::common::Random;
 use slotcask as db;
 
 fn open() -> (db::Store, tempfile::TempDir) {

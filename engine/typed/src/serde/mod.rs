@@ -1,31 +1,44 @@
 //! Values of types that implement serde's traits.
+//!
+//! Some types, such as IP addresses, have a compact and a human-readable form. Serde buffers the content of tagged and
+//! untagged enums and of flattened structs, and expects the human-readable form there. So a value is stored in the
+//! compact form if that can be read, and in the other form otherwise.
 
-mod options;
+mod addresses;
+mod read;
+mod shape;
+mod write;
 
 use crate::key::Malformed;
 use crate::names::short_name;
 use crate::value::{AsValue, Value};
-use options::Readable;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer, Serialize};
 use std::marker::PhantomData;
 
 /// Values of type `T`, stored as MessagePack with field names: `map::<String, Serde<Session>>`, then
 /// `put("a", &session)`.
 ///
-/// Fields may be reordered. An added field needs `#[serde(default)]`; a removed field is ignored. `Some(None)` and
-/// `Some(())` are refused, because MessagePack writes them as `None`. Values with more than 1023 nested levels of
-/// lists, maps and structs are refused too.
+/// Fields may be reordered. An added field needs `#[serde(default)]`; a removed field is ignored.
+///
+/// Each write decodes its value, and refuses it if that fails or yields other types or fields. Examples are:
+/// - `Some(None)` and `Some(())`, which MessagePack writes as `None`;
+/// - a 128-bit integer inside an internally tagged enum, an untagged enum or a flattened struct;
+/// - a variant of an untagged enum that would be read as an earlier variant;
+/// - a field that is skipped and has no default;
+/// - more than 1023 nested levels of lists, maps and structs.
+///
+/// The check sees only the output of `Serialize`. It cannot tell apart nested untagged variants with the same content, and
+/// it allows a type to skip or normalize its own fields.
 #[derive(Debug)]
 pub struct Serde<T>(PhantomData<fn() -> T>);
 
-/// A value of which nothing is read. Decoding an `Option` of it fails only at the end of the input.
-struct Unread;
+/// The reason why a value cannot be written or read.
+type Reason = serde::de::value::Error;
 
-impl<'de> Deserialize<'de> for Unread {
-    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
-        Ok(Self)
-    }
+#[cold]
+fn reason(text: impl std::fmt::Display) -> Reason {
+    serde::de::Error::custom(text)
 }
 
 impl<T: Serialize + DeserializeOwned> Value for Serde<T> {
@@ -35,20 +48,11 @@ impl<T: Serialize + DeserializeOwned> Value for Serde<T> {
         format!("Serde<{}>", short_name::<T>())
     }
 
-    fn of_value(mut bytes: &[u8]) -> Result<T, Malformed> {
-        // This reader copies no field names, but cannot count the bytes that it leaves.
-        let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
-        if let Ok(value) = T::deserialize(&mut reader)
-            && Option::<Unread>::deserialize(&mut reader).is_err()
-        {
-            return Ok(value);
-        }
-        let value = rmp_serde::from_read(&mut bytes);
-        let value = value.map_err(|error| Malformed::new(short_name::<T>(), error.to_string()))?;
-        match bytes.len() {
-            0 => Ok(value),
-            left => Err(Malformed::new(short_name::<T>(), format!("{left} bytes too many"))),
-        }
+    fn of_value(bytes: &[u8]) -> Result<T, Malformed> {
+        read::decode(bytes).or_else(|error| {
+            addresses::recover(bytes)
+                .ok_or_else(|| Malformed::new(short_name::<T>(), error.to_string()))
+        })
     }
 }
 
@@ -58,7 +62,6 @@ impl<T: Serialize + DeserializeOwned> AsValue<Serde<T>> for T {
     }
 
     fn to_value(&self) -> Result<Vec<u8>, Malformed> {
-        rmp_serde::to_vec_named(&Readable::new(self))
-            .map_err(|error| Malformed::new(short_name::<T>(), error.to_string()))
+        write::encode(self).map_err(|error| Malformed::new(short_name::<T>(), error.to_string()))
     }
 }

@@ -21,6 +21,12 @@ pub struct Client {
     pub watcher: Option<Watcher>,
     /// Next sequence to be reported, by shard.
     next: Vec<u64>,
+    /// First sequence after the start of the first watch, by shard.
+    first: Vec<u64>,
+    /// Number of restarts before the first watch.
+    restarts: usize,
+    /// The first position that passed a change. It is reported last, because a lost event causes it too.
+    passed: Checked,
     position: Position,
     pub told: u64,
     pub compacted: u64,
@@ -36,11 +42,15 @@ impl Client {
             ask.only = Some(store.shard_of(key));
         }
         let watcher = hub.watch(ask.clone()).map_err(|error| error.to_string())?;
-        let next = store.0.lock().logs.iter().map(|log| log.entries.len() as u64 + 1).collect();
+        let next: Vec<u64> =
+            store.0.lock().logs.iter().map(|log| log.entries.len() as u64 + 1).collect();
         let position = watcher.position();
         Ok(Self {
             ask,
             watcher: Some(watcher),
+            first: next.clone(),
+            passed: Ok(()),
+            restarts: store.0.lock().cuts.len(),
             next,
             position,
             told: 0,
@@ -61,6 +71,9 @@ impl Client {
     /// Starts a new watch from the last position, after converting it to text and back.
     pub fn resume(&mut self, hub: &mut Hub<Store>, store: &Store) -> Checked {
         self.watcher = None;
+        for cuts in &store.0.lock().cuts[self.restarts..] {
+            self.first.iter_mut().zip(cuts).for_each(|(first, cut)| *first = (*first).min(cut + 1));
+        }
         let mut from: Position = self.position.to_string().parse().map_err(|_| "a bad token")?;
         ensure!(from == self.position, "a token is another position");
         for _ in 0..3 {
@@ -125,6 +138,26 @@ impl Client {
                 count += u64::from(next.more);
             }
         }
+        if let (Some(watcher), Ok(())) = (&self.watcher, &self.passed) {
+            self.passed = self
+                .check_passed(store, &self.position)
+                .and(self.check_passed(store, &watcher.position()));
+        }
+        Ok(())
+    }
+
+    fn check_passed(&self, store: &Store, position: &Position) -> Checked {
+        for shard in self.shards() {
+            // A place says nothing about the records that later epochs wrote after a cut.
+            let (passed, world) = (position.passed(shard), store.0.lock());
+            let cuts = world.cuts.iter().skip(passed.epoch.number as usize);
+            let last = cuts.map(|cuts| cuts[usize::from(shard)]).fold(passed.sequence, u64::min);
+            drop(world);
+            let missing = self.expected(store, shard, last);
+            // A resumed watch may report writes from before the first start, but need not.
+            let missing = missing.filter(|(at, _)| *at >= self.first[usize::from(shard)]);
+            ensure!(missing.is_none(), "a position passes {missing:?}");
+        }
         Ok(())
     }
 
@@ -135,7 +168,7 @@ impl Client {
             EventKind::Progress => {
                 for shard in self.shards() {
                     let reached = event.position.place(shard).sequence;
-                    let missing = self.expected(store, shard, reached);
+                    let missing = self.required(store, shard, reached);
                     ensure!(missing.is_none(), "progress to {reached} passes {missing:?}");
                     let next = &mut self.next[usize::from(shard)];
                     *next = (*next).max(reached + 1);
@@ -158,7 +191,8 @@ impl Client {
         ensure!(moved.len() == 1, "an event of shards {moved:?}");
         let (shard, at) = (moved[0], usize::from(moved[0]));
         let sequence = event.position.place(shard).sequence;
-        let Some((expected, entry)) = self.expected(store, shard, u64::MAX) else {
+        let next = self.expected(store, shard, sequence).filter(|(next, _)| *next == sequence);
+        let Some((expected, entry)) = next.or_else(|| self.required(store, shard, u64::MAX)) else {
             return Err(format!("{event:?} was not to be told"));
         };
         ensure!(expected == sequence, "shard {shard}: {sequence} was told instead of {expected}");
@@ -210,9 +244,19 @@ impl Client {
 
     /// The next record of a shard up to `last` that this client asked for.
     fn expected(&self, store: &Store, shard: u8, last: u64) -> Option<(u64, Entry)> {
+        self.wanted(store, shard, self.next[usize::from(shard)], last)
+    }
+
+    /// As `expected`, without the writes from before the first start once the log has dropped the first of them.
+    fn required(&self, store: &Store, shard: u8, last: u64) -> Option<(u64, Entry)> {
+        let (next, first) = (self.next[usize::from(shard)], self.first[usize::from(shard)]);
+        let is_gone = next < store.0.lock().logs[usize::from(shard)].oldest;
+        self.wanted(store, shard, if is_gone { next.max(first) } else { next }, last)
+    }
+
+    fn wanted(&self, store: &Store, shard: u8, next: u64, last: u64) -> Option<(u64, Entry)> {
         let world = store.0.lock();
         let log = &world.logs[usize::from(shard)];
-        let next = self.next[usize::from(shard)];
         let last = last.min(log.entries.len() as u64);
         (next..=last).find_map(|sequence| {
             let entry = &log.entries[sequence as usize - 1];
@@ -239,10 +283,10 @@ impl Client {
     pub fn complete(&self, store: &Store) -> Checked {
         for shard in self.shards() {
             let durable = store.0.lock().logs[usize::from(shard)].durable;
-            let missing = self.expected(store, shard, durable);
+            let missing = self.required(store, shard, durable);
             ensure!(missing.is_none(), "shard {shard}: {missing:?} was never told");
         }
-        Ok(())
+        self.passed.clone()
     }
 }
 

@@ -99,6 +99,12 @@ impl Backing for ClusterTable {
         &self.link.member.pool
     }
 
+    fn has_atomic_range_deletes(&self) -> bool {
+        slotcask::driven::has_atomic_range_deletes(
+            &self.link.member.node.handler().machine().store(),
+        )
+    }
+
     fn random(&self) -> u64 {
         self.link.random()
     }

@@ -141,6 +141,10 @@ impl Rows for ClusterTable {
         self.len() == 0
     }
 
+    fn unstorable(&self, error: Malformed) -> Error {
+        self.refused(error)
+    }
+
     fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {
         self.via_transactions().put(key, value, options)
     }
@@ -193,7 +197,11 @@ impl Rows for ClusterTable {
             Ok(count)
         });
         match at_once {
-            Err(Error::TooLarge { .. }) => self.delete_in_parts(span),
+            Err(Error::TooLarge { .. })
+                if !slotcask::backing::Backing::has_atomic_range_deletes(self) =>
+            {
+                self.delete_in_parts(span)
+            }
             removed => removed,
         }
     }

@@ -311,6 +311,10 @@ impl BackendTable<Backend> for ClusterTable {
             .into()
     }
 
+    fn refused(&self, error: Malformed) -> Error {
+        slotcask::backing::unstorable(self.name(), error).into()
+    }
+
     fn staged(&self, backend: &Backend, key: &[u8]) -> Option<Option<Vec<u8>>> {
         Some(backend.writes.get(self.name(), key)?.map(|put| put.bytes.to_vec()))
     }

@@ -4,9 +4,12 @@ mod dropped;
 mod failures;
 #[path = "../../../../../tests/common/layers/mod.rs"]
 mod shared;
+#[path = "../../../../../tests/common/layers/values.rs"]
+mod shared_values;
 mod tables;
 
 use super::trio::{PATIENCE, addresses, options};
+use crate::common::random::Random;
 use slotcask_raft::as_store as db;
 
 /// A cluster of one member.

@@ -105,6 +105,37 @@ fn a_range_beyond_a_transaction_is_deleted_in_parts() {
 }
 
 #[test]
+fn an_atomic_range_beyond_a_transaction_is_refused_whole() {
+    let (dir, own) = (tempfile::tempdir().unwrap(), addresses(1));
+    let atomic = slotcask::Options::new().log_size(8 << 20).atomic_range_deletes(true);
+    let member = Cluster::open(dir.path(), &options(&own, &own[0]).store(atomic)).unwrap();
+    member.wait_ready(PATIENCE).unwrap();
+    let (map, long) = (member.map::<(u32, String), ()>("map").unwrap(), "x".repeat(2000));
+    for first in (0..1000_u32).step_by(50) {
+        map.put_many(&(first..first + 50).map(|n| ((n, &long), ())).collect::<Vec<_>>()).unwrap();
+    }
+    let refused = map.delete_range(..);
+    assert!(matches!(refused, Err(Error::TooLarge { .. })), "{refused:?}");
+    assert_eq!((map.delete_range((990, "")..).unwrap(), map.len()), (10, 990));
+}
+
+#[test]
+fn a_quiet_watch_resumes_after_a_purge() {
+    let (member, _dir) = open();
+    let (map, other) = (member.map::<u8, u8>("map").unwrap(), member.cask("other").unwrap());
+    let mut changes = map.watch().start().unwrap();
+    let early = changes.position();
+    super::shared::until("a purge", || {
+        settled(|| other.put(&vec![0], &vec![7; 100_000])).unwrap();
+        assert!(changes.recv_timeout(Duration::ZERO).is_none());
+        map.watch().from(early).start().unwrap().recv_timeout(Duration::ZERO).is_some()
+    });
+    map.put(&1, &1).unwrap();
+    let next = map.watch().from(changes.position()).start().unwrap().recv_timeout(PATIENCE);
+    assert!(matches!(next, Some(Ok(slotcask::MapChange::Put { key: 1, .. }))), "{next:?}");
+}
+
+#[test]
 fn a_put_that_began_before_the_first_rename_meets_the_new_types() {
     let (member, _dir) = open();
     let (old, mut is_renamed) = (member.map::<u32, u32>("live").unwrap(), false);

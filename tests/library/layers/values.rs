@@ -1,0 +1,85 @@
+//! Serde values: bulk loads, values of earlier releases, and types that change a value on purpose.
+
+use super::open;
+use super::shared_values::{Internal, Node, accepted, check, recode};
+use serde::{Deserialize, Deserializer, Serialize};
+use slotcask::{AsValue, Serde, Value};
+use std::borrow::Cow;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+#[test]
+fn a_load_stores_a_value_whole_or_not_at_all() {
+    let (store, _dir) = open();
+    check(20, |key, value| {
+        let loaded = store.load_map::<u64, Serde<Node>>(&key.to_string(), [(key, value.clone())]);
+        accepted(loaded).map(|map| map.get(&key).unwrap().unwrap())
+    });
+}
+
+#[test]
+fn variants_count_as_levels_inside_a_tagged_enum() {
+    let run = || {
+        for (levels, is_stored) in [(500, true), (600, false)] {
+            let node = (0..levels).fold(Node::Empty, |node, _| Node::List(vec![node]));
+            let value = Internal::Struct { node };
+            assert!(recode(&value) == is_stored.then_some(value));
+        }
+    };
+    std::thread::Builder::new().stack_size(64 << 20).spawn(run).unwrap().join().unwrap();
+}
+
+#[test]
+fn compact_addresses_in_tagged_enums_are_read() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "t")]
+    enum Event {
+        A { ip: IpAddr, n: [u8; 4] },
+        B { ip: Ipv4Addr, to: SocketAddr },
+    }
+    let read = |bytes: &[u8]| Serde::<Event>::of_value(bytes).unwrap();
+    let ip = Ipv4Addr::LOCALHOST;
+    assert_eq!(
+        read(b"\x83\xa1t\xa1A\xa2ip\x81\xa2V4\x94\x7f\0\0\x01\xa1n\x94\x01\x02\x03\x04"),
+        Event::A { ip: ip.into(), n: [1, 2, 3, 4] }
+    );
+    assert_eq!(
+        read(b"\x83\xa1t\xa1B\xa2ip\x94\x7f\0\0\x01\xa2to\x81\xa2V4\x92\x94\x7f\0\0\x01\x50"),
+        Event::B { ip, to: (ip, 80).into() }
+    );
+    let compact = AsValue::<Serde<Ipv4Addr>>::to_value(&ip).unwrap();
+    assert_eq!(compact, b"\x94\x7f\0\0\x01", "a readable value keeps its bytes");
+    assert!(Serde::<String>::of_value(&compact).is_err());
+}
+
+#[test]
+fn an_untagged_variant_that_an_earlier_one_hides_is_refused() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Id {
+        User(u64),
+        Group(u64),
+    }
+    assert_eq!((recode(&Id::User(1)), recode(&Id::Group(1))), (Some(Id::User(1)), None));
+    assert_eq!(recode(&Cow::Borrowed("text")).unwrap(), "text");
+}
+
+#[test]
+fn a_type_may_skip_and_tidy_its_own_fields() {
+    fn distinct<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+        let mut all = Vec::deserialize(from)?;
+        all.dedup();
+        Ok(all)
+    }
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Row {
+        #[serde(skip)]
+        cache: u8,
+        #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+        peer: Option<IpAddr>,
+        #[serde(deserialize_with = "distinct")]
+        tags: Vec<u8>,
+    }
+    let row = Row { cache: 1, peer: Some([1; 4].into()), tags: vec![3, 3] };
+    assert_eq!(recode(&row), Some(Row { tags: vec![3], ..Row::default() }));
+    assert!(recode(&f64::NAN).unwrap().is_nan());
+}
