@@ -404,6 +404,7 @@ pub const TARGETS: &[Target] = &[
         layout: None,
     },
     listed!("archive_text", archive::text),
+    listed!("s3_listing", archive::listing),
     listed!("write_set", cluster::write_set),
     listed!("etcd_rows", etcd::rows),
     listed!("etcd_snapshot", etcd::snapshot),

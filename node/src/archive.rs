@@ -2,8 +2,8 @@
 
 use crate::errors::{Exit, Failure};
 use crate::keys;
+use slotcask::archive::parts::backend::check_local;
 use slotcask::archive::{Archive, ArchiveOptions, Error, Time};
-use slotcask_foreign::url;
 use slotcask_format::file_name::SUPERBLOCK;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -36,9 +36,9 @@ impl ArchiveKeyArgs {
     }
 }
 
-/// Returns whether `path` is a URL. An earlier release may have made a local directory with such a name.
+/// Returns whether `path` is meant as a URL. An earlier release may have made a local directory with such a name.
 pub fn is_url(path: &Path) -> bool {
-    (url::describe(path).is_some() || path.starts_with("s3:")) && !path.exists()
+    check_local(path).is_err()
 }
 
 /// Returns whether `path` names an archive, as opposed to a backup in a directory.

@@ -1,17 +1,23 @@
 //! Where the objects of an archive lie.
 
 mod directory;
-#[cfg(feature = "s3")]
-mod http;
 mod paths;
 #[cfg(feature = "s3")]
 mod s3;
+mod spelling;
 
 pub use directory::Directory;
 pub use paths::lies_inside;
+// For its fuzz target.
+#[cfg(feature = "s3")]
+#[doc(hidden)]
+pub use s3::check_listing;
+pub use spelling::check_local;
 
 use crate::error::{Error, Result};
+use parking_lot::Mutex;
 use slotcask_io::{Env, OsOptions};
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
@@ -38,7 +44,8 @@ pub trait Backend: Send + Sync + Debug {
     /// Stores objects durably. Returns one result for each.
     fn put(&self, objects: &[(&str, &[u8])]) -> Vec<Result<()>>;
 
-    /// Reads objects. Returns one result for each; `None` if it does not exist.
+    /// Reads objects. Returns one result for each; `None` if it does not exist. [`Error::Damaged`] concerns only its
+    /// object, such as one in a cold storage class.
     fn get(&self, names: &[&str]) -> Vec<Result<Option<Vec<u8>>>>;
 
     /// Returns the objects and directories in `dir`, in any order. The root is "". A missing directory is empty.
@@ -81,9 +88,6 @@ pub fn open(url: &Path, settings: &[(String, String)]) -> Result<Arc<dyn Backend
         None if text.is_empty() => {
             return refuse("the URL of the archive is empty".to_owned(), FORMS);
         }
-        None if (url.starts_with("s3:") || url.starts_with("file:")) && !url.exists() => {
-            return refuse("a URL has two slashes after its colon".to_owned(), FORMS);
-        }
         None => url,
         Some(("file", path)) if path.starts_with('/') => Path::new(path),
         #[cfg(feature = "s3")]
@@ -98,9 +102,18 @@ pub fn open(url: &Path, settings: &[(String, String)]) -> Result<Arc<dyn Backend
             return refuse(format!("{scheme}://.. is no URL of an archive"), FORMS);
         }
     };
+    check_local(path)?;
     // Objects have any length and are written once, so the page cache serves them best.
     let env = Env::system(OsOptions { direct: false, uring: false });
     Ok(Arc::new(Directory::new(env, path)?))
+}
+
+/// Logs a warning about a setting, unless this process has logged it. Programs open an archive many times.
+fn warn_once(text: String) {
+    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if LOGGED.lock().insert(text.clone()) {
+        tracing::warn!("{text}");
+    }
 }
 
 const FORMS: &str = "give a directory, file:///path or s3://bucket/prefix. AWS_ENDPOINT_URL names another service with the API of S3";

@@ -1,17 +1,26 @@
 //! An archive in S3, through `object_store`. Requests run on a runtime of their own, so callers may be inside another.
 
-use crate::backend::http::WithoutRedirects;
-use crate::backend::{Backend, Entry};
+mod answers;
+mod http;
+mod setup;
+mod tokens;
+mod trust;
+mod variables;
+
+pub use answers::check_listing;
+
+use crate::backend::spelling::odd_part;
+use crate::backend::{Backend, Entry, warn_once};
 use crate::envelope::{OBJECT_SIZE_MAX, check_room};
 use crate::error::{Error, Result};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::AmazonS3;
 use object_store::path::Path;
-use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, RetryConfig};
-use std::collections::BTreeMap;
+use object_store::{ObjectStore, ObjectStoreExt, PutPayload};
 use std::fmt;
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -22,23 +31,24 @@ const CALL_TIME: Duration = Duration::from_secs(15 * 60);
 /// Maximum characters of a service's answer in a message.
 const ANSWER_LEN_MAX: usize = 600;
 
-/// Variables that give the client a way to credentials, if all of one row are set.
-const CREDENTIALS: [&[&str]; 5] = [
-    &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
-    &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
-    &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
-    &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
-    &["AWS_METADATA_ENDPOINT"],
-];
-
 /// Variables that make the client use a proxy.
-const PROXIES: [&str; 6] =
-    ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy"];
+const PROXIES: [&str; 7] = [
+    "AWS_PROXY_URL",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "http_proxy",
+    "https_proxy",
+    "all_proxy",
+];
 
 pub(super) struct S3 {
     url: String,
     prefix: Path,
     client: AmazonS3,
+    /// The client whose puts have a checksum. Object Lock requires one, and some services refuse it.
+    summing: AmazonS3,
+    needs_checksum: Arc<AtomicBool>,
     runtime: Handle,
     /// Its drop ends the thread of the runtime.
     _stop: oneshot::Sender<()>,
@@ -46,95 +56,6 @@ pub(super) struct S3 {
 
 fn refusal(reason: impl Into<String>, advice: &'static str) -> Error {
     Error::Options { reason: reason.into(), advice }
-}
-
-/// Returns the variables of the process that configure S3, with `settings` in the place of those of the same name.
-fn variables(settings: &[(String, String)]) -> BTreeMap<String, String> {
-    let own = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let mut all: BTreeMap<_, _> = own.filter(|(name, _)| name.starts_with("AWS_")).collect();
-    // The variable for S3 alone would take precedence over an endpoint in the settings.
-    if settings.iter().any(|(name, _)| name.starts_with("AWS_ENDPOINT")) {
-        all.retain(|name, _| !name.starts_with("AWS_ENDPOINT"));
-    }
-    all.extend(settings.iter().cloned());
-    all.retain(|_, value| !value.is_empty());
-    all
-}
-
-fn client(bucket: &str, mut variables: BTreeMap<String, String>) -> Result<AmazonS3> {
-    let asks_instance = variables.get("AWS_EC2_METADATA_DISABLED").is_some_and(|it| it == "false");
-    let has_all = |names: &&[&str]| names.iter().all(|name| variables.contains_key(*name));
-    // Without keys, the client would wait for the metadata service of EC2, on machines that have none too.
-    if !asks_instance && !CREDENTIALS.iter().any(has_all) {
-        return Err(refusal(
-            "there are no credentials for S3",
-            "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_EC2_METADATA_DISABLED=false for the role of an EC2 instance",
-        ));
-    }
-    let has_keys = has_all(&CREDENTIALS[0]);
-    let (mut has_plain, mut has_tls) = (false, false);
-    for (name, value) in &mut variables {
-        // The client panics if it cannot put a value into a request.
-        if name.starts_with("AWS_ENDPOINT") {
-            let advice = "give it as https://HOST or http://HOST:PORT, without a user or password";
-            *value = endpoint(value)
-                .ok_or_else(|| refusal(format!("{name} is no URL of a service"), advice))?;
-            has_plain |= value.starts_with("http:");
-            has_tls |= value.starts_with("https:");
-        } else if name.ends_with("REGION") && !is_name(value) {
-            return Err(refusal(
-                format!("{name} is no name of a region"),
-                "give a name such as eu-west-1",
-            ));
-        } else if value.contains(|it: char| it.is_control()) && !name.ends_with("CERTIFICATE") {
-            return Err(refusal(
-                format!("{name} has a line break or another control character"),
-                "remove it",
-            ));
-        }
-    }
-    variables.entry("AWS_ALLOW_HTTP".to_owned()).or_insert(has_plain.to_string());
-    // On a machine without root certificates, the client would otherwise fail even if it needs none.
-    let needs_none = has_keys && has_plain && !has_tls;
-    variables.entry("AWS_DISABLE_SYSTEM_CERTIFICATES".to_owned()).or_insert(needs_none.to_string());
-    // Eight objects of 8 MiB share the line, and the client's own limit is 30 s.
-    variables.entry("AWS_TIMEOUT".to_owned()).or_insert("120s".to_owned());
-    let mut builder = AmazonS3Builder::new().with_http_connector(WithoutRedirects);
-    for (name, value) in variables {
-        if let Ok(key) = name.to_ascii_lowercase().parse() {
-            builder = builder.with_config(key, value);
-        }
-    }
-    // Callers repeat requests too, and report the outage meanwhile.
-    let backoff = BackoffConfig::default();
-    let retry = RetryConfig { backoff, max_retries: 2, retry_timeout: Duration::from_secs(10) };
-    // Fails only if the program has installed a provider already.
-    #[expect(
-        deprecated,
-        reason = "providers with post-quantum key exchange do not build with cargo alone"
-    )]
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let built = builder.with_bucket_name(bucket).with_retry(retry).build();
-    built.map_err(|error| {
-        let reason = format!("S3 cannot be used: {}", answer(&error));
-        match reason.contains("No CA certificates") {
-            true => refusal(reason, "install the package ca-certificates, or set SSL_CERT_FILE"),
-            false => refusal(reason, "check the AWS_ variables"),
-        }
-    })
-}
-
-/// Returns the URL of a service in its normal form, or `None` if `text` is none.
-fn endpoint(text: &str) -> Option<String> {
-    let url = reqwest::Url::parse(text).ok()?;
-    let has_more =
-        !url.username().is_empty() || url.password().or(url.query()).or(url.fragment()).is_some();
-    let is_valid = ["http", "https"].contains(&url.scheme())
-        && !has_more
-        && url.domain().is_none_or(is_name)
-        && text.bytes().all(|it| it.is_ascii_graphic());
-    is_valid.then(|| url.as_str().trim_end_matches('/').to_owned())
 }
 
 /// Starts a runtime on a thread that ends when the sender is dropped. A runtime with workers of its own would panic if
@@ -181,6 +102,31 @@ fn answer(error: &dyn std::error::Error) -> String {
         .collect()
 }
 
+fn asks_for_checksum(error: &object_store::Error) -> bool {
+    let text = answer(error).to_ascii_lowercase();
+    ["checksum", "md5", "object lock"].iter().any(|word| text.contains(word))
+}
+
+fn has_code(error: &object_store::Error, code: &str) -> bool {
+    error.to_string().contains(&format!("<Code>{code}<"))
+}
+
+/// Returns `error`, unless it means that there is no such object. A proxy that has lost its service answers 404 too.
+async fn check_absent(
+    client: &AmazonS3,
+    path: &Path,
+    error: object_store::Error,
+) -> object_store::Result<()> {
+    if !matches!(error, object_store::Error::NotFound { .. }) {
+        return Err(error);
+    }
+    if has_code(&error, "NoSuchKey") {
+        return Ok(());
+    }
+    let listed = client.list_with_delimiter(path.parent().as_ref()).await?;
+    if listed.objects.iter().any(|it| it.location == *path) { Err(error) } else { Ok(()) }
+}
+
 impl S3 {
     /// Opens `s3://{rest}`.
     pub(super) fn open(rest: &str, settings: &[(String, String)]) -> Result<Self> {
@@ -194,12 +140,15 @@ impl S3 {
                 "leave out empty parts, `.`, `..`, `?` and `#`. Credentials and the endpoint belong in AWS_ variables",
             )
         })?;
-        let client = client(bucket, variables(settings))?;
+        if let Some(fault) = rest.split('/').find_map(odd_part) {
+            warn_once(format!("the URL in S3 {fault}; a restore needs the same spelling"));
+        }
+        let [client, summing] = setup::clients(bucket, settings)?;
         let (runtime, _stop) = start_runtime().map_err(|error| {
             refusal(format!("no thread for S3: {error}"), "raise the limit of threads")
         })?;
         let url = format!("s3://{}", rest.trim_end_matches('/'));
-        Ok(Self { url, prefix, client, runtime, _stop })
+        Ok(Self { url, prefix, client, summing, needs_checksum: Arc::default(), runtime, _stop })
     }
 
     fn path(&self, name: &str) -> Path {
@@ -210,13 +159,21 @@ impl S3 {
         let has = |words: &[&str]| words.iter().any(|word| reason.contains(word));
         let advice = if has(&["NoSuchBucket"]) {
             "create the bucket, or correct the URL"
+        } else if has(&["invalid peer certificate"]) {
+            "check the names and dates in the certificate of the service, and that AWS_CA_BUNDLE or SSL_CERT_FILE has it or its authority"
+        } else if has(&["_TOKEN_FILE", "token file"]) {
+            "check the file with the token of the role"
+        } else if has(&["ListObjectsV2", "web page"]) {
+            "check that AWS_ENDPOINT_URL names a service with ListObjectsV2, and any proxy in front of it"
         } else if has(&["AccessDenied", "InvalidAccessKeyId", "Signature", "Token", "Forbidden"]) {
             "check the credentials, and that they may put, get, list and delete objects there"
         } else if has(&["SlowDown"]) {
             "the service limits the requests: wait, or raise the interval of the archive"
         } else if PROXIES.iter().any(|name| std::env::var_os(name).is_some_and(|it| !it.is_empty()))
         {
-            "check that the service runs, AWS_ENDPOINT_URL and AWS_REGION, and the proxy in HTTP_PROXY, HTTPS_PROXY or ALL_PROXY"
+            "check that the service runs, AWS_ENDPOINT_URL and AWS_REGION, and the proxy in AWS_PROXY_URL, HTTP_PROXY, HTTPS_PROXY or ALL_PROXY"
+        } else if has(&["timed out"]) {
+            "check that the service runs, and AWS_ENDPOINT_URL. On a slow link, raise AWS_TIMEOUT"
         } else {
             "check that the service runs, and AWS_ENDPOINT_URL and AWS_REGION"
         };
@@ -252,8 +209,20 @@ impl Backend for S3 {
 
     fn put(&self, objects: &[(&str, &[u8])]) -> Vec<Result<()>> {
         let put = |(name, bytes): &(&str, &[u8])| {
-            let (client, path, bytes) = (self.client.clone(), self.path(name), bytes.to_vec());
-            async move { client.put(&path, bytes.into()).await.map(drop) }
+            let (path, bytes) = (self.path(name), PutPayload::from(bytes.to_vec()));
+            let (client, summing) = (self.client.clone(), self.summing.clone());
+            let needs_checksum = Arc::clone(&self.needs_checksum);
+            async move {
+                if !needs_checksum.load(Ordering::Relaxed) {
+                    match client.put(&path, bytes.clone()).await {
+                        Err(error) if asks_for_checksum(&error) => {}
+                        result => return result.map(drop),
+                    }
+                }
+                summing.put(&path, bytes).await?;
+                needs_checksum.store(true, Ordering::Relaxed);
+                Ok(())
+            }
         };
         self.run("write to", objects.iter().map(put).collect())
     }
@@ -261,10 +230,18 @@ impl Backend for S3 {
     fn get(&self, names: &[&str]) -> Vec<Result<Option<Vec<u8>>>> {
         let get = |name: &&str| {
             let (client, path) = (self.client.clone(), self.path(name));
+            let object = format!("{}/{name}", self.url);
             async move {
                 let found = match client.get(&path).await {
-                    Err(object_store::Error::NotFound { .. }) => return Ok(Ok(None)),
-                    found => found?,
+                    Err(error) if has_code(&error, "InvalidObjectState") => {
+                        let reason = "InvalidObjectState: retrieve it from its cold storage class"
+                            .to_owned();
+                        return Ok(Err(Error::Damaged { object, reason, before: None }));
+                    }
+                    Err(error) => {
+                        return check_absent(&client, &path, error).await.map(|()| Ok(None));
+                    }
+                    Ok(found) => found,
                 };
                 // The caller finds that an empty object is damaged.
                 if found.meta.size > OBJECT_SIZE_MAX {
@@ -295,12 +272,13 @@ impl Backend for S3 {
     }
 
     fn delete(&self, names: &[&str]) -> Result<()> {
-        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
-        let mut deleted = self.client.delete_stream(stream::iter(paths).boxed());
+        let paths: Vec<_> = names.iter().map(|name| self.path(name)).collect();
+        let client = self.client.clone();
+        let mut deleted = client.delete_stream(stream::iter(paths.clone()).map(Ok).boxed());
         let delete = async move {
-            while let Some(result) = deleted.next().await {
-                if !matches!(result, Err(object_store::Error::NotFound { .. })) {
-                    result?;
+            for path in paths {
+                if let Some(Err(error)) = deleted.next().await {
+                    check_absent(&client, &path, error).await?;
                 }
             }
             Ok(())
@@ -313,25 +291,5 @@ impl fmt::Debug for S3 {
     /// Omits the client, which holds the credentials.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("S3").field("url", &self.url).finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::endpoint;
-
-    #[test]
-    fn endpoints_are_normalised_or_refused() {
-        for (text, normal) in [
-            ("http:127.0.0.1:1", "http://127.0.0.1:1"),
-            ("HTTP:/127.0.0.1:1/", "http://127.0.0.1:1"),
-            ("https://[::1]:1/<a>", "https://[::1]:1/%3Ca%3E"),
-        ] {
-            assert_eq!(endpoint(text).as_deref(), Some(normal));
-        }
-        for text in ["127.0.0.1:1", "http://h/#/browser", "http://u@h", "http://h?q", "http://{h}"]
-        {
-            assert_eq!(endpoint(text), None, "{text}");
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! The objects of archives, and the texts of their times, lines and nodes.
 
-use slotcask::archive::parts::fuzzing;
+use slotcask::archive::parts::{backend, fuzzing};
 use slotcask::archive::{LineId, NodeId, Time};
 use slotcask_format::superblock::Superblock;
 
@@ -8,6 +8,13 @@ use slotcask_format::superblock::Superblock;
 pub fn seeds() -> Vec<Vec<u8>> {
     let superblock = Superblock::decode(include_bytes!("../../golden/format/superblock_v1.bin"));
     fuzzing::samples(superblock.expect("the golden file is valid"))
+}
+
+/// A page of a listing in S3. The token of its request can only add a reason to refuse it.
+pub fn listing(data: &[u8]) -> bool {
+    let is_accepted = backend::check_listing(data, None).is_ok();
+    assert!(is_accepted || backend::check_listing(data, Some("next")).is_err());
+    is_accepted
 }
 
 /// What is accepted must mean the same when it is printed and read again.

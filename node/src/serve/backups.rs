@@ -90,7 +90,11 @@ impl Backups {
             Path::new(name).strip_prefix(dir).ok().and_then(Path::to_str).filter(|_| is_url(dir))
         };
         let name = name.map(|name| inside(name).unwrap_or(name));
-        if let Some(what) = name.and_then(|name| url::describe(Path::new(name))) {
+        if let Some(name) = name.map(Path::new)
+            && let Some(what) = url::describe(name).or_else(|| {
+                is_url(name).then(|| "the name resembles a URL or a variable".to_owned())
+            })
+        {
             return Err(format!("ERR {what}: give a name or URL below {OUTSIDE_BACKUPS}"));
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

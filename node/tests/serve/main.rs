@@ -63,6 +63,7 @@ mod replies;
 mod resting_copy;
 mod role_change;
 mod rounds;
+mod s3;
 mod sandbox;
 mod scanning;
 mod scripts;

@@ -36,6 +36,8 @@ enum Search {
 pub(crate) struct Subscription {
     service: Arc<Service>,
     permit: Permit,
+    /// The stream has or had a watcher, so its login was valid.
+    was_admitted: bool,
     stream: u64,
     bell: Arc<Notify>,
     watchers: Watchers,
@@ -67,6 +69,7 @@ impl Subscription {
         Self {
             service: Arc::clone(service),
             permit,
+            was_admitted: false,
             stream,
             bell,
             watchers: Watchers::default(),
@@ -120,6 +123,7 @@ impl Subscription {
                 return;
             }
         };
+        self.was_admitted = true;
         let state = &hub.watch(self.stream, id, span).state;
         self.notices.push_back(WatchResponse { created: true, ..notice(id, state.revision) });
         match request.start_revision {
@@ -146,6 +150,23 @@ impl Subscription {
         self.service.hub.unwatch(self.stream, id);
         self.watchers.end(id);
         self.notices.push_back(WatchResponse { canceled: true, compact_revision, ..notice(id, 0) });
+    }
+
+    /// Fails if the client's login was valid before, and is not in `published`. Clients give up a cancelled
+    /// watcher, but after `Unavailable` they log in again and resume. A stream that begins without a valid login gets
+    /// refusals instead, so its client does not reconnect for ever.
+    pub fn check_login(&self, published: &Published) -> Result<(), Status> {
+        match self.permit.check(published, |_| Ok(())) {
+            Err(error @ Error::Auth(AuthError::InvalidToken | AuthError::UserEmpty))
+                if self.was_admitted =>
+            {
+                Err(Status::unavailable(format!(
+                    "slotcask: log in again: {}",
+                    status(error).message()
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Ends the watchers whose keys the client may not read in `published`.
@@ -183,6 +204,7 @@ impl Subscription {
         if published.state.auth_stamp() != self.seen.state.auth_stamp()
             || self.permit.is_barred(&published.state)
         {
+            self.check_login(&published)?;
             self.end_refused(&published);
         }
         self.seen = Arc::clone(&published);

@@ -9,6 +9,8 @@ pub const LOCAL_ONLY: &str = "name a local path; only backups and archives may l
 pub fn describe(path: &Path) -> Option<String> {
     let text = path.to_string_lossy();
     let (scheme, _) = text.split_once("://")?;
+    // Files of variables often keep quotes and blanks.
+    let scheme = scheme.trim_start_matches(['"', '\'', ' ', '\t', '\u{feff}']);
     let is_scheme = scheme.starts_with(|first: char| first.is_ascii_alphabetic())
         && scheme.chars().all(|it| it.is_ascii_alphanumeric() || "+-.".contains(it));
     is_scheme.then(|| format!("{scheme}://.. is a URL, and not a local path"))

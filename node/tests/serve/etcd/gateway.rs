@@ -121,6 +121,17 @@ async fn calls_have_etcds_json() {
 }
 
 #[tokio::test]
+async fn null_is_an_empty_request_and_bytes_may_be_an_array() {
+    let servers = Servers::start(1, &[]);
+    let (client, address) = (servers.client(0).await, &servers.addresses[0]);
+    for path in ["/v3/cluster/member/list", "/v3/kv/range", "/v3/lease/keepalive"] {
+        assert_eq!(post(address, path, &[], " null\n").await, post(address, path, &[], "{}").await);
+    }
+    assert_eq!(post(address, "/v3/kv/put", &[], r#"{"key":[97],"value":[0,255]}"#).await.0, 200);
+    assert_eq!(get(&client, "a").await.unwrap().value[..], [0, 255]);
+}
+
+#[tokio::test]
 async fn bad_bodies_are_refused_and_write_nothing() {
     let servers = Servers::start(1, &["--etcd-request-max", "1K"]);
     let (client, address) = (servers.client(0).await, &servers.addresses[0]);
@@ -131,6 +142,10 @@ async fn bad_bodies_are_refused_and_write_nothing() {
         (r#"{"key":"YQ==","lease":"9223372036854775808"}"#.to_owned(), 400, "must be an integer"),
         (r#"{"key":"YQ==","#.to_owned(), 400, "unexpected EOF"),
         (r#"{"key":"YQ==",]"#.to_owned(), 400, "invalid JSON"),
+        (r#"{"key":[97,"secret"]}"#.to_owned(), 400, "or an array of bytes"),
+        (r#"{"key":[256]}"#.to_owned(), 400, "or an array of bytes"),
+        ("nul".to_owned(), 400, "unexpected EOF"),
+        ("none".to_owned(), 400, "must be an object"),
         ("key=secret".to_owned(), 400, "must be an object"),
         (format!(r#"{{"key":"YQ==","a":{}"#, "[".repeat(100_000)), 400, "more than 100 levels"),
         (large(4000), 400, "etcdserver: request is too large"),

@@ -4,6 +4,7 @@ mod backend;
 mod calls;
 mod gateway;
 mod listeners;
+mod members;
 mod monitoring;
 mod moving;
 mod other_port;

@@ -7,12 +7,15 @@ use slotcask_mvcc::wire::{
     MemberUpdateRequest, MembersResponse, MoveLeaderRequest,
 };
 use slotcask_raft::cluster::{Change, MemberStatus};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 /// Maximum wait for a membership change to appear in this member's list.
 const SEEN_WITHIN: Duration = Duration::from_secs(1);
+/// Time after which `MemberAdd` answers, although the new member still catches up. `etcdctl` waits for 5 seconds.
+const ADDED_WITHIN: Duration = Duration::from_secs(3);
 
 impl Service {
     /// This member, as it announces itself.
@@ -44,6 +47,7 @@ impl Service {
     }
 
     /// Applies a membership change. Returns the members once `is_seen` holds for them, or after `SEEN_WITHIN`.
+    /// The change goes on if the future is dropped, because it has several steps.
     async fn change(
         &self,
         change: Change,
@@ -52,7 +56,17 @@ impl Service {
         let single = "slotcask: a single server has no other members: start it with --cluster";
         let cluster = self.cluster().ok_or_else(|| Status::failed_precondition(single))?;
         let refused = |error| Status::failed_precondition(format!("slotcask: {error}"));
-        cluster.change(change).await.map_err(refused)?;
+        let cluster = Arc::clone(cluster);
+        let task = tokio::spawn(async move {
+            cluster.change(change.clone()).await.inspect_err(|error| {
+                tracing::warn!(
+                    ?change,
+                    error = error.to_string(),
+                    "a change of members has failed"
+                );
+            })
+        });
+        task.await.map_err(|_| stopped())?.map_err(refused)?;
         let start = Instant::now();
         loop {
             let members = self.members(false).await?;
@@ -91,13 +105,27 @@ pub async fn add(call: Call, request: MemberAddRequest) -> Result<MemberAddRespo
     call.require_root().await?;
     let address = peer_address(&request.peer_urls)?;
     let is_new = |member: &Member| member.name == address;
-    if call.members(true).await?.iter().any(is_new) {
+    // A repeat completes the addition of a voter that is still a learner.
+    let exists = |member: &Member| is_new(member) && (request.is_learner || !member.is_learner);
+    if call.members(true).await?.iter().any(exists) {
         return Err(Status::failed_precondition("etcdserver: Peer URLs already exists"));
     }
     let change = Change::Add { address: address.to_owned(), votes: !request.is_learner };
     let is_added = |member: &Member| is_new(member) && member.is_learner == request.is_learner;
-    let MembersResponse { header, members } =
-        call.change(change, |members| members.iter().any(is_added)).await?;
+    let listed = async {
+        sleep(ADDED_WITHIN).await;
+        loop {
+            let members = call.members(false).await?;
+            if members.iter().any(is_new) {
+                return Ok::<_, Status>(MembersResponse { header: call.header(0), members });
+            }
+            Service::pause().await;
+        }
+    };
+    let MembersResponse { header, members } = tokio::select! {
+        added = call.change(change, |members| members.iter().any(is_added)) => added?,
+        listed = listed => listed?,
+    };
     let member = members.iter().find(|member| is_new(member)).cloned().unwrap_or_default();
     Ok(MemberAddResponse { header, member: Some(member), members })
 }

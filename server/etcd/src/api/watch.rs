@@ -34,7 +34,7 @@ pub async fn watch(
                     Some(WatchAction::Create(create)) => {
                         // This member may not know the latest permissions yet.
                         if subscription.check(&*call.state(false).await?, &create).is_err() {
-                            call.state_of_users().await?;
+                            subscription.check_login(&*call.state_of_users().await?)?;
                         }
                         subscription.create(&create);
                     }

@@ -17,10 +17,10 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDARD, 
 /// Below this, a float holds every integer.
 const EXACT_BELOW: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 
-/// Returns the protobuf of the JSON object in `text`.
+/// Returns the protobuf of the JSON object in `text`. `null` is an empty message.
 pub(super) fn message(text: &[u8], fields: Fields) -> serde_json::Result<Vec<u8>> {
     let mut reader = serde_json::Deserializer::from_slice(text);
-    let message = reader.deserialize_map(Object(fields))?;
+    let message = reader.deserialize_any(Object(fields))?;
     reader.end().map(|()| message)
 }
 
@@ -31,6 +31,10 @@ impl<'de> Visitor<'de> for Object {
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Vec<u8>, E> {
+        Ok(Vec::new())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Vec<u8>, A::Error> {
@@ -115,7 +119,7 @@ impl Value<'_> {
             Some(Kind::U64) => "an unsigned integer of 64 bits".to_owned(),
             Some(Kind::Bool) => "true or false".to_owned(),
             Some(Kind::String) => "a string".to_owned(),
-            Some(Kind::Bytes) => "a string in base64".to_owned(),
+            Some(Kind::Bytes) => "a string in base64, or an array of bytes".to_owned(),
             Some(Kind::Enum(names)) => format!("one of {}, or its number", names.join(", ")),
             Some(Kind::Message(_) | Kind::OneOf(_)) => "an object".to_owned(),
         };
@@ -214,6 +218,13 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        if let Some(Kind::Bytes) = self.kind() {
+            let bytes = std::iter::from_fn(|| items.next_element::<u8>().transpose());
+            return match bytes.collect::<Result<Vec<_>, _>>() {
+                Ok(content) => self.delimited(&content),
+                Err(_) => self.unfit(),
+            };
+        }
         if self.kind().is_some() {
             return self.unfit();
         }

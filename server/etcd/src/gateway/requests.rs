@@ -33,7 +33,7 @@ pub(super) struct Scanner {
 }
 
 impl Scanner {
-    /// Returns the length of the first object, with the spaces before it; `None` if it is not complete.
+    /// Returns the length of the first object or `null`, with the spaces before it; `None` if it is not complete.
     pub fn scan(&mut self, text: &[u8]) -> Result<Option<usize>, Status> {
         while let Some(&byte) = text.get(self.at) {
             self.at += 1;
@@ -41,6 +41,13 @@ impl Scanner {
                 b'\\' if self.is_in_string => self.at += 1,
                 _ if self.is_in_string => self.is_in_string = byte != b'"',
                 b' ' | b'\t' | b'\r' | b'\n' => {}
+                b'n' if self.depth == 0 && text[self.at..].starts_with(b"ull") => {
+                    return Ok(Some(std::mem::take(self).at + b"ull".len()));
+                }
+                b'n' if self.depth == 0 && b"ull".starts_with(&text[self.at..]) => {
+                    self.at -= 1;
+                    break;
+                }
                 _ if self.depth == 0 && byte != b'{' => {
                     return Err(malformed("a request must be an object"));
                 }
@@ -171,13 +178,13 @@ impl<B: hyper::body::Body<Data = Bytes> + Send + Unpin + 'static> Requests<B> {
                 self.deadline = None;
                 return Poll::Ready(Ok(Some(framed(&message))));
             }
-            if self.is_stream && self.scanner.depth == 0 {
+            let is_cut = self.scanner.depth > 0 || self.scanner.at < self.text.len();
+            if self.is_stream && !is_cut {
                 // There are only spaces. An idle stream keeps no buffer.
                 (self.text, self.scanner) = Default::default();
                 self.share.release();
             }
             if !ready!(self.poll_more(context))? {
-                let is_cut = self.scanner.depth > 0;
                 return Poll::Ready(if is_cut {
                     Err(malformed("unexpected EOF"))
                 } else {

@@ -9,10 +9,37 @@ async fn watch(client: &Client, name: &str) -> Watch {
     watch
 }
 
+/// Expects the end of the stream, with the status after which clients log in again.
 async fn reason_for_end(watch: &mut Watch) -> String {
-    let response = watch.next().await;
-    assert!(response.canceled && response.events.is_empty(), "{response:?}");
-    response.cancel_reason
+    let end = tokio::time::timeout(PATIENCE, watch.responses.message()).await.unwrap().unwrap_err();
+    assert_eq!(end.code(), slotcask_etcd::Code::Unavailable);
+    end.message().to_owned()
+}
+
+#[tokio::test]
+async fn a_watcher_resumes_after_its_token_was_replaced() {
+    let servers = Servers::start(1, quick(1));
+    let client = servers.client(0).await;
+    enable(&client).await;
+    let (root, old) = (logged_in(&client, "root").await, logged_in(&client, "ann").await);
+    let (mut open, mut unused) = (watch(&old, "app/key").await, watch(&old, "app/key").await);
+    unused.send(WatchAction::Cancel(Default::default()));
+    assert!(unused.next().await.canceled);
+    change(&root, DISABLE, Empty {}).await;
+    change(&client, ENABLE, Empty {}).await;
+    let new = logged_in(&client, "ann").await;
+    let start_revision = put(&new, "app/key", "after", 0).await;
+    let create = WatchCreateRequest { key: bytes("app/key"), start_revision, ..Default::default() };
+    unused.send(WatchAction::Create(create.clone()));
+    for stream in [&mut open, &mut unused] {
+        assert!(reason_for_end(stream).await.ends_with(INVALID));
+    }
+    // A client that comes back with the old token must stop trying.
+    let refused = Watch::open(&old, create.clone()).await.unwrap().next().await;
+    assert!(refused.canceled && refused.cancel_reason.ends_with(INVALID), "{refused:?}");
+    let mut resumed = Watch::open(&new, create).await.unwrap();
+    assert!(!resumed.next().await.canceled);
+    assert_eq!(events(&resumed.next().await)[0].kv.as_ref().unwrap().value, "after");
 }
 
 #[tokio::test]

@@ -1,0 +1,114 @@
+//! Services that are silent, slow, or answer with something else than was asked.
+
+use super::*;
+use std::time::Duration;
+
+#[test]
+fn a_listing_is_whole_or_fails() {
+    let cut = |more: &str| listing("b", &format!("<IsTruncated>true</IsTruncated>{more}"));
+    let first = cut("<NextContinuationToken>a+&amp;b</NextContinuationToken>");
+    let list = |second: String| {
+        let pages = [first.clone(), second];
+        let service = Service::answering(move |head, number| match number {
+            0..10 => response(200, &pages[usize::from(head.contains("token=a%2B%26b"))]),
+            _ => usual(head),
+        });
+        service.open(&[]).unwrap().list("").map(|found| found.len())
+    };
+    let last = listing("a", "<IsTruncated>false</IsTruncated><NextContinuationToken/>");
+    assert_eq!(list(format!("<?xml version=\"1.0\"?>\n{last}")).unwrap(), 2);
+    assert_eq!(list(last.replace("ListBucketResult", "ListObjectsV2Output")).unwrap(), 2);
+    let faulty = [
+        cut("<NextMarker>db/b</NextMarker>"),
+        cut("<NextContinuationToken/>"),
+        first.clone(),
+        last.replace("</ListBucketResult>", ""),
+        "<Error><Code>InternalError</Code></Error>".to_owned(),
+        "<ListAllMyBucketsResult/>".to_owned(),
+        String::new(),
+    ];
+    side_by_side(faulty, |page| {
+        let error = list(page.clone()).expect_err(&page).to_string();
+        assert!(error.contains("ListObjectsV2"), "{page}: {error}");
+    });
+}
+
+#[test]
+fn the_page_of_a_proxy_answers_no_request() {
+    side_by_side([200, 404], |status| {
+        let service =
+            Service::answering(move |_, _| response(status, "<html><p>Back soon</p></html>\n"));
+        side_by_side(REQUESTS, |request| {
+            let result = request(&*service.open(&[]).unwrap());
+            assert!(matches!(result, Err(Error::Unavailable { .. })), "{status}: {result:?}");
+        });
+    });
+}
+
+#[test]
+fn a_missing_or_cold_object_is_no_outage() {
+    let service = Service::answering(|head, _| match head.split(' ').nth(1).unwrap() {
+        "/bucket/db/cold" => refusal(403, "InvalidObjectState", "not in this storage class"),
+        "/bucket/db/gone" => refusal(404, "NoSuchKey", "no such key"),
+        "/bucket/db/a" | "/bucket/db/unlisted" => response(404, ""),
+        _ => usual(head),
+    });
+    let found = service.open(&[]).unwrap().get(&["cold", "gone", "unlisted", "a", "b"]);
+    let [Err(cold), Ok(None), Ok(None), Err(Error::Unavailable { .. }), Ok(Some(_))] = &found[..]
+    else {
+        panic!("{found:?}");
+    };
+    assert!(cold.is_loss() && cold.to_string().contains("cold storage class"), "{cold}");
+}
+
+#[test]
+fn a_request_is_repeated_if_its_answer_or_body_stalls() {
+    side_by_side(REQUESTS, |request| {
+        side_by_side([usize::MAX, 3], |withheld| {
+            let service = Service::answering(move |head, number| {
+                let mut answer = usual(head);
+                answer.truncate(answer.len().saturating_sub(if number == 0 {
+                    withheld
+                } else {
+                    0
+                }));
+                answer
+            });
+            request(&*service.open(&[("AWS_TIMEOUT", "60s")]).unwrap()).unwrap();
+        });
+    });
+}
+
+#[test]
+fn slow_answers_and_bodies_arrive() {
+    side_by_side(REQUESTS, |request| {
+        // Either way, an answer takes longer than the first wait for a repeat.
+        side_by_side([1, 6], |pauses| {
+            let service = Service::start(None, move |head, _, out| {
+                let answer = usual(head).into_bytes();
+                let (most, rest) = answer.split_at(answer.len() + 1 - pauses);
+                std::iter::once(most).chain(rest.chunks(1)).try_for_each(|piece| {
+                    std::thread::sleep(Duration::from_secs(3) / pauses as u32);
+                    out.write_all(piece)
+                })
+            });
+            request(&*service.open(&[]).unwrap()).unwrap();
+        });
+    });
+}
+
+#[test]
+fn puts_have_a_checksum_only_where_the_service_requires_one() {
+    let has_sum = |head: &str| head.contains("x-amz-checksum-sha256: ");
+    for is_locked in [true, false] {
+        let service = Service::answering(move |head, _| match has_sum(head) == is_locked {
+            true => usual(head),
+            false => refusal(400, "InvalidRequest", "about the header x-amz-checksum-"),
+        });
+        let bucket = service.open(&[]).unwrap();
+        PUT(&*bucket).unwrap();
+        service.seen();
+        PUT(&*bucket).unwrap();
+        assert!(service.seen().iter().all(|head| has_sum(head) == is_locked));
+    }
+}
