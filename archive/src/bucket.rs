@@ -24,6 +24,10 @@ pub struct Bucket {
     pub(crate) keys: Option<EncryptionKeys>,
     /// How long reads and listings are repeated.
     patience: Duration,
+    /// Identifies the machine and the volume of a writer.
+    pub(crate) place: u64,
+    lists_twice: bool,
+    skips_unreadable: bool,
 }
 
 /// An object that is ready for its put.
@@ -37,7 +41,33 @@ impl Bucket {
     /// Uses `backend`. `env` gives the time and random numbers.
     #[must_use]
     pub const fn new(backend: Arc<dyn Backend>, keys: Option<EncryptionKeys>, env: Env) -> Self {
-        Self { backend, env, keys, patience: Duration::ZERO }
+        Self {
+            backend,
+            env,
+            keys,
+            patience: Duration::ZERO,
+            place: 0,
+            lists_twice: false,
+            skips_unreadable: false,
+        }
+    }
+
+    /// Sets the hash of the machine and the volume from which an archiver writes. It tells a clone from its original.
+    #[must_use]
+    pub const fn written_from(mut self, place: u64) -> Self {
+        self.place = place;
+        self
+    }
+
+    /// Returns a bucket that joins two listings of each directory. Use it where no other object would prove that one
+    /// listing was cut.
+    pub(crate) fn listing_twice(&self) -> Self {
+        Self { lists_twice: true, ..self.clone() }
+    }
+
+    /// Returns a bucket that does not wait for an object that it can list but not read, and reports it as damaged.
+    pub(crate) fn skipping_unreadable(&self) -> Self {
+        Self { skips_unreadable: true, ..self.clone() }
     }
 
     /// Returns a bucket that repeats failed reads and listings, until its pauses add up to `patience`.
@@ -127,7 +157,14 @@ impl Bucket {
     }
 
     pub(crate) fn list(&self, dir: &str) -> Result<Vec<Entry>> {
-        self.repeat(|| self.backend.list(dir))
+        let list = || self.repeat(|| self.backend.list(dir));
+        let mut entries = list()?;
+        if self.lists_twice {
+            entries.extend(list()?);
+            entries.sort_unstable_by(|a, b| (&a.name, a.size).cmp(&(&b.name, b.size)));
+            entries.dedup();
+        }
+        Ok(entries)
     }
 
     /// Returns the sorted entries of `dir` whose names `parse` accepts.
@@ -157,7 +194,26 @@ impl Bucket {
     }
 
     fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        self.repeat(|| self.backend.get(&[name]).remove(0))
+        self.backend.get(&[name]).remove(0)
+    }
+
+    /// Returns the content of an object, given the answer to its first get.
+    fn content(&self, name: &str, answer: Result<Option<Vec<u8>>>) -> Result<Vec<u8>> {
+        let object = match answer {
+            // Some services refuse the get of a missing object.
+            Err(Error::Unavailable { .. }) if !self.is_listed(name)? => None,
+            Err(Error::Unavailable { .. }) if self.skips_unreadable => {
+                self.get(name).map_err(|error| self.damaged(name, error))?
+            }
+            Err(_) if !self.patience.is_zero() => self.repeat(|| self.get(name))?,
+            answer => answer?,
+        };
+        self.open(name, object)
+    }
+
+    fn is_listed(&self, name: &str) -> Result<bool> {
+        let (dir, last) = name.rsplit_once('/').unwrap_or(("", name));
+        Ok(self.listing_twice().list(dir)?.iter().any(|entry| entry.name == last))
     }
 
     /// Reads and decodes one object.
@@ -166,7 +222,7 @@ impl Bucket {
         name: &str,
         decode: impl FnOnce(&[u8]) -> std::result::Result<T, Reason>,
     ) -> Result<T> {
-        decode(&self.open(name, self.get(name)?)?).map_err(|reason| self.damaged(name, reason))
+        decode(&self.content(name, self.get(name))?).map_err(|reason| self.damaged(name, reason))
     }
 
     /// Reads objects in batches, and passes each to `visit` in order, with its content or its own error. `name_of`
@@ -187,11 +243,12 @@ impl Bucket {
             }
             let objects = self.backend.get(&names.iter().map(String::as_str).collect::<Vec<_>>());
             for ((item, name), object) in rest.iter().zip(&names).zip(objects) {
-                let object = match object {
-                    Err(_) if !self.patience.is_zero() => self.get(name)?,
-                    object => object?,
-                };
-                visit(item, name, self.open(name, object))?;
+                match self.content(name, object) {
+                    Err(error @ (Error::Unavailable { .. } | Error::Store(_))) => {
+                        return Err(error);
+                    }
+                    content => visit(item, name, content)?,
+                }
             }
             rest = &rest[names.len()..];
         }

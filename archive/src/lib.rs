@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | `names`, `objects`, `envelope` | the names of objects, their content, and its checksum, compression and encryption |
 //! | [`backend`], `bucket` | requests for bytes, and for decoded objects |
-//! | `lines`, `survey`, `losses` | the content of an archive, its restorable times, and its lost bases |
+//! | `lines`, `survey`, `eras`, `losses` | the content of an archive, its restorable and doubtful times, and its lost bases |
 //! | `plan`, `verify`, `retention` | the objects of a restore; checking all objects; removing old ones |
 //! | [`writer`] | the steps of an archiver |
 
@@ -16,6 +16,7 @@
 pub mod backend;
 mod bucket;
 mod envelope;
+mod eras;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;

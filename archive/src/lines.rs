@@ -86,6 +86,12 @@ impl Bucket {
         Ok(End { next, last: next.checked_sub(1).filter(|last| *last >= first).and_then(find) })
     }
 
+    /// Returns whether all parts of a base exist.
+    pub(crate) fn has_parts(&self, line: LineId, number: u64, base: &Base) -> Result<bool> {
+        let parts = self.listing_twice().list_of(&line.base(number), names::part)?;
+        Ok(parts.len() as u64 >= base.parts.iter().sum())
+    }
+
     /// Returns the complete bases of a line by their numbers, oldest first, or the errors of their `done` objects.
     pub(crate) fn bases_of(&self, line: LineId) -> Result<Vec<(u64, Result<Base>)>> {
         let (numbers, mut bases) = (self.list_of(&line.bases(), names::number)?, Vec::new());

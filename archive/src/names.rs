@@ -22,6 +22,12 @@ pub(crate) const GROUP: u64 = 1000;
 /// Highest number in a name. It leaves room for sums.
 const NUMBER_MAX: u64 = u64::MAX / 4;
 
+/// The first 16 bits of an id that has a place; the next higher tag also begins an era. The ids of release 0.2 are random
+/// throughout. These facts lie in the name, because that release refuses a line with more fields.
+const TAG: u64 = 0x51c0;
+/// Masks the place, and the random bits after it.
+const BITS_24: u64 = (1 << 24) - 1;
+
 /// Identifies a line: the objects that one run of an archiver has written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LineId {
@@ -70,6 +76,21 @@ pub(crate) fn padded(number: u64) -> String {
 }
 
 impl LineId {
+    pub(crate) fn new(number: u64, begins_era: bool, place: u64, random: u64) -> Self {
+        let tag = TAG | u64::from(begins_era);
+        Self { number, random: (tag << 48) | ((place & BITS_24) << 24) | (random & BITS_24) }
+    }
+
+    /// Returns whether the clock of the line's writer was behind the end of the archive.
+    pub(crate) const fn begins_era(self) -> bool {
+        self.random >> 48 == TAG | 1
+    }
+
+    /// Returns whether the line is known to come from another place than `place`.
+    pub(crate) const fn is_from_elsewhere(self, place: u64) -> bool {
+        self.random >> 49 == TAG >> 1 && ((self.random >> 24) ^ place) & BITS_24 != 0
+    }
+
     pub(crate) fn object(self) -> String {
         format!("{LINES}/{self}")
     }

@@ -4,7 +4,7 @@ use crate::bucket::Bucket;
 use crate::error::{Error, Result};
 use crate::lines::Chunk;
 use crate::names::{self, GROUP, LineId, Series};
-use crate::objects::{Base, ChunkHead, Line, Piece};
+use crate::objects::{Base, ChunkHead, Kind, Line, Piece};
 use crate::survey::{Chain, Span, Survey};
 use crate::time::Time;
 use slotcask_format::mutants;
@@ -21,6 +21,7 @@ pub struct Plan {
     pub base: Base,
     /// Name of the object that completes the base, for messages.
     pub base_name: String,
+    base_line: LineId,
     /// Names and sizes of the base's parts.
     parts: Vec<(String, u64)>,
     chunks: Vec<Chunk>,
@@ -30,6 +31,31 @@ pub struct Plan {
 type Visit<'a> = &'a mut dyn FnMut(&[Piece<'_>], u64) -> Result<()>;
 
 impl Survey {
+    /// As [`Survey::of`] and [`Survey::plan`], but does not wait for unreadable objects that the plan does not need.
+    /// With `line`, also uses retired bases: their writer may be gone before it has corrected a wrong setting.
+    ///
+    /// # Errors
+    /// As those two.
+    pub fn for_restore(
+        bucket: &Bucket,
+        at: Option<Time>,
+        line: Option<LineId>,
+    ) -> Result<(Self, Plan)> {
+        let survey = Self { bucket: bucket.clone(), ..Self::of(&bucket.skipping_unreadable())? };
+        // A line of an earlier era may contradict the time.
+        let needs_all = at.is_some() && survey.lines.keys().any(|id| id.begins_era());
+        match (survey.plan(at, line, None), survey.troubles.last().map(|(id, _)| *id)) {
+            (Ok(plan), last) if last.is_none_or(|id| id <= plan.base_line && !needs_all) => {
+                return Ok((survey, plan));
+            }
+            // A second plan may find an object that a cut listing has lacked.
+            (Err(error), None) if !error.is_loss() && line.is_none() => return Err(error),
+            _ => {}
+        }
+        let survey = if line.is_some() { Self::with_retired(bucket) } else { Self::of(bucket) }?;
+        survey.plan(at, line, None).map(|plan| (survey, plan))
+    }
+
     /// Returns the chains to choose from, newest first.
     fn choices(&self, line: Option<LineId>) -> Result<Vec<Chain>> {
         let chains = match line {
@@ -83,7 +109,7 @@ impl Survey {
                 spans.push(Span { from: Time::from_ms(*time_ms), to });
             }
         }
-        Ok(spans)
+        Ok(spans.into_iter().flat_map(|span| chain.certain_parts(span)).collect())
     }
 
     /// Returns the chain that restores `at`, and that time. The default is the newest time.
@@ -102,18 +128,29 @@ impl Survey {
                 .missing(&newest.head().some_chunk(end.next - 1))
                 .after(newest.to_ms));
         }
-        let at = at.unwrap_or(Time::from_ms(newest.to_ms));
-        match chains.iter().find(|chain| (chain.oldest_ms()..=chain.to_ms).contains(&at.ms())) {
-            Some(chain) => Ok((chain.clone(), at.ms())),
-            None => Err(Error::OutOfRange {
+        let Some(at) = at else { return Ok((newest.clone(), newest.to_ms)) };
+        let mut around = chains.iter().filter(|it| (it.oldest_ms()..=it.to_ms).contains(&at.ms()));
+        if let Some(chain) = around.clone().find(|chain| self.doubt_at(chain, at).is_none()) {
+            return Ok((chain.clone(), at.ms()));
+        }
+        if at.ms() > newest.to_ms {
+            return Err(Error::OutOfRange {
                 at,
-                before: chains.iter().map(|it| Time::from_ms(it.to_ms)).find(|to| *to < at),
+                before: Some(Time::from_ms(newest.to_ms)),
+                after: None,
+            });
+        }
+        Err(around.find_map(|chain| self.doubt_at(chain, at)).unwrap_or_else(|| {
+            Error::OutOfRange {
+                at,
+                before: chains.iter().map(|it| Time::from_ms(it.to_ms)).filter(|to| *to < at).max(),
                 after: chains
                     .iter()
                     .map(|it| Time::from_ms(it.oldest_ms()))
-                    .rfind(|from| *from > at),
-            }),
-        }
+                    .filter(|from| *from > at)
+                    .min(),
+            }
+        }))
     }
 
     /// Plans a restore to `at`; by default to the newest time. With `line`, uses the chain that ends with that line.
@@ -148,7 +185,12 @@ impl Survey {
         newest
     }
 
-    fn plan_from(&self, chain: &Chain, (line, number): (LineId, u64), at_ms: u64) -> Result<Plan> {
+    pub(crate) fn plan_from(
+        &self,
+        chain: &Chain,
+        (line, number): (LineId, u64),
+        at_ms: u64,
+    ) -> Result<Plan> {
         let base = self.base(line, number).clone();
         let parts = self.parts_of(line, number)?;
         let chunks = match self.chunks_of(chain, &base, at_ms) {
@@ -164,6 +206,7 @@ impl Survey {
             line: self.lines[&chain.head()].line.clone(),
             base,
             base_name,
+            base_line: line,
             parts,
             chunks,
         })
@@ -226,6 +269,20 @@ impl Plan {
     #[must_use]
     pub fn log_size(&self) -> u64 {
         self.chunks.iter().map(|(_, size)| size).sum()
+    }
+
+    /// Returns the time of the restore by the archived store's own clock, to which its expiry times refer.
+    ///
+    /// # Errors
+    /// Errors of keys, and of the back end.
+    pub fn store_time(&self) -> Result<Time> {
+        let last = self.chunks.last().filter(|_| self.line.kind == Kind::Store);
+        let offset_ms = match last.map(|(name, _)| self.bucket.head_of(*name)).transpose() {
+            // The restore reports the loss if it needs that chunk.
+            Err(error) if error.is_loss() => 0,
+            head => head?.map_or(0, |head| head.fingerprint.cast_signed()),
+        };
+        Ok(Time::from_ms(self.time.ms().saturating_add_signed(offset_ms.saturating_neg())))
     }
 
     /// Reads the parts of the base in order.

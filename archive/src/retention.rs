@@ -4,58 +4,185 @@
 //! 2. After a grace period, in which running restores end, a later pass deletes the older objects.
 //!
 //! Each pass plans from a fresh survey, and deletes only below both its own floor and the mark. So a writer that stalls
-//! in a pass, and continues much later, still deletes nothing that is needed.
+//! in a pass, and continues much later, still deletes nothing that is needed. A pass withdraws the marks above its own
+//! floor, which undoes a start with too short a time to keep, or with a clock that was ahead.
 
 use crate::bucket::Bucket;
+use crate::eras::SKEW_MS_MAX;
 use crate::error::Result;
 use crate::names::{self, BASES, DONE, GROUP, LOG, LineId, RETIRED};
 use crate::objects::Floor;
 use crate::survey::{Survey, retired};
+use crate::time::Time;
+use crate::writer::Settings;
 use slotcask_format::mutants;
+use std::time::Duration;
 
 /// Retention always keeps this many bases, so that one damaged base loses nothing.
 const BASES_MIN: usize = 2;
 
-impl Survey {
-    /// Returns the floor that keeps all times from `from_ms` on. Without an older base there is none: a base that
-    /// cannot be read now may still serve those times.
-    fn floor_for(&self, from_ms: u64) -> Option<Floor> {
-        let bases: Vec<_> = self.chains.iter().rev().flat_map(|chain| &chain.bases).collect();
-        let old = bases.iter().take_while(|(.., time_ms)| *time_ms <= from_ms).count();
-        if old == 0 {
-            return None;
-        }
-        let needed = usize::from(!mutants::active("retention_drops_needed_base"));
-        let first = old.saturating_sub(needed).min(bases.len().saturating_sub(BASES_MIN));
-        let (line, base, _) = **bases[first..].iter().min()?;
-        Some(Floor { line, base, chunk: self.base(line, base).first })
-    }
+/// The state of retention between its passes.
+#[derive(Debug, Default)]
+pub(crate) struct Retention {
+    /// A floor whose mark the archive has refused, and since when on the monotonic clock. Its grace period runs all the
+    /// same, because a full archive has no room for a mark.
+    unmarked: Option<(Duration, Floor)>,
+}
 
-    /// Runs one pass at `now_ms`. `goes_on` returns false to end it early.
-    pub(crate) fn retain(
-        &self,
+impl Retention {
+    /// Runs one pass at `now_ms`, on a survey [with the retired bases](Survey::with_retired). `goes_on` returns false to
+    /// end it early.
+    pub(crate) fn pass(
+        &mut self,
+        survey: &Survey,
         now_ms: u64,
-        (keep_ms, grace_ms): (u64, u64),
+        settings: &Settings,
         goes_on: &dyn Fn() -> bool,
     ) -> Result<()> {
-        let Some(floor) = self.floor_for(now_ms.saturating_sub(keep_ms)) else { return Ok(()) };
-        let bucket = &self.bucket;
-        if self.floor().is_none_or(|marked| marked < floor) {
-            bucket.put(&bucket.seal(retired(now_ms), &floor.encode()))?;
+        let (bucket, now) = (&survey.bucket, survey.bucket.env.clock.monotonic());
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let wanted = survey.floor_for(now_ms.saturating_sub(ms(settings.keep)), now_ms);
+        let Some(floor) = survey.lowest_floor_from(wanted)? else { return Ok(()) };
+        let (marks, void): (Vec<_>, Vec<_>) =
+            survey.floors.iter().copied().partition(|(time_ms, marked)| {
+                *marked <= floor && *time_ms <= now_ms + SKEW_MS_MAX
+            });
+        let ripe = marks
+            .iter()
+            .filter(|(time_ms, _)| time_ms.saturating_add(ms(settings.grace)) <= now_ms);
+        let ripe = ripe.max_by_key(|(_, floor)| *floor);
+        let overdue =
+            self.unmarked.filter(|(since, _)| now >= since.saturating_add(settings.grace));
+        // The deletes come first, because they make room for the mark.
+        let swept = wanted.min(ripe.map(|(_, floor)| *floor).max(overdue.map(|(_, floor)| floor)));
+        let swept = swept.map_or(Ok(false), |floor| survey.sweep(floor, goes_on));
+        let is_marked = marks.iter().any(|(_, marked)| *marked == floor);
+        let marked = if is_marked { Ok(()) } else { survey.mark(floor, now_ms, settings) };
+        let waiting = self.unmarked.filter(|_| overdue.is_none() || !matches!(swept, Ok(true)));
+        self.unmarked = marked.is_err().then(|| waiting.unwrap_or((now, floor)));
+        bucket.delete(&Vec::from_iter(void.iter().map(|(time_ms, _)| retired(*time_ms))))?;
+        if survey.floor() > Some(floor) {
+            tracing::info!(
+                url = bucket.url(),
+                "retired times of the archive can be restored again"
+            );
         }
-        let ripe =
-            self.floors.iter().filter(|(time_ms, _)| time_ms.saturating_add(grace_ms) <= now_ms);
-        let Some((time_ms, marked)) = ripe.max_by_key(|(_, floor)| *floor) else { return Ok(()) };
-        if self.sweep(floor.min(*marked), goes_on)? {
+        if let (true, Some((time_ms, _))) = (swept?, ripe) {
             let marks = bucket.list_of(RETIRED, names::number)?.into_iter();
             bucket.delete(&Vec::from_iter(marks.filter(|it| it < time_ms).map(retired)))?;
+        }
+        marked
+    }
+}
+
+impl Survey {
+    fn floor_at(&self, (line, base, _): (LineId, u64, u64)) -> Floor {
+        Floor { line, base, chunk: self.base(line, base).first }
+    }
+
+    /// The bases of all chains, in the order in which they were archived.
+    fn bases(&self) -> impl Iterator<Item = (LineId, u64, u64)> {
+        self.chains.iter().rev().flat_map(|chain| chain.bases.iter().copied())
+    }
+
+    /// Returns the floor that keeps all times from `from_ms` to `now_ms`. Without an older base there is none: a base
+    /// that cannot be read now may still serve those times. After a wrong clock, the times of bases are not in order.
+    fn floor_for(&self, from_ms: u64, now_ms: u64) -> Option<Floor> {
+        let first_era = self.era_of(self.chains.last()?);
+        let (mut is_needed, mut is_old) = (Vec::new(), Vec::new());
+        for chain in self.chains.iter().rev() {
+            let jumps = || chain.doubts.iter().filter(|doubt| doubt.is_jump);
+            for (at, (.., time_ms)) in chain.bases.iter().enumerate() {
+                let end_ms =
+                    chain.bases.get(at + 1).map_or(chain.to_ms, |next| next.2.saturating_sub(1));
+                let (first, last) = (from_ms.max(*time_ms), now_ms.min(end_ms));
+                is_needed.push(
+                    first <= last && !jumps().any(|it| it.from_ms <= first && last <= it.to_ms),
+                );
+                // Only the lines of the earlier era prove the jump after a clock that was behind.
+                let needs_proof =
+                    self.era_of(chain) > first_era && jumps().any(|it| it.to_ms > *time_ms);
+                is_old.push(*time_ms <= from_ms && !needs_proof);
+            }
+        }
+        let last = is_old.len().saturating_sub(BASES_MIN);
+        let unneeded = is_needed.iter().take(last).take_while(|is_needed| !**is_needed).count();
+        let first = is_old[..=unneeded].iter().rposition(|is_old| *is_old)?;
+        let first = last.min(first + usize::from(mutants::active("retention_drops_needed_base")));
+        self.bases().skip(first).min().map(|base| self.floor_at(base))
+    }
+
+    /// Returns `wanted`, or the next floor above it that no sweep has touched. A sweep deletes bases before their log.
+    fn lowest_floor_from(&self, wanted: Option<Floor>) -> Result<Option<Floor>> {
+        let floors = self.bases().map(|base| self.floor_at(base));
+        for floor in floors.filter(|floor| (wanted..self.floor()).contains(&Some(*floor))) {
+            if self.bucket.has_parts(floor.line, floor.base, self.base(floor.line, floor.base))? {
+                return Ok(Some(floor));
+            }
+        }
+        Ok(wanted.max(self.floor()))
+    }
+
+    /// Puts a mark. If that fails, makes room and tries again.
+    fn mark(&self, floor: Floor, now_ms: u64, settings: &Settings) -> Result<()> {
+        let bucket = &self.bucket;
+        let mark = bucket.seal(retired(now_ms), &floor.encode());
+        bucket.put(&mark).or_else(|_| self.thin(floor).and_then(|()| bucket.put(&mark)))?;
+        let oldest_ms =
+            |floor| self.bases().find(|it| Some(self.floor_at(*it)) >= floor).map(|it| it.2);
+        if let Some((from_ms, to_ms)) =
+            oldest_ms(self.floor()).zip(oldest_ms(Some(floor))).filter(|(from, to)| from < to)
+        {
+            tracing::info!(
+                url = bucket.url(), from = %Time::from_ms(from_ms), to = %Time::from_ms(to_ms),
+                keep = ?settings.keep, deleted_in = ?settings.grace,
+                "retention has retired these times of the archive; until they are deleted, a longer time to keep brings them back"
+            );
+        }
+        Ok(())
+    }
+
+    /// Deletes the bases before `floor` that an older base and more log can replace. That loses no time, so it needs no
+    /// grace period.
+    fn thin(&self, floor: Floor) -> Result<()> {
+        for chain in &self.chains {
+            let mut kept = chain.bases[0];
+            for base in chain.bases[1..].iter().take_while(|base| self.floor_at(**base) < floor) {
+                let is_marked =
+                    self.floors.iter().any(|(_, marked)| *marked == self.floor_at(*base));
+                if !is_marked && self.plan_from(chain, (kept.0, kept.1), base.2).is_ok() {
+                    self.bucket.delete_base(base.0, base.1)?;
+                } else {
+                    kept = *base;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the parts that other lines than `own` have left after the last complete base. They may take the room that
+    /// the next base needs, and no floor passes them until then.
+    pub(crate) fn delete_unfinished(&self, own: Option<LineId>) -> Result<()> {
+        for (line, found) in self.lines.iter().rev() {
+            // An unreadable `done` may belong to a complete base.
+            if Some(*line) != own && self.troubles.iter().all(|(id, _)| id != line) {
+                let last = found.bases.last().map(|(number, _)| *number);
+                let numbers = self.bucket.list_of(&line.bases(), names::number)?.into_iter();
+                numbers
+                    .filter(|it| Some(*it) > last)
+                    .try_for_each(|it| self.bucket.delete_base(*line, it))?;
+            }
+            if !found.bases.is_empty() {
+                break;
+            }
         }
         Ok(())
     }
 
     /// Deletes all objects before `floor`. Returns false if it ended early.
     fn sweep(&self, floor: Floor, goes_on: &dyn Fn() -> bool) -> Result<bool> {
-        let bucket = &self.bucket;
+        // A base that a cut listing hides would outlast its log.
+        let bucket = &self.bucket.listing_twice();
         let old =
             |dir| bucket.lines_in(dir).map(|ids| ids.into_iter().filter(|id| *id <= floor.line));
         for line in old(BASES)? {

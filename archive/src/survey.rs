@@ -2,9 +2,10 @@
 //!
 //! A **chain** is a line together with the lines whose log it continues. It restores the times from its oldest base to
 //! its last chunk. The chain of the newest line counts first. An older chain serves only the times before that, so the
-//! later chunks of a writer that was replaced have no effect.
+//! later chunks of a writer that was replaced have no effect. That rule holds within each [era](crate::eras).
 
 use crate::bucket::Bucket;
+use crate::eras::Doubt;
 use crate::error::{Error, Result};
 use crate::lines::End;
 use crate::names::{self, LOG, LineId, NodeId, RETIRED};
@@ -33,6 +34,8 @@ pub(crate) struct Found {
     pub line: Line,
     pub end: End,
     pub bases: Vec<(u64, Base)>,
+    /// The number of its [era](crate::eras).
+    pub era: u32,
 }
 
 /// Lines that continue each other.
@@ -44,13 +47,15 @@ pub(crate) struct Chain {
     pub bases: Vec<(LineId, u64, u64)>,
     /// The newest time.
     pub to_ms: u64,
+    /// The times that other eras contradict. Empty if the caller has named the line.
+    pub doubts: Vec<Doubt>,
 }
 
 /// The content of an archive.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Listing {
-    /// The times that can be restored, oldest first. There is a gap between two spans.
+    /// The times that can be restored, in the order in which they were archived. There is a gap between two spans.
     pub spans: Vec<Span>,
     /// All lines, oldest first.
     pub lines: Vec<LineInfo>,
@@ -101,11 +106,11 @@ pub struct BaseInfo {
 }
 
 impl Found {
-    fn end_ms(&self) -> Option<u64> {
+    pub(crate) fn end_ms(&self) -> Option<u64> {
         self.end.last.map(|last| last.time_ms).max(self.bases.last().map(|(_, base)| base.time_ms))
     }
 
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.end.next == self.line.first && self.bases.is_empty()
     }
 }
@@ -126,6 +131,16 @@ impl Survey {
     /// # Errors
     /// If the back end fails, or the keys do not fit the newest line.
     pub fn of(bucket: &Bucket) -> Result<Self> {
+        Ok(Self { bucket: bucket.clone(), ..Self::read(bucket, false)? })
+    }
+
+    /// As [`Survey::of`], but with the bases that are retired and not deleted yet.
+    pub(crate) fn with_retired(bucket: &Bucket) -> Result<Self> {
+        Ok(Self { bucket: bucket.clone(), ..Self::read(bucket, true)? })
+    }
+
+    fn read(bucket: &Bucket, has_retired: bool) -> Result<Self> {
+        let bucket = &bucket.listing_twice();
         let (lines, chains, floors, troubles) = Default::default();
         let mut survey =
             Self { bucket: bucket.clone(), lines, chains, floors, troubles, needs_parts: true };
@@ -156,7 +171,7 @@ impl Survey {
                 Err(_) => {}
             }
         }
-        let floor = survey.floor();
+        let floor = survey.floor().filter(|_| !has_retired);
         let is_kept = |id: &LineId| floor.is_none_or(|floor| *id >= floor.line);
         let parents =
             survey.lines.iter().filter(|(id, _)| is_kept(id)).filter_map(|(_, it)| it.line.parent);
@@ -169,6 +184,7 @@ impl Survey {
                 .bases
                 .retain(|(number, _)| floor.is_none_or(|it| (*id, *number) >= (it.line, it.base)));
         }
+        survey.find_eras();
         survey.find_chains()?;
         survey.troubles.sort_by_key(|(id, _)| *id);
         Ok(survey)
@@ -200,11 +216,11 @@ impl Survey {
         {
             end = End { next: until, last: None };
         }
-        Ok(Found { line, end, bases })
+        Ok(Found { line, end, bases, era: 0 })
     }
 
     fn find_chains(&mut self) -> Result<()> {
-        let (mut seen, mut limit_ms) = (BTreeSet::new(), u64::MAX);
+        let mut seen = BTreeSet::new();
         let heads: Vec<LineId> =
             self.lines.iter().rev().filter(|(_, it)| !it.is_empty()).map(|(id, _)| *id).collect();
         for head in heads {
@@ -216,10 +232,12 @@ impl Survey {
                 continue;
             };
             seen.extend(chain.links.iter().map(|(id, _)| *id));
+            let newer = self.chains.iter().rfind(|it| self.era_of(it) == self.era_of(&chain));
+            let limit_ms = newer.map_or(u64::MAX, Chain::oldest_ms);
             chain.bases.retain(|(.., time_ms)| *time_ms < limit_ms);
             if !chain.bases.is_empty() {
                 chain.to_ms = chain.to_ms.min(limit_ms - 1);
-                limit_ms = chain.oldest_ms();
+                chain.doubts = self.doubts_of(&chain);
                 self.chains.push(chain);
             }
         }
@@ -261,7 +279,7 @@ impl Survey {
             bases.extend(usable.map(|(number, base)| (*id, *number, base.time_ms)));
         }
         let to_ms = bases.last()?.2.max(found.end_ms().unwrap_or(0));
-        Some(Chain { links, bases, to_ms })
+        Some(Chain { links, bases, to_ms, doubts: Vec::new() })
     }
 
     /// Returns an error if two stores have written the archive, and no take-over has decided between them.
@@ -269,7 +287,9 @@ impl Survey {
         let mut lines = self.lines.iter().rev().filter(|(_, found)| !found.is_empty());
         let Some((own, newest)) = lines.next() else { return Ok(()) };
         let Line { store, taken_ms, .. } = newest.line;
-        match lines.find(|(_, it)| it.line.store != store && it.line.time_ms > taken_ms) {
+        // Only the last line of each store counts, because an earlier one may have had a clock that was ahead.
+        let mut stores = BTreeSet::from([store]);
+        match lines.find(|(_, it)| stores.insert(it.line.store) && it.line.time_ms > taken_ms) {
             None => Ok(()),
             Some((other, _)) => Err(Error::Options {
                 reason: format!("{} has lines of two stores, {other} and {own}", self.bucket.url()),
@@ -324,6 +344,8 @@ impl Survey {
                 self.plan(None, None, None).err().filter(|it| !matches!(it, Error::Empty { .. })),
             );
         }
+        troubles
+            .extend(self.chains.first().and_then(|it| self.doubt_at(it, Time::from_ms(it.to_ms))));
         Ok(Listing { spans, lines: self.lines.iter().map(info).collect(), troubles })
     }
 

@@ -178,7 +178,7 @@ impl Archiver {
         loop {
             let status = self.writer.status();
             let reason = match status.error.clone() {
-                Some(error) if error.is_refusal() => return Err(error),
+                Some(error) if status.phase == Phase::Refused => return Err(error),
                 _ if is_done(&status) => return Ok(self.status()),
                 _ if status.phase == Phase::Standby => "this store does not lead".to_owned(),
                 _ if *self.signal.stage.lock() > Stage::Running => {

@@ -1,5 +1,6 @@
 //! Reads a base from an open store: the live records of all shards in turns, and their logs up to one moment.
 
+use crate::archive::dating::Dating;
 use crate::archive::options::ArchiveOptions;
 use crate::archive::reading::{PATIENCE, PROBE_TIME};
 use crate::archive::source::{PIECE, held_bytes, read_log};
@@ -10,11 +11,13 @@ use slotcask_archive::{Description, Error, Piece, PieceKind, Pieces, Result};
 use slotcask_directory::look;
 use slotcask_log::{Cursor, Keeping};
 use slotcask_shard::{Image, Place};
+use std::sync::Arc;
 
 /// A base in progress.
 #[derive(Debug)]
 pub struct StoreBase {
     store: Store,
+    pub(super) dating: Arc<Dating>,
     shards: Vec<Part>,
     /// The shard whose turn it is.
     turn: usize,
@@ -58,7 +61,7 @@ impl StoreBase {
     pub fn begin(store: &Store) -> Result<Self> {
         let inner = &store.inner;
         inner.check_maintained("archive it")?;
-        let begin = |(at, shard): (usize, &std::sync::Arc<slotcask_shard::Shard>)| {
+        let begin = |(at, shard): (usize, &Arc<slotcask_shard::Shard>)| {
             let (mut image, mut catalogue) = (Box::new(inner.image_of(at)?), Vec::new());
             if image.place().is_none() {
                 image.next(PIECE, &mut catalogue)?;
@@ -82,7 +85,13 @@ impl StoreBase {
             })
         };
         let shards = inner.shards.iter().enumerate().map(begin).collect::<Result<_>>()?;
-        Ok(Self { store: store.clone(), shards, turn: 0, records: Vec::new() })
+        Ok(Self {
+            store: store.clone(),
+            dating: Arc::default(),
+            shards,
+            turn: 0,
+            records: Vec::new(),
+        })
     }
 
     /// Lets the shards take turns, until `read` returns the kind and the position of some records.
@@ -152,12 +161,7 @@ impl BaseReader for StoreBase {
             let guards: Vec<_> = inner.shards.iter().map(|shard| shard.lock()).collect();
             let tables = guards[0].state_ref().catalogue.tables.iter();
             let tables = tables.map(|(id, entry)| (*id, entry.schema.name.clone())).collect();
-            // The time of a member's store stands still between entries.
-            let time_ms = if inner.options.is_time_driven {
-                inner.env.clock.wall_ms()
-            } else {
-                inner.now_ms()
-            };
+            let time_ms = self.dating.now_ms(inner);
             (Vec::from_iter(guards.iter().map(|guard| guard.last_sequence())), time_ms, tables)
         };
         self.shards.iter_mut().zip(&sequences).for_each(|(part, end)| part.end = Some(*end));
@@ -215,7 +219,7 @@ impl Store {
         let inner = &self.inner;
         let bucket = options.bucket_for(&inner.env, &inner.root, inner.options.keys.as_ref())?;
         bucket.patient(PROBE_TIME).probe()?;
-        let (line, size) = (inner.archive_line()?, options.settings.object_size);
+        let (line, size) = (inner.archive_line(&Dating::default())?, options.settings.object_size);
         let base = back_up(
             (&bucket.patient(PATIENCE), size),
             &line,

@@ -84,7 +84,7 @@ impl Archive {
     /// defaults to the newest time. Reads the log from the last base before `from` on. The changes include those of
     /// internal tables, whose names begin with a zero byte.
     ///
-    /// Returns the spans that it has read. Each begins with a base, or at `from`. Changes outside them are unknown.
+    /// Returns the spans that it has read. Changes outside them are unknown.
     ///
     /// # Errors
     /// [`Error::OutOfRange`] if the archive has none of these times, or `to` lies in a gap; errors of objects, of keys and of the back end.
@@ -99,11 +99,10 @@ impl Archive {
             (span.from, span.to) = (span.from.max(from), to.map_or(span.to, |to| to.min(span.to)));
             if span.from <= span.to {
                 read.push(span);
-                if !self.read_changes(
-                    &survey.plan(Some(span.to), line, Some(span.from))?,
-                    from,
-                    visit,
-                )? {
+                let plan = survey.plan(Some(span.to), line, Some(span.from))?;
+                // After a wrong clock, one base may serve several spans.
+                let from = if plan.base.time_ms < span.from.ms() { span.from } else { from };
+                if !self.read_changes(&plan, from, visit)? {
                     return Ok(read);
                 }
             }

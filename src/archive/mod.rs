@@ -33,7 +33,9 @@
 mod archiver;
 mod base;
 mod changes;
+mod dating;
 mod options;
+mod place;
 mod reading;
 mod replay;
 mod restore;

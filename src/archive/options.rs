@@ -1,6 +1,7 @@
 //! Options of archives and restores.
 
 use crate::EncryptionKeys;
+use crate::archive::place::place_of;
 use crate::options::Options;
 use slotcask_archive::backend::{self, Backend};
 use slotcask_archive::writer::{Settings, Source, Writer};
@@ -19,6 +20,7 @@ pub struct ArchiveOptions {
     pub(super) keys: Option<EncryptionKeys>,
     pub(super) settings: Settings,
     backend: Option<Arc<dyn Backend>>,
+    place: Option<u64>,
 }
 
 impl ArchiveOptions {
@@ -31,6 +33,7 @@ impl ArchiveOptions {
             keys: None,
             settings: Settings::default(),
             backend: None,
+            place: None,
         }
     }
 
@@ -88,6 +91,14 @@ impl ArchiveOptions {
         self
     }
 
+    /// Replaces the hash of the machine and the volume, for tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn place(mut self, place: u64) -> Self {
+        self.place = Some(place);
+        self
+    }
+
     fn open_backend(&self) -> Result<Arc<dyn Backend>> {
         self.backend.clone().map_or_else(|| backend::open(&self.url, &self.s3), Ok)
     }
@@ -130,7 +141,8 @@ impl ArchiveOptions {
             let reason = format!("the archive {} lies inside the store", backend.url());
             return Err(Error::Options { reason, advice: "give it a directory on another disk" });
         }
-        Ok(Bucket::new(backend, keys, env.clone()))
+        let place = self.place.unwrap_or_else(|| place_of(dir));
+        Ok(Bucket::new(backend, keys, env.clone()).written_from(place))
     }
 
     /// Creates the archiver of `source`, without threads. The other arguments describe the source's files.

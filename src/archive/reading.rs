@@ -78,7 +78,7 @@ impl Archive {
         self.bucket.url()
     }
 
-    fn reached(&self) -> Result<Bucket> {
+    pub(super) fn reached(&self) -> Result<Bucket> {
         self.bucket.patient(PROBE_TIME).probe().map(|()| self.bucket.patient(PATIENCE))
     }
 

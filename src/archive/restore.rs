@@ -101,8 +101,7 @@ impl Archive {
             error => error.into(),
         };
         let target = Target::begin(env, root).map_err(refusal)?.unmarked_on_failure();
-        let survey = self.survey()?;
-        let plan = survey.plan(options.at, options.line, None)?;
+        let (survey, plan) = Survey::for_restore(&self.reached()?, options.at, options.line)?;
         self.entries_of(&plan)?;
         if options
             .progress
@@ -136,7 +135,7 @@ impl Archive {
         let by_clock = if now_ms < newest.ms() { dated_epoch(newest.ms()) } else { 0 };
         let epoch = u32::try_from(highest).unwrap_or(u32::MAX).max(by_clock);
         let delay_ms =
-            if options.extends_expiry { now_ms.saturating_sub(plan.time.ms()) } else { 0 };
+            if options.extends_expiry { now_ms.saturating_sub(plan.store_time()?.ms()) } else { 0 };
         loop {
             let (done, total) = (Cell::new(0), plan.base_size() + plan.log_size());
             let advance = |bytes: u64| {
@@ -159,7 +158,7 @@ impl Archive {
                 built => return built,
             };
             let before = Time::from_ms(plan.base.time_ms.saturating_sub(1));
-            let Ok(older) = survey.plan(Some(plan.time), options.line, Some(before)) else {
+            let Ok(older) = survey.plan(options.at, options.line, Some(before)) else {
                 return Err(error);
             };
             tracing::warn!(%error, "the restore starts again from an older base");

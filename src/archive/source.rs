@@ -1,6 +1,7 @@
 //! The logs of a store's shards, as the source of an archiver.
 
 use crate::archive::base::StoreBase;
+use crate::archive::dating::Dating;
 use crate::archive::options::ArchiveOptions;
 use crate::archive::standing::{Own, standing};
 use crate::store::{Store, StoreInner};
@@ -8,7 +9,7 @@ use parking_lot::Mutex;
 use slotcask_archive::writer::{BaseReader, LogReader, Moment, Source, Standing, Writer};
 use slotcask_archive::{Error, Kind, Line, NodeId, Result};
 use slotcask_directory::look;
-use slotcask_format::history::History;
+use slotcask_format::history::{EpochKind, History};
 use slotcask_log::{Cursor, Keeping, LogError, Run};
 use slotcask_shard::Shard;
 use std::sync::Arc;
@@ -34,19 +35,21 @@ pub fn writer_of(store: &Store, options: &ArchiveOptions) -> Result<Arc<Writer>>
             advice: "give the archive to ClusterOptions::archive",
         });
     }
-    let source = StoreSource { store: store.clone(), held: Mutex::default() };
+    let source =
+        StoreSource { store: store.clone(), dating: Arc::default(), held: Mutex::default() };
     options.writer(Box::new(source), &inner.env, &inner.root, inner.options.keys.as_ref())
 }
 
 struct StoreSource {
     store: Store,
+    dating: Arc<Dating>,
     /// For each shard, the last sequence that is not kept, and the guard of the later ones. Empty after a release.
     held: Mutex<Vec<(u64, Keeping)>>,
 }
 
 impl StoreInner {
     /// Describes a line of this store, as of its current history.
-    pub(super) fn archive_line(&self) -> Result<Line> {
+    pub(super) fn archive_line(&self, dating: &Dating) -> Result<Line> {
         let (superblock, _) = look(&self.env, &self.root)?.store(&self.root)?;
         let history = self.epoch.lock().history.clone();
         Ok(Line {
@@ -54,7 +57,7 @@ impl StoreInner {
             store: self.id.0,
             node: NodeId(superblock.node),
             epoch: history.last().into(),
-            time_ms: self.now_ms(),
+            time_ms: dating.now_ms(self),
             taken_ms: 0,
             parent: None,
             first: 0,
@@ -121,7 +124,7 @@ impl Source for StoreSource {
     fn line(&self) -> Result<Line> {
         // The line then has all epochs of its records.
         self.store.begin_epoch()?;
-        self.store.inner.archive_line()
+        self.store.inner.archive_line(&self.dating)
     }
 
     fn standing(&self, line: &Line, end: Option<(&[u64], u64)>) -> Result<Standing> {
@@ -132,7 +135,7 @@ impl Source for StoreSource {
         };
         let kept =
             inner.shards.iter().map(|it| it.log.oldest().saturating_sub(1)..=it.log.durable());
-        let is_writer = inner.archive_line()?.node == line.node;
+        let is_writer = inner.archive_line(&self.dating)?.node == line.node;
         Ok(standing(
             &Own { history: self.store.history(), kept: kept.collect(), is_writer },
             (&theirs, line.taken_ms),
@@ -140,15 +143,26 @@ impl Source for StoreSource {
         ))
     }
 
+    fn may_be_clone(&self, line: &Line, _: &[u64]) -> bool {
+        let epochs = self.store.history().epochs;
+        let has =
+            |kind| epochs.iter().any(|it| u64::from(it.number) > line.epoch && it.kind == kind);
+        has(EpochKind::Recovered) && !has(EpochKind::Promoted)
+    }
+
+    fn fingerprint(&self, _: &[u64]) -> u64 {
+        self.dating.offset_ms().cast_unsigned()
+    }
+
     fn now_ms(&self) -> u64 {
-        self.store.inner.now_ms()
+        self.dating.now_ms(&self.store.inner)
     }
 
     fn moment(&self) -> Result<Moment> {
         let inner = &self.store.inner;
         inner.check_open()?;
         // A flush of this millisecond may still begin.
-        let time_ms = inner.now_ms().saturating_sub(1);
+        let time_ms = self.now_ms().saturating_sub(1);
         let ends: Vec<u64> =
             inner.shards.iter().map(|shard| shard.lock().last_sequence()).collect();
         inner
@@ -162,6 +176,7 @@ impl Source for StoreSource {
     fn reader(&self) -> Box<dyn LogReader> {
         Box::new(Cursors(
             self.store.inner.shards.iter().map(|shard| (Arc::clone(shard), None)).collect(),
+            Arc::clone(&self.dating),
         ))
     }
 
@@ -194,15 +209,18 @@ impl Source for StoreSource {
     }
 
     fn base(&self) -> Result<Box<dyn BaseReader>> {
-        Ok(Box::new(StoreBase::begin(&self.store)?))
+        let mut base = StoreBase::begin(&self.store)?;
+        base.dating = Arc::clone(&self.dating);
+        Ok(Box::new(base))
     }
 }
 
-struct Cursors(Vec<(Arc<Shard>, Option<Cursor>)>);
+struct Cursors(Vec<(Arc<Shard>, Option<Cursor>)>, Arc<Dating>);
 
 impl LogReader for Cursors {
     fn read(&mut self, stream: usize, after: u64, out: &mut Vec<u8>) -> Result<(u64, u64)> {
         let (shard, cursor) = &mut self.0[stream];
-        read_log(shard, (cursor, true), after, out).map(|run| (run.last, run.time_floor_ms))
+        read_log(shard, (cursor, true), after, out)
+            .map(|run| (run.last, run.time_floor_ms.saturating_add_signed(self.1.offset_ms())))
     }
 }

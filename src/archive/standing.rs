@@ -45,7 +45,7 @@ pub(super) fn standing(own: &Own, (theirs, taken_ms): (&History, u64), ends: &[u
     match theirs_since.is_empty() && ends.iter().enumerate().all(has_end) {
         false if is_heir => Standing::NeedsBase,
         false => Standing::Refused(
-            "has later writes than this store, which is an older copy or has lost records",
+            "has later writes than this store, which is an older copy, has lost records, or was replaced by a clone of its volume",
         ),
         true if ends.len() == own.kept.len()
             && own.kept.iter().zip(ends).all(|(it, end)| it.contains(end)) =>

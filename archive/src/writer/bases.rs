@@ -1,4 +1,4 @@
-//! Uploads bases when they are due, and runs retention between them.
+//! Uploads bases when they are due, and runs the upkeep between them.
 //!
 //! `done` is put last: after all parts, and after the chunks that reach the base's moment. A later line that continues
 //! those chunks therefore has all records of the base in its own history.
@@ -6,7 +6,7 @@
 use crate::error::{Error, Result};
 use crate::names::LineId;
 use crate::objects::Base;
-use crate::survey::Survey;
+use crate::writer::upkeep::Upkeep;
 use crate::writer::upload::Upload;
 use crate::writer::{BaseReader, LOOK_EVERY, LastBase, Moment, Retry, Run, Writer};
 use slotcask_format::mutants;
@@ -29,27 +29,26 @@ struct Work {
     upload: Option<Upload>,
     /// Number of the last base. No number is used twice, because a failed put may still arrive.
     number: u64,
-    /// When the next pass of retention is due, on the monotonic clock.
-    retain_at: Duration,
     /// No base begins before this time on the monotonic clock.
     base_at: Duration,
-    /// Bases that will never be complete, and whose parts are still to be deleted.
-    abandoned: Vec<(LineId, u64)>,
+    upkeep: Upkeep,
 }
 
 impl BaseWriter {
     /// Creates the actor.
     #[must_use]
     pub fn new(writer: Arc<Writer>) -> Self {
-        let (retain_at, base_at, abandoned) = Default::default();
-        let work = Work { writer, upload: None, number: 0, retain_at, base_at, abandoned };
+        let (base_at, upkeep) = Default::default();
+        let work = Work { writer, upload: None, number: 0, base_at, upkeep };
         Self { retry: Retry::default(), work }
     }
 
     /// Does the work that is due. Returns the time until the next step.
     pub fn step(&mut self) -> Duration {
         let writer = Arc::clone(&self.work.writer);
-        self.retry.run(&writer, |state| &mut state.base_error, || self.work.step())
+        let wait = self.retry.run(&writer, |state| &mut state.base_error, |_| self.work.step());
+        self.work.upkeep.step(&writer, self.work.upload.is_some());
+        wait
     }
 }
 
@@ -79,20 +78,7 @@ impl Work {
             self.number += 1;
             (*base, self.upload) = (Some(reader), Some(Upload::new(run.line, self.number)));
         }
-        if self.upload.is_some() {
-            return self.advance(run.line);
-        }
-        while let Some((line, number)) = self.abandoned.last() {
-            self.writer.bucket.delete_base(*line, *number)?;
-            self.abandoned.pop();
-        }
-        if self.writer.now() >= self.retain_at {
-            // A failed pass is repeated sooner, but not so often that its requests cost much.
-            self.retain_at = self.writer.now() + self.writer.settings.retain_every / 60;
-            self.retain(run.line)?;
-            self.retain_at = self.writer.now() + self.writer.settings.retain_every;
-        }
-        Ok(LOOK_EVERY)
+        self.advance(run.line)
     }
 
     fn is_due(&self, run: &Run, wanted_ms: u64) -> bool {
@@ -109,8 +95,9 @@ impl Work {
     }
 
     fn end_upload(&mut self) {
-        let abandoned = self.upload.take().filter(|upload| !upload.may_be_done());
-        self.abandoned.extend(abandoned.map(|upload| (upload.line, upload.number)));
+        if let Some(upload) = self.upload.take().filter(|upload| !upload.may_be_done()) {
+            self.upkeep.abandon(upload.line, upload.number);
+        }
         *self.writer.base.lock() = None;
         self.writer.state.lock().base_moved = None;
     }
@@ -129,6 +116,7 @@ impl Work {
             // Chunks that were made before the moment have no later records.
             let before = made();
             let (Moment { time_ms, ends }, description) = reader.choose()?;
+            writer.check_clock();
             let time_ms = time_ms.max(made().time_ms + 1);
             Ok(Base {
                 time_ms,
@@ -155,17 +143,19 @@ impl Work {
         Ok(())
     }
 
-    fn advance(&mut self, line: LineId) -> Result<Duration> {
-        if let Err(error) = self.read() {
-            self.end_upload();
-            // Retention runs in the pause.
-            self.base_at = self.writer.now() + self.writer.settings.stall;
-            let error = if matches!(error, Error::LogGone) { Error::BaseTooSlow } else { error };
-            if let Some(run) = self.writer.state.lock().run_of(line) {
-                run.base_failure = Some(error.clone());
-            }
-            return Err(error);
+    /// Ends the base because of `error`, and returns that. Another base begins after a pause.
+    fn give_up(&mut self, line: LineId, error: Error) -> Error {
+        self.end_upload();
+        self.base_at = self.writer.now() + self.writer.settings.stall;
+        let error = if matches!(error, Error::LogGone) { Error::BaseTooSlow } else { error };
+        if let Some(run) = self.writer.state.lock().run_of(line) {
+            run.base_failure = Some(error.clone());
         }
+        error
+    }
+
+    fn advance(&mut self, line: LineId) -> Result<Duration> {
+        self.read().map_err(|error| self.give_up(line, error))?;
         let (writer, mut bytes) = (&*self.writer, 0);
         let Some(upload) = &mut self.upload else { return Ok(LOOK_EVERY) };
         let put = upload.put_parts(&writer.bucket, &mut bytes);
@@ -179,7 +169,9 @@ impl Work {
         let moment = Moment { time_ms: upload.base.time_ms, ends: upload.base.ends.clone() };
         let until = {
             let mut state = writer.state.lock();
-            state.want(&moment);
+            if state.run_of(line).is_some() {
+                state.want(&moment);
+            }
             state
                 .run_of(line)
                 .filter(|run| run.confirmed.covers(&moment))
@@ -190,6 +182,18 @@ impl Work {
         if !writer.bucket.is_newest(line)? {
             writer.state.lock().run.take_if(|run| run.line == line);
             return Ok(LOOK_EVERY);
+        }
+        // A starting archiver that needs room takes these parts for those of an ended line.
+        if !mutants::active("done_before_parts")
+            && !writer.bucket.has_parts(line, upload.number, &upload.base)?
+        {
+            let error = Error::Unavailable {
+                action: "complete",
+                url: writer.bucket.url_of(&line.base(upload.number)),
+                reason: "some of its parts have vanished".to_owned(),
+                advice: "another base follows. Check that nothing else deletes objects there",
+            };
+            return Err(self.give_up(line, error));
         }
         upload.put_done(&writer.bucket, until)?;
         let Base { time_ms, first, bytes, log_bytes, .. } = upload.base;
@@ -202,33 +206,5 @@ impl Work {
         state.note_restorable();
         self.upload = None;
         Ok(Duration::ZERO)
-    }
-
-    fn retain(&self, line: LineId) -> Result<()> {
-        let writer = &*self.writer;
-        let survey = Survey::of(&writer.bucket)?;
-        // Only the newest writer may retire anything. The log writer ends an older line.
-        if survey.lines.keys().next_back() != Some(&line) {
-            return Ok(());
-        }
-        let has_base = writer.state.lock().run_of(line).is_some_and(|run| run.base.is_some());
-        match survey.plan(None, Some(line), None) {
-            Err(error @ Error::Unavailable { .. }) => return Err(error),
-            Err(loss) if has_base => {
-                writer.note_loss(line, &loss);
-                return Ok(());
-            }
-            _ => {}
-        }
-        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let goes_on = || {
-            let mut state = writer.state.lock();
-            !state.is_stopped && state.run_of(line).is_some()
-        };
-        survey.retain(
-            writer.source.now_ms(),
-            (ms(writer.settings.keep), ms(writer.settings.grace)),
-            &goes_on,
-        )
     }
 }

@@ -4,18 +4,19 @@
 //! a higher number. Of two rivals, at least one sees the other, so no conditional put is needed.
 
 use crate::bucket::Bucket;
+use crate::eras::SKEW_MS_MAX;
 use crate::error::{Error, Result};
 use crate::lines::End;
 use crate::names::{BASES, LOG, LineId, NodeId, ROOTS};
 use crate::objects::{Base, Kind, Line};
+use crate::time::Time;
+use crate::writer::clones::{Sign, Watch};
 use crate::writer::{LastBase, Moment, Run, Standing, Tip, Writer};
 use slotcask_format::mutants;
+use std::time::Duration;
 
 /// The most lines in which a claim looks for a base. If they have none, the new line takes one.
 const DEPTH_MAX: usize = 32;
-
-/// If the archive's time is further ahead of the source's clock, the source takes a base and uses its own times.
-const AHEAD_MS_MAX: u64 = 60_000;
 
 /// The newest lines of an archive that decide who may write.
 #[derive(Debug, Default)]
@@ -25,7 +26,7 @@ struct Newest {
     /// The newest line with data. Without one, the newest line.
     last: Option<(LineId, Line, End)>,
     /// A newer line that has no data yet. Its writer may be about to upload.
-    claimant: Option<Line>,
+    claimant: Option<(LineId, Line, End)>,
     /// A line cannot be read, so its writer is unknown.
     is_damaged: bool,
 }
@@ -36,6 +37,10 @@ pub(super) enum Claim {
     Won(Box<Run>, bool),
     /// A rival has put a line at the same time.
     Lost,
+    /// The last writer may still run elsewhere. Its line must stay silent for this much longer.
+    Waits(Duration),
+    /// The source may write, but the requests for its line have failed.
+    Unwritten(Error),
 }
 
 impl Bucket {
@@ -58,7 +63,7 @@ impl Bucket {
             }
             let end = self.end_of(*id, line.first)?;
             if end.next > line.first || !self.bases_of(*id)?.is_empty() {
-                newest.claimant = newest.last.replace((*id, line, end)).map(|(_, line, _)| line);
+                newest.claimant = newest.last.replace((*id, line, end));
                 break;
             }
             newest.last.get_or_insert((*id, line, end));
@@ -106,17 +111,20 @@ impl Bucket {
     }
 
     /// Puts a line after `ids`. Returns its id, or `None` if a rival has put one too.
-    pub(super) fn put_line(&self, ids: &[LineId], line: &Line) -> Result<Option<LineId>> {
+    pub(super) fn put_line(
+        &self,
+        ids: &[LineId],
+        line: &Line,
+        begins_era: bool,
+    ) -> Result<Option<LineId>> {
         // Objects of a line may outlast it.
         let (logs, bases) = (self.lines_in(LOG)?, self.lines_in(BASES)?);
         let orphans = logs.iter().chain(&bases).filter(|id| ids.binary_search(id).is_err());
         let lines = self.line_ids()?;
         // A rival that has begun since `ids` was listed must keep a number that this line does not exceed.
         let older = ids.iter().chain(orphans.filter(|id| lines.binary_search(id).is_err()));
-        let id = LineId {
-            number: older.map(|id| id.number).max().unwrap_or(0) + 1,
-            random: self.random(),
-        };
+        let number = older.map(|id| id.number).max().unwrap_or(0) + 1;
+        let id = LineId::new(number, begins_era, self.place, self.random());
         let object = self.seal(id.object(), &line.encode());
         self.repeat(|| self.put(&object))?;
         if mutants::active("claim_without_listing") || self.is_newest(id)? {
@@ -135,9 +143,14 @@ impl Bucket {
 }
 
 impl Writer {
-    /// Begins a line. Unless `may_continue` is set, the line takes a base.
-    pub(super) fn claim(&self, may_continue: bool) -> Result<Claim> {
-        let (bucket, ids) = (&self.bucket, self.bucket.line_ids()?);
+    /// Begins a line after `ids`. Unless `may_continue` is set, the line takes a base.
+    pub(super) fn claim(
+        &self,
+        ids: &[LineId],
+        may_continue: bool,
+        watch: &mut Option<Watch>,
+    ) -> Result<Claim> {
+        let bucket = &self.bucket;
         if ids.is_empty() {
             if self.state.lock().had_line {
                 // A new archive below a bare mount point would fill the disk of the server.
@@ -150,11 +163,13 @@ impl Writer {
             }
             bucket.check_root()?;
         }
-        let (newest, mut line) = (bucket.newest(&ids)?, self.source.line()?);
-        let mut tip = None;
+        let (newest, mut line) = (bucket.listing_twice().newest(ids)?, self.source.line()?);
+        let began = (line.time_ms, self.now());
+        let (mut tip, mut confirmed) = (None, 0);
         if let Some((.., End { next, last: Some(last) })) = newest.last {
             match bucket.head_of(last) {
                 Ok(head) => {
+                    confirmed = head.confirmed;
                     tip = Some(Tip {
                         next,
                         time_ms: last.time_ms,
@@ -184,18 +199,17 @@ impl Writer {
                 .standing(last, tip.as_ref().map(|tip| (&tip.ends[..], tip.fingerprint)))?,
         };
         let last = newest.last.as_ref().map(|(_, last, _)| last);
+        let claimant = newest.claimant.as_ref().map(|(_, claimant, _)| claimant);
         line.taken_ms = match newest.heir {
             // The replaced writers were promoted before their lines began, by their own clocks.
-            Some((_, time_ms)) => last
-                .into_iter()
-                .chain(&newest.claimant)
-                .map(|it| it.time_ms)
-                .fold(time_ms, u64::max),
+            Some((_, time_ms)) => {
+                last.into_iter().chain(claimant).map(|it| it.time_ms).fold(time_ms, u64::max)
+            }
             None => last.map_or(0, |last| last.taken_ms),
         };
-        let claimant = newest.claimant.filter(|it| (it.kind, it.store) == (line.kind, line.store));
+        let claimant = claimant.filter(|it| (it.kind, it.store) == (line.kind, line.store));
         let to_claimant =
-            claimant.map(|claimant| self.source.standing(&claimant, None)).transpose()?;
+            claimant.map(|claimant| self.source.standing(claimant, None)).transpose()?;
         let refusal = match (newest.heir, standing, to_claimant) {
             (Some((heir, _)), ..) if heir != line.node => {
                 Some(format!("was given to the node {heir}"))
@@ -203,9 +217,27 @@ impl Writer {
             (None, Standing::Refused(reason), _) | (None, _, Some(Standing::Refused(reason))) => {
                 Some(reason.to_owned())
             }
-            _ => None,
+            (Some(_), ..) => None,
+            (None, ..) => {
+                let ends = tip.as_ref().map_or(&[][..], |tip| &tip.ends);
+                let original =
+                    newest.claimant.as_ref().or(newest.last.as_ref()).filter(|(id, last, _)| {
+                        id.is_from_elsewhere(bucket.place)
+                            && last.node == line.node
+                            && self.source.may_be_clone(last, ends)
+                    });
+                let confirmed = if newest.claimant.is_some() { 0 } else { confirmed };
+                let end = original.map(|(id, _, end)| (*id, end.next, confirmed));
+                match end.map(|end| Watch::look(watch, end, &self.settings, self.now())) {
+                    Some(Sign::Running) => Some("belongs to a server that has gone on running, and this store is a clone of its volume".to_owned()),
+                    Some(Sign::Unknown(left)) => return Ok(Claim::Waits(left)),
+                    Some(Sign::Ended) | None => None,
+                }
+            }
         };
         if let Some(reason) = refusal {
+            // Restores may ignore the last times of a replaced writer.
+            self.state.lock().restorable_ms = None;
             self.source.release();
             return Err(Error::Taken {
                 url: bucket.url().to_owned(),
@@ -215,9 +247,10 @@ impl Writer {
             });
         }
         let had_log = tip.is_some();
-        let is_on_time = |tip: &Tip| tip.time_ms <= line.time_ms + AHEAD_MS_MAX;
+        let end_ms = newest.last.as_ref().and_then(|(.., end)| Some(end.last?.time_ms));
+        let ahead_ms = end_ms.filter(|end_ms| *end_ms > line.time_ms + SKEW_MS_MAX);
         let tip =
-            tip.filter(|tip| may_continue && standing == Standing::Continues && is_on_time(tip));
+            tip.filter(|_| may_continue && standing == Standing::Continues && ahead_ms.is_none());
         let (tip, base) = match tip.zip(newest.last) {
             Some((tip, (id, last, _))) => {
                 (line.parent, line.first) = (Some(id), tip.next);
@@ -228,7 +261,17 @@ impl Writer {
         };
         // A source that cannot be read must not leave a line at each attempt.
         self.source.moment()?;
-        let Some(id) = bucket.put_line(&ids, &line)? else { return Ok(Claim::Lost) };
+        let id = match bucket.put_line(ids, &line, ahead_ms.is_some()) {
+            Ok(Some(id)) => id,
+            Ok(None) => return Ok(Claim::Lost),
+            Err(error) => return Ok(Claim::Unwritten(error)),
+        };
+        if let Some(end) = ahead_ms.map(Time::from_ms) {
+            tracing::warn!(
+                url = bucket.url(), %end,
+                "the clock is behind the end of the archive, so it is wrong now or was wrong before: check it. Times that the archive gets twice need `restore --line`"
+            );
+        }
         let from_now = |it: Moment| Tip {
             time_ms: it.time_ms,
             fingerprint: self.source.fingerprint(&it.ends),
@@ -244,6 +287,7 @@ impl Writer {
         });
         let run = Run {
             line: id,
+            began,
             made: tip.clone(),
             confirmed: tip,
             listed: None,
@@ -282,7 +326,7 @@ pub fn take_over(bucket: &Bucket, node: NodeId) -> Result<LineId> {
             first: 0,
             history,
         };
-        if let Some(id) = bucket.put_line(&ids, &line)? {
+        if let Some(id) = bucket.put_line(&ids, &line, false)? {
             return Ok(id);
         }
     }

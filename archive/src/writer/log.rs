@@ -5,13 +5,15 @@
 //! chunk, so a restore to a time gives the same state whenever it runs.
 
 use crate::bucket::Sealed;
+use crate::eras::SKEW_MS_MAX;
 use crate::error::{Error, Result};
 use crate::lines::WINDOW;
 use crate::names::{ChunkName, GROUP, LineId};
 use crate::objects::{ChunkHead, Piece, PieceKind, Pieces};
 use crate::writer::claim::Claim;
+use crate::writer::clones::Watch;
 use crate::writer::pace::Pace;
-use crate::writer::{LOOK_EVERY, LogReader, Moment, Retry, Tip, Writer};
+use crate::writer::{LOOK_EVERY, LogReader, Moment, RETRY_MAX, Retry, Tip, Writer};
 use slotcask_format::mutants;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,6 +21,9 @@ use std::time::Duration;
 
 /// The longest pause after a lost race for a line, in milliseconds.
 const RACE_PAUSE_MS: u64 = 1000;
+
+/// The longest pause after a failed claim on a back end that answers. Each claim costs several listings.
+const CLAIM_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A source in standby keeps its log for this time beyond an interval, so that it can continue the archive once it leads.
 /// The archive of an idle leader ends earlier, but then no changes lie in between.
@@ -29,6 +34,7 @@ pub struct LogWriter {
     writer: Arc<Writer>,
     retry: Retry,
     line: Option<Open>,
+    watch: Option<Watch>,
     /// The source's epoch or term at the last step, if it was the leader.
     tenure: Option<u64>,
     /// In standby: times on the monotonic clock, each with the source's positions at that time.
@@ -44,6 +50,8 @@ struct Open {
     made: Tip,
     round: Option<Round>,
     pace: Pace,
+    /// Until the first round of a line that continues another has ended: the time of that line's end.
+    continues_ms: Option<u64>,
     /// A listing has shown the chunks below this number.
     checked: u64,
     /// Chunks after the confirmed ones, each with its end. The object is `None` once its own put is confirmed.
@@ -65,7 +73,14 @@ impl LogWriter {
     #[must_use]
     pub fn new(writer: Arc<Writer>) -> Self {
         let tenure = writer.source.tenure();
-        Self { writer, retry: Retry::default(), line: None, tenure, marks: VecDeque::new() }
+        Self {
+            writer,
+            retry: Retry::default(),
+            line: None,
+            watch: None,
+            tenure,
+            marks: VecDeque::new(),
+        }
     }
 
     /// Does the work that is due. Returns the time until the next step.
@@ -88,6 +103,7 @@ impl LogWriter {
             if !std::mem::replace(&mut state.leads, tenure.is_some()) {
                 (state.since_ms, state.restorable_ms) = (writer.source.now_ms(), None);
                 (state.log_error, self.retry) = (None, Retry::default());
+                state.inherited = None;
             }
         }
         let Some(tenure) = tenure else {
@@ -99,8 +115,10 @@ impl LogWriter {
         let wait = self.retry.run(
             writer,
             |state| &mut state.log_error,
-            || {
-                let Some(open) = line else { return claim(writer, tenure, line) };
+            |pause_max| {
+                let Some(open) = line else {
+                    return claim(writer, tenure, (line, &mut self.watch), pause_max);
+                };
                 let result = open.step(writer);
                 if matches!(result, Err(Error::LogGone)) {
                     writer.state.lock().note_gap();
@@ -126,14 +144,47 @@ impl LogWriter {
     }
 }
 
-fn claim(writer: &Writer, tenure: u64, line: &mut Option<Open>) -> Result<Duration> {
+fn claim(
+    writer: &Writer,
+    tenure: u64,
+    (line, watch): (&mut Option<Open>, &mut Option<Watch>),
+    pause_max: &mut Duration,
+) -> Result<Duration> {
     let (had_gap, gaps) = {
         let state = writer.state.lock();
         (state.has_gap, state.gaps)
     };
-    let Claim::Won(run, has_gap) = writer.claim(!had_gap)? else {
-        return Ok(Duration::from_millis(writer.bucket.random() % RACE_PAUSE_MS));
+    let ids = writer.bucket.line_ids();
+    let claim = ids.clone().and_then(|ids| writer.claim(&ids, !had_gap, watch));
+    let is_unwritten = matches!(claim, Ok(Claim::Unwritten(_)));
+    writer.state.lock().inherited =
+        ids.iter().flatten().next_back().copied().filter(|_| is_unwritten);
+    // An empty listing may come from a lost mount, which costs no further requests.
+    let is_denied =
+        matches!(claim, Err(Error::Unavailable { .. })) && ids.is_ok_and(|ids| !ids.is_empty());
+    if let (Err(_), Some(watch)) = (&claim, watch.as_mut()) {
+        watch.note_outage(&writer.settings, writer.now());
+    } else if is_unwritten || is_denied {
+        *pause_max = (writer.settings.idle_interval / 2).clamp(RETRY_MAX, CLAIM_PAUSE_MAX);
+    }
+    let (run, has_gap) = match claim? {
+        Claim::Won(run, has_gap) => (run, has_gap),
+        Claim::Lost => return Ok(Duration::from_millis(writer.bucket.random() % RACE_PAUSE_MS)),
+        Claim::Unwritten(error) => return Err(error),
+        Claim::Waits(left) => {
+            return Err(Error::Unavailable {
+                action: "continue",
+                url: writer.bucket.url().to_owned(),
+                reason: format!(
+                    "its writer did not stop cleanly, and may still run on another machine or volume, so this one watches it for {} s more",
+                    left.as_secs() + 1
+                ),
+                advice: "wait after a reboot or a move, and start the clone of a volume without the archive",
+            });
+        }
     };
+    *watch = None;
+    let now_ms = writer.source.now_ms();
     let (url, id, made) = (writer.bucket.url(), run.line, run.made.clone());
     let mut state = writer.state.lock();
     // The guard has released the log during the claim.
@@ -151,8 +202,10 @@ fn claim(writer: &Writer, tenure: u64, line: &mut Option<Open>) -> Result<Durati
     writer.source.hold(&made.ends);
     (state.run, state.has_gap) = (Some(*run), false);
     state.had_line = true;
+    state.set_back(now_ms + 1);
     state.note_restorable();
     drop(state);
+    let continues_ms = (made.next > 0).then_some(made.time_ms);
     let (reader, pending, listed_at) = (writer.source.reader(), VecDeque::new(), writer.now());
     *line = Some(Open {
         id,
@@ -162,6 +215,7 @@ fn claim(writer: &Writer, tenure: u64, line: &mut Option<Open>) -> Result<Durati
         made,
         round: None,
         pace: Pace::default(),
+        continues_ms,
         pending,
         round_at: None,
         chunk_at: None,
@@ -197,6 +251,10 @@ impl Open {
         let mut read = Ok(());
         while read.is_ok() && self.round.is_some() && (self.pending.len() as u64) < WINDOW {
             read = self.make_chunk(writer);
+        }
+        if read.is_err() {
+            // Otherwise the steps before the next interval would succeed, and hide the error.
+            self.round_at = None;
         }
         self.upload(writer).and(read)?;
         // Restores ignore the chunks of a replaced line, so a flush must not count them.
@@ -238,13 +296,20 @@ impl Open {
             return Ok(());
         };
         let new = self.checked.max(base.first)..self.made.next - self.pending.len() as u64;
-        let mut found = 0;
-        for group in new.start / GROUP..new.end.div_ceil(GROUP) {
-            let chunks = writer.bucket.chunks_in(self.id, group)?;
-            found += chunks.iter().filter(|(name, _)| new.contains(&name.number)).count() as u64;
-        }
+        let lacks_some = || {
+            let mut found = 0;
+            for group in new.start / GROUP..new.end.div_ceil(GROUP) {
+                let chunks = writer.bucket.chunks_in(self.id, group)?;
+                found +=
+                    chunks.iter().filter(|(name, _)| new.contains(&name.number)).count() as u64;
+            }
+            Ok::<_, Error>(found < new.end.saturating_sub(new.start))
+        };
+        // A cut listing looks like a loss.
+        let has_lost =
+            lacks_some().and_then(|lacks| if lacks { lacks_some() } else { Ok(false) })?;
         self.checked = new.end;
-        if found < new.end.saturating_sub(new.start) {
+        if has_lost {
             writer.note_loss(self.id, &writer.bucket.missing(&self.id.some_chunk(new.start)));
         }
         Ok(())
@@ -255,18 +320,26 @@ impl Open {
         let Some(mut round) = self.round.take() else { return Ok(()) };
         let (mut pieces, mut ends) = (Pieces::default(), self.made.ends.clone());
         let earliest_ms = self.made.time_ms + 1;
+        let latest_ms = writer.source.now_ms() + SKEW_MS_MAX;
         let mut spare = Vec::new();
         let time_ms = loop {
             for (stream, ahead) in round.ahead.iter_mut().enumerate() {
                 if ahead.is_none() && ends[stream] < round.moment.ends[stream] {
                     let mut records = std::mem::take(&mut spare);
                     let (last, time_ms) = self.reader.read(stream, ends[stream], &mut records)?;
-                    *ahead = Some((records, last, time_ms.max(earliest_ms)));
+                    // Another clock has dated these records, so their true times are unknown. 0 is no date.
+                    if self.continues_ms.is_some_and(|end_ms| {
+                        time_ms > latest_ms || (time_ms > 0 && time_ms + SKEW_MS_MAX < end_ms)
+                    }) {
+                        return Err(Error::LogGone);
+                    }
+                    *ahead = Some((records, last, time_ms.min(latest_ms).max(earliest_ms)));
                 }
             }
             let times =
                 round.ahead.iter().enumerate().filter_map(|(at, it)| Some((it.as_ref()?.2, at)));
             let Some((time_ms, stream)) = times.min() else {
+                self.continues_ms = None;
                 break round.moment.time_ms.max(earliest_ms);
             };
             if pieces.0.len() >= writer.settings.object_size {
@@ -286,6 +359,11 @@ impl Open {
             (ends[stream], spare) = (last, records);
             spare.clear();
         };
+        writer.check_clock();
+        if writer.state.lock().run_of(self.id).is_none() {
+            self.round = None;
+            return Ok(());
+        }
         let (number, log_bytes) = (self.made.next, self.made.log_bytes + pieces.0.len() as u64);
         let fingerprint = if pieces.0.is_empty() {
             self.made.fingerprint

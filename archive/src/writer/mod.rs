@@ -9,11 +9,13 @@
 mod backup;
 mod bases;
 mod claim;
+mod clones;
 mod log;
 mod pace;
 mod source;
 mod standby;
 mod status;
+mod upkeep;
 mod upload;
 
 pub use backup::back_up;
@@ -25,8 +27,10 @@ pub use standby::Standby;
 pub use status::{Phase, Status};
 
 use crate::bucket::Bucket;
+use crate::eras::SKEW_MS_MAX;
 use crate::error::{Error, Result};
 use crate::names::LineId;
+use crate::time::Time;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,6 +103,8 @@ pub struct Writer {
 struct State {
     /// The line that is being written.
     run: Option<Run>,
+    /// The archive's newest line, if this source may succeed it, but could not put a line of its own.
+    inherited: Option<LineId>,
     /// The log after the archive's end is gone or damaged. The next line needs a base.
     has_gap: bool,
     /// This archiver has written to the archive before.
@@ -122,6 +128,8 @@ struct State {
     /// The errors of the last steps of the two writers.
     log_error: Option<Error>,
     base_error: Option<Error>,
+    /// The error of the last pass of checks and retention.
+    upkeep_error: Option<Error>,
     /// The newest time that the archive is known to restore.
     restorable_ms: Option<u64>,
     /// When the source began to lead.
@@ -144,6 +152,8 @@ pub struct Request {
 #[derive(Debug, Clone)]
 struct Run {
     line: LineId,
+    /// The start of the line, by the source's clock and by the monotonic one.
+    began: (u64, Duration),
     /// The end of the chunks that were made.
     made: Tip,
     /// The end of the chunks that the back end has confirmed.
@@ -202,6 +212,20 @@ impl State {
         self.run.as_mut().filter(|run| run.line == line)
     }
 
+    /// The line that gives this archiver the right to remove objects, as long as it is the newest one.
+    fn own_line(&self) -> Option<LineId> {
+        let line = self.run.as_ref().map(|run| run.line).or(self.inherited);
+        line.filter(|_| self.leads && !self.is_stopped)
+    }
+
+    /// Gives up the times after `now_ms`, which come from before the clock was set back.
+    fn set_back(&mut self, now_ms: u64) {
+        for time_ms in [&mut self.wanted.time_ms, &mut self.base_wanted_ms, &mut self.since_ms] {
+            *time_ms = now_ms.min(*time_ms);
+        }
+        self.restorable_ms.take_if(|time_ms| *time_ms > now_ms);
+    }
+
     fn want(&mut self, moment: &Moment) {
         let Moment { time_ms, ends } = &mut self.wanted;
         *time_ms = moment.time_ms.max(*time_ms);
@@ -245,8 +269,28 @@ impl Writer {
         self.bucket.env.clock.monotonic()
     }
 
+    /// Ends the run if the clock was set, so that each line has one steady clock.
+    fn check_clock(&self) {
+        let Some((line, (began_ms, began))) =
+            self.state.lock().run.as_ref().map(|run| (run.line, run.began))
+        else {
+            return;
+        };
+        let steady_ms = began_ms + self.now().saturating_sub(began).as_millis() as u64;
+        let now_ms = self.source.now_ms();
+        let mut state = self.state.lock();
+        if now_ms.abs_diff(steady_ms) > SKEW_MS_MAX
+            && state.run.take_if(|run| run.line == line).is_some()
+        {
+            state.set_back(now_ms);
+            let (from, to) = (Time::from_ms(steady_ms), Time::from_ms(now_ms));
+            tracing::warn!(url = self.bucket.url(), %from, %to, "the clock was set, so the archiver begins a new line");
+        }
+    }
+
     /// Releases the log beyond the backlog, and the images of a base that stalls. Returns the time until the next call.
     pub fn guard(&self) -> Duration {
+        self.check_clock();
         let (held, max) = (self.source.held_bytes(), self.settings.backlog);
         let mut state = self.state.lock();
         state.backlog_bytes = if state.leads && held <= max { held } else { 0 };
@@ -362,25 +406,28 @@ impl Retry {
     const LOG_EVERY: Duration = Duration::from_secs(60);
 
     /// Runs `step` unless a pause lasts, and records its error in the field that `slot` returns. Returns the time until
-    /// the next step.
+    /// the next step. The step may raise the limit of the pause after its failure.
     fn run(
         &mut self,
         writer: &Writer,
         slot: fn(&mut State) -> &mut Option<Error>,
-        step: impl FnOnce() -> Result<Duration>,
+        step: impl FnOnce(&mut Duration) -> Result<Duration>,
     ) -> Duration {
         if let Some(left) = self.until.checked_sub(writer.now()).filter(|left| !left.is_zero()) {
             return left;
         }
-        let (result, url) = (step(), writer.bucket.url());
+        let mut pause_max = RETRY_MAX;
+        let (result, url) = (step(&mut pause_max), writer.bucket.url());
         let (now, mut state) = (writer.now(), writer.state.lock());
         *slot(&mut state) = result.as_ref().err().cloned();
         state.failures += u64::from(result.is_err());
-        let (is_stopped, has_run) = (state.is_stopped, state.run.is_some());
+        let errors = [&state.log_error, &state.base_error, &state.upkeep_error];
+        let works = state.run.is_some() && errors.iter().all(|error| error.is_none());
+        let is_stopped = state.is_stopped;
         drop(state);
         let error = match result {
             Ok(wait) => {
-                if std::mem::take(self).logged.is_some() && has_run {
+                if std::mem::take(self).logged.is_some() && works {
                     tracing::info!(url, "the archiver works again");
                 }
                 return wait;
@@ -395,7 +442,7 @@ impl Retry {
             Error::Unavailable { .. }
             | Error::LogGone
             | Error::BaseTooSlow
-            | Error::Cluster { .. } => (self.pause * 2).clamp(RETRY_MIN, RETRY_MAX),
+            | Error::Cluster { .. } => (self.pause * 2).clamp(RETRY_MIN, pause_max),
             _ => Self::REFUSED,
         };
         self.until = now + self.pause;

@@ -22,13 +22,19 @@ pub trait Source: Send + Sync {
     /// Errors of the store.
     fn standing(&self, line: &Line, end: Option<(&[u64], u64)>) -> Result<Standing>;
 
+    /// Returns whether this source may run on a snapshot that was taken while the writer of `line` ran. A source cannot
+    /// tell that from a crash. `ends` has the positions at the end of the archive, if they are known.
+    fn may_be_clone(&self, _line: &Line, _ends: &[u64]) -> bool {
+        false
+    }
+
     /// A number that tells the records at these positions from those of another history. It is 0 if the later records
-    /// are gone, or the history of a line tells that already.
+    /// are gone. A store needs none, and returns the signed milliseconds by which the dates are ahead of its own time.
     fn fingerprint(&self, _ends: &[u64]) -> u64 {
         0
     }
 
-    /// The time in milliseconds since 1970. It does not go back.
+    /// The time in milliseconds since 1970. It follows the wall clock, also when that is set.
     fn now_ms(&self) -> u64;
 
     /// A time that is not before that of any record that can be read, and that later moments reach.

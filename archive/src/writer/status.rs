@@ -66,7 +66,8 @@ pub struct Status {
     pub failures: u64,
     /// How often the log could not be continued. The times up to the next base cannot be restored.
     pub gaps: u64,
-    /// The error of the last step.
+    /// The error of the last step, or else that of the last pass of checks and retention. A failed pass does not change
+    /// the phase, because uploads go on.
     pub error: Option<Error>,
 }
 
@@ -113,7 +114,7 @@ impl Writer {
             uploaded_bytes: state.uploaded_bytes,
             failures: state.failures,
             gaps: state.gaps,
-            error,
+            error: error.or_else(|| state.upkeep_error.clone().filter(|_| leads)),
         }
     }
 }

@@ -207,7 +207,8 @@ fn new_base(remote: &mut Remote, url: &str, output: &mut Output) -> Result<Exit,
             output.result(&json!({ "to": url, "base": base }), &text)?;
             return Ok(Exit::Done);
         }
-        if let Some(error) = archive.error {
+        // Failed retention does not prevent a base.
+        if let (Some(error), "stalled" | "refused") = (archive.error, archive.state.as_str()) {
             return Err(Failure::new(
                 Exit::Io,
                 error,

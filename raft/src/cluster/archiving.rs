@@ -3,7 +3,10 @@
 //! The logs of the members' stores differ, but committed entries never fork. So each leader continues the archive at the
 //! index at which the last one has stopped. A position is the number of entries, which is the next index.
 
+mod dates;
+
 use crate::cluster::Cluster;
+use crate::cluster::archiving::dates::Dates;
 use crate::cluster::member::Member;
 use crate::cluster::options::ClusterOptions;
 use crate::error::Error as RaftError;
@@ -12,6 +15,7 @@ use crate::store::{Head, Payload, Stamp, Writes};
 use slotcask::archive::parts::writer::{BaseReader, LogReader, Moment, Source, Standing};
 use slotcask::archive::parts::{Line, Pieces, StoreBase};
 use slotcask::archive::{Archiver, Error, Kind, NodeId, Result};
+use slotcask_format::history::EpochKind;
 use slotcask_format::mutants;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +26,9 @@ use tokio::runtime::Handle;
 /// Maximum waits for a majority to confirm the lead, in steps. A stopping leader waits for one step.
 const CONFIRM_STEPS: usize = 10;
 const CONFIRM_STEP: Duration = Duration::from_millis(300);
+
+/// If the time of the entries is further ahead of the clocks, the archive follows the clocks.
+const AHEAD_MS_MAX: u64 = 2000;
 
 /// Bytes of entries to read at once.
 const READ_LEN: usize = 1 << 20;
@@ -52,7 +59,15 @@ pub(super) fn start(
     let mut run = [0; 16];
     member.env.entropy.fill(&mut run);
     let (runtime, is_finishing) = (runtime.clone(), AtomicBool::new(false));
-    let source = Box::new(Leader { member: Arc::clone(member), runtime, run, is_finishing });
+    let opened_end = member.node.log().state().last.map_or(0, |last| last.index + 1);
+    let source = Box::new(Leader {
+        member: Arc::clone(member),
+        runtime,
+        run,
+        is_finishing,
+        opened_end,
+        dates: Arc::default(),
+    });
     let writer = archive.writer(source, &member.env, &member.dir, options.keys())?;
     Archiver::run(writer, Arc::clone(&member.env.clock)).map(Some)
 }
@@ -73,6 +88,9 @@ struct Leader {
     run: [u8; 16],
     /// The member stops, and the others may have stopped already.
     is_finishing: AtomicBool,
+    /// The end of the Raft log at the start of this member.
+    opened_end: u64,
+    dates: Arc<Dates>,
 }
 
 impl Leader {
@@ -157,6 +175,11 @@ impl Source for Leader {
             self.tenure().zip(self.member.peers.cluster.get().copied()).ok_or_else(lost)?;
         // A leader that was replaced without knowing it must not end the line of its successor.
         self.confirmed_end()?;
+        if self.member.clocks.read(0).is_none() {
+            let reason =
+                "most members have not reported their clocks yet; the archiver waits for them";
+            return Err(Error::Cluster { reason: reason.to_owned() });
+        }
         let (kind, node, time_ms) = (Kind::Cluster, NodeId(cluster), self.now_ms());
         Ok(Line {
             kind,
@@ -200,12 +223,25 @@ impl Source for Leader {
         })
     }
 
+    fn may_be_clone(&self, line: &Line, ends: &[u64]) -> bool {
+        let store = self.member.node.handler().machine().store();
+        let mut since = store.history().epochs.into_iter().filter(|it| it.time_ms >= line.time_ms);
+        // A member that has got archived entries since its start belongs to the cluster of their writer.
+        ends.iter().all(|end| *end <= self.opened_end)
+            && (!store.recovery().clean || since.any(|it| it.kind == EpochKind::Recovered))
+    }
+
     fn fingerprint(&self, ends: &[u64]) -> u64 {
         ends.first().and_then(|end| self.fingerprint_at(*end).ok()).unwrap_or(0)
     }
 
     fn now_ms(&self) -> u64 {
-        self.member.archive_time_ms()
+        let (machine, now_ms) =
+            (self.member.node.handler().machine(), self.member.archive_time_ms());
+        if machine.time_ms() > now_ms + AHEAD_MS_MAX {
+            self.dates.note(machine.last_stamp().0, now_ms);
+        }
+        now_ms
     }
 
     fn moment(&self) -> Result<Moment> {
@@ -221,7 +257,7 @@ impl Source for Leader {
 
     fn written_ms(&self) -> u64 {
         match self.is_finishing() {
-            true => self.member.node.handler().machine().time_ms(),
+            true => self.member.node.handler().machine().time_ms().min(self.now_ms()),
             false => self.now_ms(),
         }
     }
@@ -236,7 +272,12 @@ impl Source for Leader {
     }
 
     fn reader(&self) -> Box<dyn LogReader> {
-        Box::new(Entries { member: Arc::clone(&self.member), ahead: VecDeque::new(), time_ms: 0 })
+        Box::new(Entries {
+            member: Arc::clone(&self.member),
+            dates: Arc::clone(&self.dates),
+            ahead: VecDeque::new(),
+            time_ms: 0,
+        })
     }
 
     fn ends(&self) -> Vec<u64> {
@@ -245,6 +286,7 @@ impl Source for Leader {
 
     fn hold(&self, after: &[u64]) {
         let last = after.first().map_or(0, |end| end.saturating_sub(1));
+        self.dates.forget_before(last);
         self.member.archived.store(last, Ordering::Relaxed);
     }
 
@@ -267,18 +309,20 @@ impl Source for Leader {
 }
 
 impl Member {
-    /// The time of the cluster. Until a majority has reported its clocks, the time of this machine.
+    /// The time of most clocks. Until a majority has reported them, the time of this machine.
     fn archive_time_ms(&self) -> u64 {
         let last_ms = self.node.handler().machine().time_ms();
-        self.clocks
-            .read(last_ms)
-            .map_or_else(|| self.env.clock.wall_ms().max(last_ms), |(time_ms, _)| time_ms)
+        let read = self.clocks.read_unbounded(last_ms);
+        let time_ms =
+            read.map_or_else(|| self.env.clock.wall_ms().max(last_ms), |(time_ms, _)| time_ms);
+        if time_ms + AHEAD_MS_MAX < last_ms { time_ms } else { time_ms.max(last_ms) }
     }
 }
 
 /// Reads applied entries. A piece has the term, a byte that is 1 for a void entry, and the payload.
 struct Entries {
     member: Arc<Member>,
+    dates: Arc<Dates>,
     ahead: VecDeque<Entry>,
     /// Time of the last entry. An entry without commands has the time of the previous one.
     time_ms: u64,
@@ -306,7 +350,7 @@ impl LogReader for Entries {
         out.extend(entry.id.term.to_le_bytes());
         out.push(is_void.into());
         out.extend_from_slice(&entry.payload);
-        Ok((index + 1, self.time_ms))
+        Ok((index + 1, self.dates.date_ms(index, self.time_ms)))
     }
 }
 

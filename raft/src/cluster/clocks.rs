@@ -48,6 +48,11 @@ impl Clocks {
     /// Returns cluster time in milliseconds since 1970, and the offset of the local clock from it (0 within the
     /// tolerance). `None` until a majority of voters have reported. `last_ms` is the time of the last entry.
     pub(crate) fn read(&self, last_ms: u64) -> Option<(u64, i64)> {
+        self.read_unbounded(last_ms).map(|(time_ms, offset_ms)| (time_ms.max(last_ms), offset_ms))
+    }
+
+    /// As [`Clocks::read`], but the time may lie before that of the last entry.
+    pub(crate) fn read_unbounded(&self, last_ms: u64) -> Option<(u64, i64)> {
         let (own, monotonic) = (self.clock.wall_ms(), self.monotonic_ms());
         let known = self.known.lock();
         let time_of = |id: &u64| match *id == self.id {
@@ -64,8 +69,8 @@ impl Clocks {
         let (early, late) = (times[(times.len() - 1) / 2], times[times.len() / 2]);
         let agreed = if early.saturating_add(TOLERANCE_MS) < last_ms { late } else { early };
         Some(match own.abs_diff(agreed) <= TOLERANCE_MS {
-            true => (own.max(last_ms), 0),
-            false => (agreed.max(last_ms), (own as i64).saturating_sub(agreed as i64)),
+            true => (own, 0),
+            false => (agreed, (own as i64).saturating_sub(agreed as i64)),
         })
     }
 }

@@ -2,15 +2,19 @@
 
 #![expect(clippy::disallowed_methods, reason = "an outage replaces the directory of the archive")]
 
-use super::trio::{PATIENCE, Trio, addresses, options, wait_for};
+use super::trio::{PATIENCE, Skewed, Trio, addresses, options, wait_for};
 use crate::planted;
+use slotcask::archive::parts::writer::Settings;
 use slotcask::archive::{ArchiveOptions, Error, Phase, RestoreOptions, Time};
 use slotcask::{Store, WriteOptions};
 use slotcask_format::file_name::LOCK;
+use slotcask_io::Clock;
 use slotcask_raft::cluster::{Cluster, open_archive};
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 fn archived(trio: &mut Trio) -> ArchiveOptions {
@@ -121,6 +125,7 @@ struct Single {
     dir: tempfile::TempDir,
     address: Vec<String>,
     archive: ArchiveOptions,
+    clock: Arc<Skewed>,
 }
 
 impl Single {
@@ -128,12 +133,13 @@ impl Single {
         let dir = tempfile::tempdir().unwrap();
         let archive =
             ArchiveOptions::new(dir.path().join("archive")).interval(Duration::from_millis(20));
-        Self { dir, address: addresses(1), archive }
+        Self { dir, address: addresses(1), archive, clock: Arc::default() }
     }
 
     /// Starts the member, and writes some rows.
     fn write(&self, rows: Range<u64>) -> Cluster {
         let options = options(&self.address, &self.address[0]).archive(self.archive.clone());
+        let options = options.clock(self.clock.clone());
         let member = Cluster::open(self.dir.path().join("db"), &options).unwrap();
         member.wait_ready(PATIENCE).unwrap();
         let numbers = member.map::<u64, u64>("numbers").unwrap();
@@ -217,6 +223,57 @@ fn equal_elections_do_not_hide_different_writes() {
     single.copy("old", "db");
     drop(single.write(2..3));
     single.assert_refused("older copies");
+}
+
+#[test]
+fn the_archive_follows_a_corrected_clock_while_the_time_of_the_cluster_stands() {
+    let single = Single::new();
+    let first = single.archive(0..1).unwrap();
+    single.clock.1.store(7_200_000, Ordering::Relaxed);
+    single.archive(1..2).unwrap();
+    single.clock.1.store(0, Ordering::Relaxed);
+    let (member, mut times) = (single.write(0..0), vec![(first, 1)]);
+    for row in 2..5 {
+        member.map::<u64, u64>("numbers").unwrap().put(&row, &row).unwrap();
+        times.push((member.archiver().unwrap().flush(PATIENCE).unwrap(), row + 1));
+    }
+    for (time, rows) in times {
+        assert!(time.ms() <= single.clock.wall_ms(), "{time} comes from the wrong clock");
+        let dir = single.dir.path().join(rows.to_string());
+        open_archive(&single.archive)
+            .unwrap()
+            .restore(&dir, &RestoreOptions::new().at(time))
+            .unwrap();
+        assert_eq!(Store::open(dir).unwrap().map::<u64, u64>("numbers").unwrap().len(), rows);
+    }
+}
+
+#[test]
+fn the_snapshot_of_a_running_member_continues_elsewhere_only_after_a_silence() {
+    let mut single = Single::new();
+    let member = single.write(0..1);
+    member.archiver().unwrap().flush(PATIENCE).unwrap();
+    wait_for("a copy of one moment", || {
+        let mut copy = Command::new("sh");
+        copy.args(["-c", "rm -rf snapshot && cp -r db snapshot && diff -rq db snapshot"]);
+        copy.current_dir(single.dir.path()).status().unwrap().success().then_some(())
+    });
+    drop(member);
+    single.copy("snapshot", "db");
+    single.archive = single.archive.place(1);
+    for _ in 0..2 {
+        let member = single.write(1..2);
+        wait_for("the watch", || {
+            let status = member.archiver()?.status();
+            assert_eq!(status.line, None);
+            status.error.filter(|error| error.to_string().contains("may still run"))
+        });
+        drop(member.archiver().unwrap().stop(Duration::ZERO));
+    }
+    let idle_interval = Duration::from_millis(100);
+    single.archive = single.archive.settings(Settings { idle_interval, ..Settings::default() });
+    single.archive(2..3).unwrap();
+    assert_eq!(open_archive(&single.archive).unwrap().list().unwrap().spans.len(), 1);
 }
 
 #[test]

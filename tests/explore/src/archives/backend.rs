@@ -1,4 +1,4 @@
-//! An object store in memory, whose requests are lost, delayed and repeated.
+//! An object store in memory, whose requests are lost, delayed, repeated, denied and cut.
 
 use crate::random::Random;
 use slotcask::archive::parts::backend::{Backend, Entry};
@@ -9,6 +9,19 @@ use std::time::Duration;
 
 /// A function that runs before the put of an object with this name.
 type Hook = Box<dyn FnMut(&str) + Send>;
+
+/// The kinds of requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Operation {
+    /// Stores an object.
+    Put,
+    /// Reads an object.
+    Get,
+    /// Lists a directory.
+    List,
+    /// Removes an object.
+    Delete,
+}
 
 /// A simulated object store.
 #[derive(Default)]
@@ -29,6 +42,18 @@ pub struct State {
     pub loses_answers: Option<&'static str>,
     /// Puts and deletes of the names that match fail without an effect.
     pub refuses: fn(&str) -> bool,
+    /// All requests of this kind fail without an effect.
+    pub denies: Option<Operation>,
+    /// Gets of these objects fail. If there are any, gets of missing objects fail too.
+    pub unreadable: Vec<String>,
+    /// Puts fail if the objects would then have more bytes.
+    pub capacity: Option<usize>,
+    /// The listing with this number lacks its last entries.
+    pub cut_listing: u64,
+    /// The next request of this kind gets no answer, and fails when the function returns.
+    pub silence: Option<(Operation, Box<dyn FnOnce() + Send>)>,
+    /// Number of listings so far.
+    pub listings: u64,
     /// The source of faults.
     pub random: Random,
     /// Number of requests so far.
@@ -56,6 +81,12 @@ impl Default for State {
             is_down,
             loses_answers,
             refuses: |_| false,
+            denies: None,
+            unreadable: Vec::new(),
+            capacity: None,
+            cut_listing: 0,
+            silence: None,
+            listings: 0,
             random: Random(1),
             requests,
             faulty,
@@ -73,6 +104,11 @@ fn failure() -> Error {
 }
 
 impl State {
+    /// The bytes of all objects.
+    pub fn size(&self) -> usize {
+        self.objects.values().map(Vec::len).sum()
+    }
+
     fn apply(&mut self, name: String, content: Option<Vec<u8>>) {
         match content {
             Some(content) => drop(self.objects.insert(name, content)),
@@ -81,9 +117,13 @@ impl State {
     }
 
     /// Begins a request. Returns whether it has a fault.
-    fn begin(&mut self) -> Result<bool> {
+    fn begin(&mut self, operation: Operation) -> Result<bool> {
         self.requests += 1;
-        if self.is_down {
+        if let Some((_, wait)) = self.silence.take_if(|(silent, _)| *silent == operation) {
+            wait();
+            return Err(failure());
+        }
+        if self.is_down || self.denies == Some(operation) {
             return Err(failure());
         }
         while let Some(at) = self.delayed.iter().position(|(due, ..)| *due <= self.requests) {
@@ -101,13 +141,16 @@ impl State {
         }) {
             self.rewritten = Some(name.to_owned());
         }
-        if (self.refuses)(name) {
+        let is_full =
+            content.zip(self.capacity).is_some_and(|(new, max)| self.size() + new.len() > max);
+        if is_full || (self.refuses)(name) {
             return Err(failure());
         }
+        let operation = if content.is_some() { Operation::Put } else { Operation::Delete };
         // The request is lost; its answer is lost; it is late; it is repeated later.
         let fates =
             [(false, false, false), (true, false, false), (false, true, false), (true, true, true)];
-        let (now, later, is_answered) = match self.begin()? {
+        let (now, later, is_answered) = match self.begin(operation)? {
             true => fates[self.random.below(4) as usize],
             false => (true, false, self.loses_answers.is_none_or(|start| !name.starts_with(start))),
         };
@@ -163,14 +206,17 @@ impl Backend for Memory {
     fn get(&self, names: &[&str]) -> Vec<Result<Option<Vec<u8>>>> {
         let state = &mut *self.state();
         let get = |name: &&str| {
-            if state.begin()? { Err(failure()) } else { Ok(state.objects.get(*name).cloned()) }
+            let (is_faulty, object) = (state.begin(Operation::Get)?, state.objects.get(*name));
+            let is_unreadable = state.unreadable.iter().any(|it| it == name || object.is_none());
+            if is_faulty || is_unreadable { Err(failure()) } else { Ok(object.cloned()) }
         };
         names.iter().map(get).collect()
     }
 
     fn list(&self, dir: &str) -> Result<Vec<Entry>> {
         let state = &mut *self.state();
-        if state.begin()? {
+        state.listings += 1;
+        if state.begin(Operation::List)? {
             return Err(failure());
         }
         let start = if dir.is_empty() { String::new() } else { format!("{dir}/") };
@@ -183,6 +229,9 @@ impl Backend for Memory {
             None => Entry { name: name.to_owned(), size: Some(bytes.len() as u64) },
         }));
         entries.dedup();
+        if state.listings == state.cut_listing {
+            entries.truncate(state.random.below(entries.len() as u64) as usize);
+        }
         for at in 1..entries.len() {
             entries.swap(at, state.random.below(at as u64 + 1) as usize);
         }

@@ -70,6 +70,8 @@ pub struct Site {
     pub keys: Option<EncryptionKeys>,
     /// The shards of new stores.
     pub shards: u32,
+    /// The machine and the volume of new archivers.
+    pub place: u64,
     /// The source of seeds.
     pub random: Random,
 }
@@ -94,7 +96,16 @@ impl Site {
     pub fn new(seed: u64, shards: u32) -> Self {
         let (clock, memory, tick) = (Arc::default(), Arc::default(), Duration::ZERO);
         let keys = encrypted::options().encryption_keys().cloned();
-        Self { clock, tick, memory, settings: settings(), keys, shards, random: Random(seed) }
+        Self {
+            clock,
+            tick,
+            memory,
+            settings: settings(),
+            keys,
+            shards,
+            place: 0,
+            random: Random(seed),
+        }
     }
 
     /// The current time.
@@ -132,7 +143,10 @@ impl Site {
     /// The options of the archive. They have no key, so an archiver takes that of its store.
     #[must_use]
     pub fn archive_options(&self) -> ArchiveOptions {
-        ArchiveOptions::new("memory").backend(self.memory.clone()).settings(self.settings)
+        ArchiveOptions::new("memory")
+            .backend(self.memory.clone())
+            .settings(self.settings)
+            .place(self.place)
     }
 
     /// Opens the archive for reading.

@@ -1,5 +1,6 @@
 //! One simulation: random events, and restores in between.
 
+use crate::archives::backend::Operation;
 use crate::archives::follower::Follower;
 use crate::archives::model::{Model, contents, sequences};
 use crate::archives::node::{Node, ROOT, Site, Verdict};
@@ -59,6 +60,8 @@ struct World<'a> {
     may_have_gap: bool,
     /// The leader was promoted, and its archiver has not begun a line yet.
     is_new: bool,
+    /// The back end refuses some or all requests.
+    has_outage: bool,
     /// Most tables are large.
     large: bool,
 }
@@ -83,6 +86,7 @@ pub(super) fn live(seed: u64, large: bool, counts: &mut Counts) -> Verdict {
         stale,
         may_have_gap: false,
         is_new: false,
+        has_outage: false,
         large,
     };
     world.begin_era(model);
@@ -104,7 +108,7 @@ impl World<'_> {
     }
 
     fn step(&mut self, mut leader: Node) -> Verdict<Node> {
-        let (last, is_down) = (self.eras.len() - 1, self.site.memory.state().is_down);
+        let (last, is_down) = (self.eras.len() - 1, self.has_outage);
         self.site.clock.advance(Duration::from_millis(self.random.below(160)));
         match self.random.below(200) {
             0..2 => leader = self.restart(leader)?,
@@ -114,8 +118,8 @@ impl World<'_> {
             5..20 if self.follower.is_none() => {
                 self.follower = Some(Follower::new(&mut self.site, &leader.store)?)
             }
-            20 => self.site.memory.state().is_down = true,
-            21..27 if is_down => self.site.memory.state().is_down = false,
+            20 => self.begin_outage(),
+            21..27 if is_down => self.end_outage(),
             27..32 if !is_down => self.restore_some_time()?,
             32..34 => self.end_stale(),
             _ => self.work(&mut leader, last)?,
@@ -133,6 +137,22 @@ impl World<'_> {
         }
         self.note_status(&leader)?;
         Ok(leader)
+    }
+
+    fn begin_outage(&mut self) {
+        let operations = [Operation::Put, Operation::Get, Operation::List, Operation::Delete];
+        let mut state = self.site.memory.state();
+        match state.random.below(10) as usize {
+            at @ 0..4 => state.denies = Some(operations[at]),
+            4..6 => state.capacity = Some(state.size() + 500),
+            _ => state.is_down = true,
+        }
+        self.has_outage = true;
+    }
+
+    fn end_outage(&mut self) {
+        let state = &mut *self.site.memory.state();
+        (state.is_down, state.denies, state.capacity, self.has_outage) = Default::default();
     }
 
     /// Lets a leader write, and its actors take some steps in any order.
@@ -296,7 +316,7 @@ impl World<'_> {
     /// Ends all faults. The archive must catch up, be whole, and restore the last state.
     fn end(mut self, mut leader: Node) -> Verdict {
         self.end_stale();
-        self.site.memory.state().is_down = false;
+        self.end_outage();
         self.site.memory.state().faults = 0;
         for _ in 0..2 {
             self.site.flush(&mut leader)?;

@@ -1,6 +1,7 @@
 //! Failures that users of other archivers have met, each in a simulation of its own.
 
 mod losses;
+mod mishaps;
 mod outages;
 mod writers;
 

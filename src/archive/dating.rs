@@ -1,0 +1,32 @@
+//! Converts the times of a store to those of the wall clock, by which people ask for restores.
+//!
+//! The store's time runs steadily, and never goes back. So it differs from a clock that was wrong and has been set.
+
+use crate::store::StoreInner;
+use parking_lot::Mutex;
+
+/// The dates ignore smaller steps of the wall clock, in milliseconds.
+const STEP_MS_MIN: u64 = 250;
+
+/// The milliseconds by which the wall clock is ahead of a store.
+#[derive(Debug, Default)]
+pub(super) struct Dating(Mutex<i64>);
+
+impl Dating {
+    /// Returns the current date, and follows a step of the wall clock.
+    pub(super) fn now_ms(&self, store: &StoreInner) -> u64 {
+        let (mut offset_ms, clock) = (self.0.lock(), &store.env.clock);
+        // With two readings, a pause of this thread cannot look like a step.
+        let (before_ms, own_ms, after_ms) = (clock.wall_ms(), store.now_ms(), clock.wall_ms());
+        let near = before_ms.saturating_sub(STEP_MS_MIN)..=after_ms.saturating_add(STEP_MS_MIN);
+        if !near.contains(&own_ms.saturating_add_signed(*offset_ms)) {
+            *offset_ms = after_ms.wrapping_sub(own_ms).cast_signed();
+        }
+        own_ms.saturating_add_signed(*offset_ms)
+    }
+
+    /// Returns the milliseconds that turn a time of the store into a date.
+    pub(super) fn offset_ms(&self) -> i64 {
+        *self.0.lock()
+    }
+}

@@ -1,0 +1,239 @@
+//! Wrong clocks, clones, and buckets that are full or deny requests.
+
+use super::{archived, count_up, findings, put, refusal, refused, take_over, value_at};
+use slotcask::archive::parts::writer::Settings;
+use slotcask::archive::{Phase, RestoreOptions, Time};
+use slotcask_explore::archives::mishaps::{MISHAPS, run};
+use slotcask_explore::archives::{Node, Operation, Site};
+use std::time::Duration;
+
+const YEAR_MS: i64 = 365 * 86_400_000;
+
+fn move_clock(site: &Site, by_ms: i64) {
+    site.clock.set_wall_ms(site.now().ms().saturating_add_signed(by_ms));
+}
+
+/// Restarts the store with a clock that was moved.
+fn restart(site: &mut Site, node: Node, by_ms: i64) -> Node {
+    let disk = node.close().unwrap();
+    move_clock(site, by_ms);
+    site.open(disk).unwrap()
+}
+
+/// Writes 16 KB that do not compress.
+fn noise(site: &mut Site, node: &Node) {
+    for key in 0..10 {
+        let value = String::from_iter((0..100).map(|_| format!("{:x}", site.random.word())));
+        put(node, &key.to_string(), &value);
+    }
+}
+
+fn take_base(site: &Site, node: &mut Node) {
+    node.writer.want_base();
+    site.pass(1000, &mut [node]);
+}
+
+#[test]
+fn the_archive_recovers_from_each_mishap() {
+    let first_violation = |mishap| (1..=3).find_map(|seed| run(seed, &[mishap]).err());
+    let violations = Vec::from_iter(MISHAPS.into_iter().filter_map(first_violation));
+    assert!(violations.is_empty(), "{violations:#?}");
+}
+
+#[test]
+fn a_time_that_two_clocks_have_shown_needs_its_line() {
+    let (mut site, mut node, first) = archived(1);
+    site.pass(20_000, &mut [&mut node]);
+    count_up(&site, &mut node, 1);
+    site.pass(20_000, &mut [&mut node]);
+    count_up(&site, &mut node, 1);
+    let right = node.status().line.unwrap();
+    node = restart(&mut site, node, -10_000);
+    put(&node, "k", "behind");
+    let twice = site.flush(&mut node).unwrap();
+    let text = refusal(&mut site, Some(twice)).to_string();
+    assert!(text.contains("clock") && text.contains(&right.to_string()), "{text}");
+    let (disk, archive) = (site.disk(), site.archive().unwrap());
+    site.restore_to(&disk, RestoreOptions::new().at(twice).line(right)).unwrap();
+    let table = site.open(disk).unwrap().store.open_cask("t").unwrap();
+    assert_eq!(table.get("k").unwrap().unwrap(), b"0");
+    assert!(archive.list().unwrap().spans.iter().all(|it| !(it.from..=it.to).contains(&twice)));
+    let mut count = 0;
+    let read = archive.changes((first, None), None, &mut |_| {
+        count += 1;
+        true
+    });
+    assert_eq!((read.unwrap().len(), count), (2, 2));
+}
+
+#[test]
+fn retention_keeps_its_window_and_removes_the_times_of_a_wrong_clock() {
+    for by_ms in [YEAR_MS, -YEAR_MS] {
+        let mut site = Site::new(1, 1);
+        let mut node = site.create().unwrap();
+        for by_ms in [by_ms, -by_ms] {
+            count_up(&site, &mut node, 2);
+            node = restart(&mut site, node, by_ms);
+        }
+        for round in 0..30 {
+            put(&node, "k", &round.to_string());
+            site.pass(1000, &mut [&mut node]);
+        }
+        assert_eq!(site.memory.names("lines/").len(), 1);
+        let oldest = Time::from_ms(site.now().ms() - 9900);
+        assert_eq!(value_at(&mut site, Some(oldest)).unwrap(), "20");
+    }
+}
+
+#[test]
+fn log_that_has_waited_through_a_wrong_clock_gets_no_wrong_time() {
+    let (mut site, mut node, first) = archived(1);
+    site.pass(10_000, &mut []);
+    for by_ms in [YEAR_MS, -YEAR_MS] {
+        put(&node, "k", "later");
+        node = restart(&mut site, node, by_ms);
+    }
+    let last = site.flush(&mut node).unwrap();
+    assert!(last <= site.now());
+    assert_eq!(value_at(&mut site, Some(last)).unwrap(), "later");
+    let between = value_at(&mut site, Some(Time::from_ms(first.ms() + 5000)));
+    assert!(between.ok().is_none_or(|value| value == "first"));
+}
+
+#[test]
+fn expiry_times_are_extended_by_the_clock_of_their_store() {
+    for by_ms in [YEAR_MS, -YEAR_MS] {
+        let (mut site, mut node, _) = archived(1);
+        move_clock(&site, by_ms);
+        let options = slotcask::WriteOptions::new().ttl(Duration::from_secs(60));
+        node.store.cask("t").unwrap().put_with("k", "v", &options).unwrap();
+        site.flush(&mut node).unwrap();
+        move_clock(&site, 2 * YEAR_MS);
+        let disk = site.disk();
+        site.restore_to(&disk, RestoreOptions::new().extend_expiry(true)).unwrap();
+        let store = site.open(disk).unwrap().store;
+        for is_there in [true, false] {
+            assert_eq!(store.open_cask("t").unwrap().contains("k").unwrap(), is_there);
+            site.clock.advance(Duration::from_secs(61));
+        }
+    }
+}
+
+#[test]
+fn another_store_takes_over_after_a_clock_that_was_ahead() {
+    let (mut site, mut node, _) = archived(1);
+    for by_ms in [YEAR_MS, -YEAR_MS] {
+        node = restart(&mut site, node, by_ms);
+        count_up(&site, &mut node, 1);
+    }
+    let mut other = site.create().unwrap();
+    put(&other, "k", "other");
+    take_over(&mut site, &mut other);
+    assert_eq!(value_at(&mut site, None).unwrap(), "other");
+}
+
+#[test]
+fn a_clone_outwaits_an_outage_and_needs_a_take_over() {
+    let mut site = Site::new(1, 1);
+    site.settings = Settings::default();
+    let mut node = site.create().unwrap();
+    count_up(&site, &mut node, 1);
+    site.place += 1;
+    let mut clone = site.open(node.disk.after_kill()).unwrap();
+    put(&clone, "k", "clone");
+    for (is_down, millis) in [(false, 1000), (true, 100_000), (false, 70_000)] {
+        site.memory.state().is_down = is_down;
+        // The clone is the first to notice each change.
+        site.pass(3000, &mut [&mut clone]);
+        site.pass(millis, &mut [&mut clone, &mut node]);
+    }
+    drop(node);
+    site.pass(100_000, &mut [&mut clone]);
+    refused(&site, &mut clone, "is a clone");
+    assert_eq!(value_at(&mut site, None).unwrap(), "0");
+    take_over(&mut site, &mut clone);
+    assert_eq!(value_at(&mut site, None).unwrap(), "clone");
+}
+
+#[test]
+fn a_bucket_without_room_for_a_line_or_a_mark_recovers() {
+    let mut site = Site::new(1, 1);
+    let mut node = site.create().unwrap();
+    noise(&mut site, &node);
+    (0..3).for_each(|_| take_base(&site, &mut node));
+    let size = site.memory.state().size();
+    site.memory.state().capacity = Some(size);
+    (site.settings.keep, site.settings.base_every) = (Duration::from_secs(1), super::DAY);
+    node = restart(&mut site, node, 0);
+    site.pass(1500, &mut [&mut node]);
+    assert_eq!(site.memory.state().deleted, 0, "the grace period has not passed");
+    count_up(&site, &mut node, 2);
+    assert_eq!(value_at(&mut site, None).unwrap(), "1");
+    assert!(findings(&mut site).is_empty());
+}
+
+#[test]
+fn the_parts_of_an_interrupted_base_make_room_for_the_next_one() {
+    let (mut site, mut node, first) = archived(1);
+    noise(&mut site, &node);
+    site.memory.state().refuses = |name| name.ends_with("/done");
+    take_base(&site, &mut node);
+    node = site.open(node.kill(None)).unwrap();
+    site.memory.state().refuses = |_| false;
+    let size = site.memory.state().size();
+    site.memory.state().capacity = Some(size + 5000);
+    let wanted = Time::from_ms(node.writer.want_base());
+    site.pass(10_000, &mut [&mut node]);
+    assert!(node.status().base >= Some(wanted), "{:?}", node.status());
+    assert_eq!(value_at(&mut site, Some(first)).unwrap(), "first");
+}
+
+#[test]
+fn a_base_that_loses_parts_during_its_upload_is_taken_again() {
+    let mut site = Site::new(1, 1);
+    let mut node = site.create().unwrap();
+    put(&node, "k", "first");
+    node.log.step();
+    node.bases.step();
+    let part = site.memory.names("base/").remove(0);
+    site.memory.state().objects.remove(&part);
+    site.flush(&mut node).unwrap();
+    assert!(findings(&mut site).is_empty());
+}
+
+#[test]
+fn a_damaged_line_shows_in_the_status_of_its_writer() {
+    let (site, mut node, _) = archived(1);
+    let line = site.memory.names("lines/").remove(0);
+    site.memory.state().objects.insert(line, b"text".to_vec());
+    site.pass(3000, &mut [&mut node]);
+    assert!(node.status().error.is_some_and(|error| error.is_loss()));
+}
+
+#[test]
+fn a_named_line_restores_retired_times() {
+    let (mut site, mut node, first) = archived(1);
+    let line = node.status().line.unwrap();
+    (0..3).for_each(|_| take_base(&site, &mut node));
+    site.settings.keep = Duration::from_secs(1);
+    node = restart(&mut site, node, 0);
+    site.pass(500, &mut [&mut node]);
+    assert!(refusal(&mut site, Some(first)).to_string().contains("its oldest time"));
+    let disk = site.disk();
+    assert_eq!(site.restore_to(&disk, RestoreOptions::new().at(first).line(line)).unwrap(), first);
+}
+
+#[test]
+fn denied_puts_cause_few_listings() {
+    let (mut site, node, _) = archived(1);
+    site.settings = Settings::default();
+    site.memory.state().denies = Some(Operation::Put);
+    let mut node = restart(&mut site, node, 0);
+    site.pass(120_000, &mut [&mut node]);
+    let before = site.memory.state().listings;
+    site.pass(120_000, &mut [&mut node]);
+    let listings = site.memory.state().listings - before;
+    assert!(listings <= 45 && node.status().phase == Phase::Stalled, "{listings}");
+    site.memory.state().denies = None;
+    site.flush(&mut node).unwrap();
+}
