@@ -140,7 +140,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: uploads to the archive fail"
+          summary: "{{ $labels.instance }}: requests to the archive fail"
           description: slotcask status has the error. Without new bases, restores take longer and retention removes nothing.
 
       - alert: SlotcaskArchiveGap
