@@ -85,7 +85,9 @@ pub fn start(
     let are_expected = has_users(&args.dir);
     let options =
         UserOptions { file: acl_file, recovers: acl_recover || is_internal, are_expected };
-    let users = Arc::new(Users::new(secret.cloned(), options).with_file().map_err(|error| {
+    let has_clients = args.has_redis_port() || args.users.sentinel_auth;
+    let users = Users::new(secret.cloned(), options).with_file(has_clients);
+    let users = Arc::new(users.map_err(|error| {
         let help = "correct the file: without its users, every client could do everything";
         Failure::usage(format!("--acl-file cannot be used: {error}"), help)
     })?);

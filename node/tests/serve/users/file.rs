@@ -5,6 +5,7 @@ use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, serve, wait_for};
 use crate::loading::Opening;
 use crate::replicated::{await_answer, follow, lead};
+use std::io::Read as _;
 use std::net::SocketAddr;
 use std::process::Stdio;
 
@@ -60,6 +61,51 @@ fn the_users_apply_before_the_store_is_open_and_on_a_follower() {
     leader.client().ok("ACL SETUSER default >new");
     wait_for("the users", || client.say("GET a").starts_with("-NOAUTH").then_some(()));
     client.ok("AUTH new");
+}
+
+#[test]
+fn a_login_by_the_file_ends_if_the_store_refuses_its_password() {
+    let (place, other) = (Place::new(), Place::new());
+    let lines = ["rotated >word", "disabled >word", "closed nopass", "kept >word"];
+    let text = lines.map(|it| format!("user {it} on ~* +@all\n")).concat();
+    let options = ["--acl-file", &place.file("users", &text)];
+    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &options);
+    let changes = ["rotated resetpass >new", "disabled off", "closed >new", "kept >new"];
+    leader.client().all_get(&changes.map(|it| format!("ACL SETUSER {it}")), "OK");
+    leader.client().ok("SET a private");
+
+    leader.signal("STOP");
+    let follower = Opening::start(&other.db(), &[options, ["--leader-addr", &replicate]].concat());
+    let [mut kept, revoked @ ..] =
+        ["kept", "rotated", "disabled", "closed"].map(|user| log_in(follower.address, user));
+    leader.signal("CONT");
+    wait_for("the copy", || (kept.say("GET a") == "'private'").then_some(()));
+    for mut client in revoked {
+        wait_for("the end of the connection", || {
+            client.send("GET a");
+            client.receive().is_none().then_some(())
+        });
+    }
+}
+
+#[test]
+fn the_file_has_the_comments_and_blanks_of_other_settings() {
+    let place = Place::new();
+    let text =
+        "; a note\n\u{feff}user default off\r\n\u{a0}\nuser shop on ~shop:* +@all >word\u{200b}\n";
+    check(Server::start(&place.db(), &["--acl-file", &place.file("users", text)]).address);
+}
+
+#[test]
+fn a_file_that_could_limit_nobody_does_not_prevent_the_start() {
+    let place = Place::new();
+    Server::start(&place.db(), &["--acl-file", "/dev/null"]).client().ok("SET a 1");
+    let (other, file) = (Place::new(), place.file("users", "nonsense"));
+    let options = ["--listen", "none", "--etcd=127.0.0.1:0", "--acl-file", &file];
+    let mut child = serve(&other.db(), &options).stdout(Stdio::piped()).spawn().unwrap();
+    let has_started = child.stdout.take().unwrap().read_exact(&mut [0]).is_ok();
+    child.kill().and_then(|()| child.wait()).unwrap();
+    assert!(has_started);
 }
 
 #[test]

@@ -2,19 +2,17 @@
 
 use crate::acl::user::{self, DEFAULT, Parsing, User};
 use crate::acl::{TOO_MANY_USERS, USERS_MAX, rows};
+use slotcask_io::saved;
+use slotcask_net::{Error, settings};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 /// Maximum bytes of the file.
 const SIZE_MAX: usize = 1 << 20;
-
-fn check_size(text: &[u8]) -> io::Result<()> {
-    let too_large = || io::Error::other("a file of users has at most 1 MiB");
-    if text.len() > SIZE_MAX { Err(too_large()) } else { Ok(()) }
-}
+const TOO_LARGE: &str = "a file of users has at most 1 MiB";
 
 /// Reads the file.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
@@ -22,14 +20,18 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
-    let mut text = Vec::new();
-    File::open(path)?.take(SIZE_MAX as u64 + 1).read_to_end(&mut text)?;
-    check_size(&text).map(|()| text)
+    match settings::read(path, "--acl-file", SIZE_MAX, TOO_LARGE) {
+        Ok(text) => Ok(text.to_vec()),
+        Err(Error::Io(_, error)) => Err(error),
+        Err(error) => Err(io::Error::other(error.help())),
+    }
 }
 
 /// Replaces the file. Only its owner may read the new one.
 pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
-    check_size(text)?;
+    if text.len() > SIZE_MAX {
+        return Err(io::Error::other(TOO_LARGE));
+    }
     let mut new = path.as_os_str().to_owned();
     new.push(format!(".{:x}.new", rows::random()));
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
@@ -43,12 +45,11 @@ pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
 /// Parses the users of a file. `default` is always among them. An error quotes no rule, which might be a password.
 pub fn parse(text: &[u8], parsing: Parsing) -> Result<BTreeMap<String, User>, String> {
     let mut users = BTreeMap::new();
-    let text = slotcask_io::saved::decode(text);
-    for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
+    let text = saved::decode(text);
+    for (number, line) in saved::lines(&text).filter(|(_, line)| !saved::is_comment(line)) {
         let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
         let refused = |reason: &str| format!("line {number}: {reason}");
         let name = match (words.next(), words.next()) {
-            (None | Some([b'#', ..]), _) => continue,
             (Some(b"user"), Some(name)) => user::check_name(name).map_err(refused)?,
             _ => return Err(refused("a line begins with the word user and a name")),
         };

@@ -46,9 +46,10 @@ impl Users {
     /// Reads the file of the options, whose users then apply until the store has some. Logs a warning if it is unusable.
     ///
     /// # Errors
-    /// If the file exists but is unusable, and the server would therefore admit everyone.
-    pub fn with_file(mut self) -> io::Result<Self> {
-        let Some(path) = &self.options.file else { return Ok(self) };
+    /// If the file exists but is unusable, and a server that `has_clients` would therefore admit everyone.
+    pub fn with_file(mut self, has_clients: bool) -> io::Result<Self> {
+        let path = self.options.file.as_ref().filter(|path| path.as_os_str() != "/dev/null");
+        let Some(path) = path else { return Ok(self) };
         let read =
             file::read(path).and_then(|text| Ok((parse(&text).map_err(io::Error::other)?, text)));
         let has_other_rules =
@@ -61,7 +62,7 @@ impl Users {
                     self.replace(Vec::new());
                 }
             }
-            Err(error) if has_other_rules => {
+            Err(error) if has_other_rules || !has_clients => {
                 tracing::warn!(?path, %error, "--acl-file has no effect: correct the file, and run ACL LOAD");
             }
             // `ACL SAVE` may create it.
@@ -71,7 +72,7 @@ impl Users {
                     "--acl-file is missing, so every client may do everything until the store has users"
                 );
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(io::Error::other(format!("{}: {error}", path.display()))),
         }
         Ok(self)
     }

@@ -67,8 +67,9 @@ pub struct Login {
     user: Option<Arc<User>>,
     /// The client has sent a password that was checked, or a cluster's leader has accepted its change of users.
     is_explicit: bool,
-    /// That password was the secret.
-    has_secret: bool,
+    /// The password, if only `--acl-file` vouches for it. The store's users may have revoked it long ago, and a new copy
+    /// may learn that only after many other changes.
+    from_file: Option<user::Hash>,
     grants: BTreeSet<(Grant, Vec<u8>)>,
 }
 
@@ -160,14 +161,14 @@ impl Users {
     /// Logs a client out. It is then `default` if that user needs no password.
     pub(crate) fn start_over(&self, client: &Client) {
         let mut login = client.login.lock();
-        login.is_explicit = false;
+        (login.is_explicit, login.from_file) = (false, None);
         client.set_user(&mut login, self.anonymous());
     }
 
     /// Keeps a client logged in as `default`, although its own command may have closed that user.
     pub(crate) fn keep_default(&self, client: &Client) {
         let mut login = client.login.lock();
-        login.is_explicit = true;
+        (login.is_explicit, login.from_file) = (true, None);
         client.set_user(&mut login, self.with_id(0));
     }
 
@@ -191,17 +192,20 @@ impl Users {
         if new.as_ref().is_some_and(|new| Arc::ptr_eq(new, old)) {
             return false;
         }
-        if new.is_none() {
+        let may_lag = self.may_lag.load(Ordering::Relaxed);
+        let takes = |user: &User, hash| {
+            let is_open = user.takes_any_password && (user.id != 0 || !self.has_secret());
+            user.is_on && (is_open || User::has_password(Some(user), &hash))
+        };
+        let is_revoked = new
+            .as_ref()
+            .is_none_or(|new| may_lag && login.from_file.is_some_and(|hash| !takes(new, hash)));
+        if is_revoked && (old.id != 0 || new.is_none()) {
             client.end(Ended::Revoked);
         }
         // A server that lags cannot tell whether a client without a password came before `default` was closed.
-        let is_overruled =
-            self.state.read().overruled.as_ref().is_some_and(|it| Arc::ptr_eq(it, old));
-        let is_default = old.id == 0;
-        login.is_explicit &= !is_overruled || login.has_secret;
-        let is_anonymous = is_default && !login.is_explicit;
-        let is_shut_out =
-            is_anonymous && self.may_lag.load(Ordering::Relaxed) && self.anonymous().is_none();
+        let is_anonymous = old.id == 0 && !login.is_explicit;
+        let is_shut_out = is_revoked || is_anonymous && may_lag && self.anonymous().is_none();
         client.set_user(&mut login, new.filter(|_| !is_shut_out));
         true
     }
@@ -220,7 +224,7 @@ impl Users {
         // Every login makes the same comparisons, so that its time does not tell whether the user exists.
         let is_secret = self.secrets.read().iter().fold(false, |is, it| is | it.is(password));
         let (hash, mut login) = (user::hash(password), client.login.lock());
-        let user = self.for_login(name);
+        let (is_stored, user) = (self.are_stored(), self.for_login(name));
         let has_password = User::has_password(user.as_deref(), &hash);
         let takes = |user: &Arc<User>| match user.name == DEFAULT && self.has_secret() {
             true => is_secret,
@@ -229,7 +233,9 @@ impl Users {
         // A transaction must not try many passwords for one delay.
         let is_right = |user: &Arc<User>| user.is_on && (has_password | takes(user));
         if user.as_ref().is_some_and(is_right) && !failures.is_due {
-            (login.is_explicit, login.has_secret) = (has_password || is_secret, is_secret);
+            login.is_explicit = has_password || is_secret;
+            let needs_rules = name != DEFAULT.as_bytes() || has_password && !is_secret;
+            login.from_file = (needs_rules && !is_stored).then_some(hash);
             client.set_user(&mut login, user);
             return Ok(());
         }

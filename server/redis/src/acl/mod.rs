@@ -72,8 +72,6 @@ struct State {
     checksums: HashMap<String, u128>,
     /// The users come from the store, and are not the initial ones.
     are_stored: bool,
-    /// The `default` of the file, if the store's users have replaced it. Logins with its passwords no longer hold.
-    overruled: Option<Arc<User>>,
 }
 
 /// The users of a process. They persist over changes of its role.
@@ -219,11 +217,6 @@ impl Users {
             new.checksums.insert(name.clone(), checksum);
             new.by_name.insert(name, user);
         }
-        new.overruled = match are_first && old.checksums.get(DEFAULT) != new.checksums.get(DEFAULT)
-        {
-            true => old.by_name.get(DEFAULT).filter(|_| !old.checksums.is_empty()).cloned(),
-            false => old.overruled.clone(),
-        };
         drop(old);
         new.by_name.entry(DEFAULT.to_owned()).or_insert_with(|| Arc::new(User::initial(0)));
         new.by_id = new.by_name.values().map(|user| (user.id, Arc::clone(user))).collect();
