@@ -1,11 +1,12 @@
 //! Position of a watch: the last record that the watch has seen on each shard. Its text form is a token that is valid
 //! in other processes and for all copies of the store.
 //!
-//! A position also says how far the watch has *passed* records that did not concern it. A later watch uses that only if
-//! the log has lost the earlier place. So a copy that lacks some of the passed records still accepts the position.
+//! A position also says how far the watch has *passed* records that did not concern it. Only a later watch of the same
+//! *subject* uses that, and only if the log has lost the earlier place. So a copy that lacks some of the passed records
+//! still accepts the position.
 //!
 //! In a token, each passed place follows the used epochs as two further entries: its epoch, and then its shard and
-//! sequence. Earlier releases ignore such entries.
+//! sequence. A last entry has the subject. Earlier releases ignore such entries.
 
 use slotcask_format::StoreId;
 use slotcask_format::checksum::Seed;
@@ -38,12 +39,16 @@ pub struct Place {
 ///
 /// Its text form (`to_string`, `parse`) is an opaque token. The token stays valid for every copy of the store, and
 /// after restarts and promotions.
+///
+/// Equality ignores [`Position::passed`]. To learn whether a position is worth saving again, compare the tokens.
 #[derive(Clone)]
 pub struct Position {
     store: StoreId,
     /// One place per shard; then, if `has_passed`, one passed place per shard.
     places: Arc<[Place]>,
     has_passed: bool,
+    /// If `has_passed`, a hash of the table, keys and kinds of changes that the watch asked for.
+    subject: u32,
     /// The shard whose entry in `places` is overridden by `moved_to`. Successive events mostly come from the same shard,
     /// so `places` is rarely copied.
     moved: Option<u8>,
@@ -65,6 +70,7 @@ impl Position {
             store,
             places: places.into(),
             has_passed: false,
+            subject: 0,
             moved: None,
             moved_to: Place::default(),
         }
@@ -117,8 +123,16 @@ impl Position {
         }
     }
 
+    /// Forgets the passed places if a watch of another subject has passed them.
+    pub(crate) fn for_subject(self, subject: u32) -> Self {
+        match self.has_passed && self.subject != subject {
+            true => Self::new(self.store, Vec::from_iter(self.places())),
+            false => self,
+        }
+    }
+
     /// Returns a copy that has passed these places too, one per shard.
-    pub(crate) fn passing(&self, places: &[Place]) -> Self {
+    pub(crate) fn passing(&self, subject: u32, places: &[Place]) -> Self {
         let later = |shard: usize| {
             let (old, new) = (self.passed(shard as u8), places[shard]);
             // A later epoch may have cut off records that were passed.
@@ -133,6 +147,7 @@ impl Position {
         Self {
             places: self.places().chain(passed()).collect(),
             has_passed: true,
+            subject,
             moved: None,
             ..*self
         }
@@ -149,9 +164,7 @@ impl Position {
 
 impl PartialEq for Position {
     fn eq(&self, other: &Self) -> bool {
-        self.store == other.store
-            && self.places().eq(other.places())
-            && self.all_passed().eq(other.all_passed())
+        self.store == other.store && self.places().eq(other.places())
     }
 }
 
@@ -177,6 +190,7 @@ impl fmt::Display for Position {
             put_number(&mut shards, at as u64);
             put_number(&mut shards, place.sequence);
         }
+        let used = epochs.len();
         for (number, passed) in (0..).zip(self.all_passed()) {
             if passed != self.place(number as u8) {
                 epochs.extend([
@@ -184,6 +198,9 @@ impl fmt::Display for Position {
                     EpochMark { number, id: passed.sequence.to_le_bytes() },
                 ]);
             }
+        }
+        if epochs.len() > used {
+            epochs.push(EpochMark { number: self.subject, id: [0; 8] });
         }
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&self.store.0);
@@ -248,7 +265,7 @@ fn read(store: StoreId, rest: &mut &[u8]) -> Option<Position> {
         *passed.get_mut(*number as usize)? =
             Place { epoch: *epoch, sequence: u64::from_le_bytes(*id) };
     }
-    Some(Position::new(store, places).passing(&passed))
+    Some(Position::new(store, places).passing(epochs.last()?.number, &passed))
 }
 
 fn check(store: &StoreId, bytes: &[u8]) -> u32 {

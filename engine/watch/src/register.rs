@@ -13,7 +13,8 @@ use crate::source::{Source, Standing};
 use crate::watcher::Watcher;
 use crate::watching::{Behind, Watching};
 use slotcask_cask::KeyHash;
-use slotcask_format::mutants;
+use slotcask_format::checksum::Seed;
+use slotcask_format::{StoreId, mutants};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,6 +72,18 @@ impl Ask {
             bytes_max: BYTES_MAX_DEFAULT,
         }
     }
+
+    /// Hash of the fields that select the changes. Tokens contain it, so it must be the same in every release.
+    fn subject(&self, store: StoreId) -> u32 {
+        let (is_key, start, end) = match &self.scope {
+            Scope::Key(key) => (true, key, None),
+            Scope::Range(range) => (false, &range.start, range.end.as_deref()),
+        };
+        let flags = [self.puts, self.deletes, is_key, end.is_some()].map(u8::from);
+        let (table, len) = (self.table.to_le_bytes(), (start.len() as u32).to_le_bytes());
+        let parts: [&[u8]; 5] = [&flags, &table, &len, start, end.unwrap_or_default()];
+        Seed::store(store).checksum_32(&parts.concat())
+    }
 }
 
 impl<S: Source> Hub<S> {
@@ -88,6 +101,8 @@ impl<S: Source> Hub<S> {
             let places: Vec<Place> = places.collect();
             ask.from = Some(Position::new(self.source.ident().store, places));
         }
+        let subject = ask.subject(self.source.ident().store);
+        ask.from = ask.from.map(|from| from.for_subject(subject));
         if let Some(from) = &ask.from {
             self.judge(from, ask.only)?;
         }
@@ -116,7 +131,7 @@ impl<S: Source> Hub<S> {
             self.due.insert((self.source.now() + interval, id));
         }
         let routing = ask.only.is_none().then_some(ident.routing);
-        let watcher = Watcher::new(queue.clone(), position, routing, ask.only);
+        let watcher = Watcher::new(queue.clone(), position, routing, ask.only, subject);
         let watching = Watching {
             table: ask.table,
             filter: Filter { scope: ask.scope, hash, puts: ask.puts, deletes: ask.deletes },

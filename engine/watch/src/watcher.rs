@@ -32,6 +32,8 @@ pub struct Receiver {
     routing: Option<Routing>,
     /// The shard of the watched keys, if they all lie on one shard.
     only: Option<u8>,
+    /// Hash of the changes that the watch asked for.
+    subject: u32,
     /// The lap of the hub in which `position` last passed the records of other shards.
     lap: usize,
     process: Process,
@@ -48,9 +50,12 @@ impl Watcher {
         position: Position,
         routing: Option<Routing>,
         only: Option<u8>,
+        subject: u32,
     ) -> Self {
         let (process, lap) = (Process::this(), queue.mailbox.front.lap());
-        Self { receiver: Receiver { queue, position, routing, only, lap, process, ended: false } }
+        let receiver =
+            Receiver { queue, position, routing, only, subject, lap, process, ended: false };
+        Self { receiver }
     }
 
     /// Requests an event of the kind [`EventKind::Progress`], sent once all changes that are durable now have been
@@ -132,7 +137,7 @@ impl Receiver {
                 *place = Place::default();
             }
         }
-        self.position.passing(&places)
+        self.position.passing(self.subject, &places)
     }
 
     /// Returns whether an event is to carry the passed places. That is needed once per lap: at the end, and in a watch of

@@ -23,8 +23,8 @@ fn fill(store: &Store) {
 }
 
 fn as_text(position: &Position) -> Position {
-    let parsed = position.to_string().parse().unwrap();
-    assert_eq!(*position, parsed);
+    let parsed: Position = position.to_string().parse().unwrap();
+    assert_eq!((position, position.to_string()), (&parsed, parsed.to_string()));
     parsed
 }
 
@@ -69,7 +69,7 @@ fn every_kind_of_table_resumes_after_a_restart() {
         store.close().unwrap();
         let store = reopen(&disk, shards).unwrap();
         let (position, end) = (watcher.position(), watcher.try_next().unwrap());
-        assert_eq!(position, end.position);
+        assert_eq!(position.to_string(), end.position.to_string());
         let mut again = put(&store, kind, 2).from(as_text(&position)).start().unwrap();
         assert_eq!(values(&store, &mut again), [2]);
         let refused = put(&store, kind, 3).from(early).start();
@@ -117,4 +117,28 @@ fn a_position_never_passes_a_change_that_was_not_taken() {
         let refused = watch.from(watcher.position()).start();
         assert!(matches!(refused, Err(Error::Compacted { .. })), "{refused:?}");
     }
+}
+
+#[test]
+fn a_watch_of_other_changes_learns_that_it_has_missed_them() {
+    let (store, _disk) = store(1, 1);
+    let (table, quiet) = (store.cask("cask").unwrap(), store.cask("quiet").unwrap());
+    let watches =
+        [quiet.watch(), table.watch().key("a"), table.watch().prefix("a"), table.watch().no_puts()];
+    let watchers = watches.map(|watch| watch.start().unwrap());
+    table.put("k", "missed").unwrap();
+    fill(&store);
+    for watcher in watchers {
+        let refused = table.watch().from(as_text(&watcher.position())).start();
+        assert!(matches!(refused, Err(Error::Compacted { .. })), "{refused:?}");
+    }
+}
+
+#[test]
+fn the_position_of_a_watcher_equals_that_of_its_last_event() {
+    let (store, _disk) = store(1, 1);
+    let mut watcher = put(&store, "cask", 0).start().unwrap();
+    let event = watcher.try_next().unwrap();
+    fill(&store);
+    assert_eq!(watcher.position(), event.position);
 }

@@ -68,6 +68,13 @@ impl Client {
         }
     }
 
+    /// Drops the watcher. Some clients first save its position, which may have passed further records.
+    pub fn leave(&mut self) {
+        if let Some(watcher) = self.watcher.take().filter(|_| self.told.is_multiple_of(2)) {
+            self.position = watcher.position();
+        }
+    }
+
     /// Starts a new watch from the last position, after converting it to text and back.
     pub fn resume(&mut self, hub: &mut Hub<Store>, store: &Store) -> Checked {
         self.watcher = None;

@@ -107,7 +107,7 @@ impl Life {
             // Some clients take the remaining events, others die with the process.
             let count = self.random.below(40);
             client.take(&self.store, &mut self.random, count)?;
-            client.watcher = None;
+            client.leave();
         }
         self.store.restart(lost);
         self.hub = self.store.hub(1000);
@@ -137,7 +137,7 @@ impl Life {
             36 => {
                 let at = self.random.below(self.clients.len().max(1) as u64) as usize;
                 if let Some(client) = self.clients.get_mut(at) {
-                    client.watcher = None;
+                    client.leave();
                 }
             }
             37 if self.random.below(12) == 0 => {
