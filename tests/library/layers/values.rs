@@ -1,7 +1,7 @@
 //! Serde values: bulk loads, values of earlier releases, and types that change a value on purpose.
 
 use super::open;
-use super::shared_values::{Internal, Node, accepted, check, recode};
+use super::shared_values::{Internal, Node, Untagged, accepted, check, recode};
 use serde::{Deserialize, Deserializer, Serialize};
 use slotcask::{AsValue, Serde, Value};
 use std::borrow::Cow;
@@ -61,6 +61,12 @@ fn an_untagged_variant_that_an_earlier_one_hides_is_refused() {
     }
     assert_eq!((recode(&Id::User(1)), recode(&Id::Group(1))), (Some(Id::User(1)), None));
     assert_eq!(recode(&Cow::Borrowed("text")).unwrap(), "text");
+}
+
+#[test]
+fn a_borrowed_value_may_come_back_owned() {
+    assert_eq!(*recode(&Cow::Borrowed(&Internal::Unit)).unwrap(), Internal::Unit);
+    assert_eq!(*recode(&Cow::Borrowed(&Untagged::Unit)).unwrap(), Untagged::Unit);
 }
 
 #[test]

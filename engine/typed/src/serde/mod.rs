@@ -26,10 +26,13 @@ use std::marker::PhantomData;
 /// - a 128-bit integer inside an internally tagged enum, an untagged enum or a flattened struct;
 /// - a variant of an untagged enum that would be read as an earlier variant;
 /// - a field that is skipped and has no default;
+/// - a flattened `None` that would be read as `Some`, or a flattened map that would gain the fields of a flattened enum;
+/// - a field with `skip_deserializing` whose default has another structure, as JSON's null has: use `skip` instead;
 /// - more than 1023 nested levels of lists, maps and structs.
 ///
 /// The check sees only the output of `Serialize`. It cannot tell apart nested untagged variants with the same content, and
-/// it allows a type to skip or normalize its own fields.
+/// it allows a type to normalize its numbers, strings and lists. A write serializes its value more than once and drops a
+/// decoded copy, so `Serialize`, `Deserialize` and `Drop` should have no side effects.
 #[derive(Debug)]
 pub struct Serde<T>(PhantomData<fn() -> T>);
 

@@ -3,7 +3,8 @@
 use super::read::decode;
 use super::shape::{Shape, have_same_types};
 use super::{Reason, reason};
-use serde::de::{DeserializeOwned, Visitor};
+use crate::names::short_name;
+use serde::de::{DeserializeOwned, Expected, Visitor};
 use serde::{Deserializer, Serialize};
 use std::mem::discriminant;
 
@@ -62,7 +63,7 @@ fn read_back<T: Serialize + DeserializeOwned>(
     })?;
     let found = Shape::of(&read)?;
     if found.types != shape.types && !have_same_types(value, &read)?
-        || discriminant(value) != discriminant(&read) && guesses_variant::<T>()
+        || discriminant(value) != discriminant(&read) && is_untagged::<T>()
     {
         return Err(changed());
     }
@@ -75,38 +76,27 @@ fn changed() -> Reason {
     )
 }
 
-/// Returns whether an enum infers its variant from the data. Other enums, such as `Cow`, may be equal in two variants.
+/// Returns whether an enum has untagged variants. Other enums may be equal in two variants. So may a `Cow`, which is
+/// decoded as its content is.
 #[cold]
-fn guesses_variant<T: DeserializeOwned>() -> bool {
-    let mut asks_for_any = false;
-    T::deserialize(Probe(&mut asks_for_any)).is_err() && asks_for_any
+fn is_untagged<T: DeserializeOwned>() -> bool {
+    // This is what serde's buffer for untagged variants expects.
+    T::deserialize(Probe).is_err_and(|expected| expected == reason("any value"))
+        && !short_name::<T>().starts_with("Cow<")
 }
 
-/// A deserializer without data, which notes a call of `deserialize_any`.
-struct Probe<'a>(&'a mut bool);
+/// A deserializer without data. Its error says what the type expects.
+struct Probe;
 
-macro_rules! no_data {
-    ($($method:ident $(($($argument:ty),*))?)*) => {
-        $(fn $method<V: Visitor<'de>>(self, $($(_: $argument,)*)? _: V) -> Result<V::Value, Reason> {
-            Err(reason(""))
-        })*
-    };
-}
-
-impl<'de> Deserializer<'de> for Probe<'_> {
+impl<'de> Deserializer<'de> for Probe {
     type Error = Reason;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Reason> {
-        *self.0 = true;
-        self.deserialize_unit(visitor)
+        Err(reason(&visitor as &dyn Expected))
     }
 
-    no_data! {
-        deserialize_bool deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_u8
-        deserialize_u16 deserialize_u32 deserialize_u64 deserialize_f32 deserialize_f64 deserialize_char
-        deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf deserialize_option
-        deserialize_unit deserialize_seq deserialize_map deserialize_identifier deserialize_ignored_any
-        deserialize_unit_struct(&str) deserialize_newtype_struct(&str) deserialize_tuple(usize)
-        deserialize_tuple_struct(&str, usize) deserialize_struct(&str, &[&str]) deserialize_enum(&str, &[&str])
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct
+        newtype_struct seq tuple tuple_struct map struct enum identifier ignored_any
     }
 }
