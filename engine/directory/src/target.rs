@@ -11,7 +11,9 @@
 use crate::create::{make_root, sweep};
 use crate::lock::{attempts, lock};
 use crate::look::{Found, entries_of, look};
-use crate::unfinished::{MOVED, PARTIAL, RUNNING, WORK, beside, is_reusable, refusal};
+use crate::unfinished::{
+    MOVED, PARTIAL, RUNNING, WORK, beside, is_empty_file, is_reusable, refusal,
+};
 use slotcask_format::file_name::{LOCK, SUPERBLOCK, UNFINISHED, parse_shard_dir};
 use slotcask_io::{DirEntry, Env, FileLock, IoErrorKind};
 use slotcask_shard::{Error, Result};
@@ -272,7 +274,7 @@ fn leftovers(env: &Env, root: &Path) -> Result<Vec<DirEntry>> {
         |dir, name: &str| matches!(env.disk.stat(&work.join(dir).join(name)), Ok(Some(_)));
     // Once the superblock has moved, the other files belong to the store, even if that loses its superblock later.
     let is_unpublished = DECISIVE.iter().any(|name| in_work(PARTIAL, name));
-    entries.retain(|entry| entry.name != WORK && (entry.name != LOCK || entry.stat.is_dir));
+    entries.retain(|entry| entry.name != WORK && (entry.name != LOCK || !is_empty_file(entry)));
     for DirEntry { name, stat, .. } in &entries {
         let is_left = (is_unpublished && in_work(MOVED, name))
             || (stat.is_dir

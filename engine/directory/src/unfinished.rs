@@ -1,7 +1,7 @@
 //! Recognizes the directory of a running or interrupted [`Target`](crate::Target), and the marks of release 0.2.0.
 
 use slotcask_format::file_name::{HISTORY, LOCK, SUPERBLOCK, UNFINISHED, parse_shard_dir};
-use slotcask_io::Env;
+use slotcask_io::{DirEntry, Env};
 use slotcask_shard::{Error, Result};
 use std::path::{Path, PathBuf};
 
@@ -57,19 +57,29 @@ pub fn refuse_unfinished(env: &Env, root: &Path) -> Result<()> {
     }
     let Some(work) = beside(&absolute).filter(|work| has(work.clone())) else { return Ok(()) };
     let is_of_store =
-        |name: &str| [LOCK, HISTORY].contains(&name) || parse_shard_dir(name).is_some();
-    let is_old = env.disk.list(&work).is_ok_and(|all| all.iter().any(|it| is_of_store(&it.name)));
-    if is_old || is_reusable(env, &work) {
-        return Err(refusal(root, Some(&work), !is_old));
+        |name: &str| [LOCK, HISTORY, PARTIAL].contains(&name) || parse_shard_dir(name).is_some();
+    let is_begun = env.disk.list(&work).is_ok_and(|all| all.iter().any(|it| is_of_store(&it.name)));
+    let is_reusable = is_reusable(env, &work);
+    if is_begun || is_reusable {
+        return Err(refusal(root, Some(&work), is_reusable));
     }
     Ok(())
 }
 
-/// Returns whether `work` is a work directory without other files. That of 0.2.0 is not: no lock proves that its command
-/// has ended.
+/// Returns whether `work` is a work directory without other files, which a command may empty. Its lock is the first entry
+/// and the last, so files without it belong to a user, or to a command of 0.2.0 that may still run.
 pub(crate) fn is_reusable(env: &Env, work: &Path) -> bool {
-    let is_own = |name: &str| [RUNNING, PARTIAL, MOVED].contains(&name);
-    env.disk.list(work).is_ok_and(|entries| entries.iter().all(|entry| is_own(&entry.name)))
+    let is_lock = |entry: &DirEntry| entry.name == RUNNING && is_empty_file(entry);
+    let is_own = |entry: &DirEntry| {
+        is_lock(entry) || (entry.stat.is_dir && [PARTIAL, MOVED].contains(&&*entry.name))
+    };
+    let Ok(entries) = env.disk.list(work) else { return false };
+    entries.is_empty() || (entries.iter().any(is_lock) && entries.iter().all(is_own))
+}
+
+/// Returns whether `entry` can be a lock file.
+pub(crate) const fn is_empty_file(entry: &DirEntry) -> bool {
+    !entry.stat.is_dir && entry.stat.len == 0
 }
 
 /// The error for an unfinished `root`. `work` is the work directory, if that lies outside.

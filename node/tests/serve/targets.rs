@@ -7,6 +7,7 @@ use slotcask_directory::Target;
 use slotcask_etcd::wire::{Empty, PutRequest, PutResponse, SnapshotResponse};
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Instant;
@@ -289,6 +290,44 @@ fn a_running_command_and_files_beside_a_mark_are_left_alone() {
     site.kill(lines[0], "t/killed", "killed", 300);
     site.place.file("t/killed/history", "a user's file");
     lines.iter().for_each(|line| site.refuses(line, "t/killed", &[2], "history"));
+    site.finish();
+}
+
+#[test]
+fn other_files_with_the_names_of_a_command_are_left_alone() {
+    let mut site = Site::new();
+    for (file, dir) in [
+        ("new.unfinished/moved/notes", "t/new"),
+        ("new.unfinished/partial-store/notes", "t/new"),
+        ("new.unfinished/running.lock", "t/new"),
+        ("old/unfinished-restore/moved/notes", "t/old"),
+        ("old/LOCK", "t/old"),
+        ("papers/moved/notes", "t/linked"),
+    ] {
+        site.reset(file.rsplit_once('/').unwrap().0);
+        site.place.file(&format!("t/{file}"), "a user's file");
+        symlink("papers", site.place.path("t/linked.unfinished")).unwrap();
+        site.refuses("restore backup DIR", dir, &[2, 5], "");
+    }
+    site.finish();
+}
+
+#[test]
+fn a_link_as_the_target_stays_a_link() {
+    let mut site = Site::new();
+    site.reset("volume");
+    symlink("volume", site.place.path("t/link")).unwrap();
+    site.makes("restore backup DIR", "t/link", 300);
+    site.finish();
+    assert_eq!(site.rows("t/volume"), Some(300));
+}
+
+#[test]
+fn a_file_beside_a_partial_store_does_not_remove_the_mark() {
+    let mut site = Site::new();
+    site.kill("salvage db DIR", "t/new", "", 300);
+    site.place.file("t/new.unfinished/.DS_Store", "");
+    site.refuses("create DIR", "t/new", &[2], "not complete");
     site.finish();
 }
 
