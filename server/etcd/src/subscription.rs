@@ -152,13 +152,13 @@ impl Subscription {
         self.notices.push_back(WatchResponse { canceled: true, compact_revision, ..notice(id, 0) });
     }
 
-    /// Fails if the client's login was valid before, and is not in `published`. Clients give up a cancelled
-    /// watcher, but after `Unavailable` they log in again and resume. A stream that begins without a valid login gets
-    /// refusals instead, so its client does not reconnect for ever.
+    /// Fails if `auth enable` has replaced the client's token, so that its password may still be valid. Clients give up a
+    /// cancelled watcher, but after `Unavailable` they log in again and resume. A stream that begins without a valid
+    /// login gets refusals instead, so its client does not reconnect for ever.
     pub fn check_login(&self, published: &Published) -> Result<(), Status> {
         match self.permit.check(published, |_| Ok(())) {
-            Err(error @ Error::Auth(AuthError::InvalidToken | AuthError::UserEmpty))
-                if self.was_admitted =>
+            Err(error @ Error::Auth(AuthError::InvalidToken))
+                if self.was_admitted && self.permit.predates_auth(&published.state) =>
             {
                 Err(Status::unavailable(format!(
                     "slotcask: log in again: {}",

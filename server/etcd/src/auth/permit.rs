@@ -32,6 +32,12 @@ impl Permit {
         state.enabled_auth().is_some() || self.is_barred(state)
     }
 
+    /// Returns whether the sender has no token from after the last `auth enable`.
+    pub fn predates_auth(&self, state: &State) -> bool {
+        let issued = self.principal.as_ref().map_or(0, |it| it.revision);
+        state.enabled_auth().is_some_and(|auth| issued < auth.enabled_at)
+    }
+
     /// Returns what the sender may do in the state of `view`.
     pub fn access<'a>(&'a self, view: &'a View<'a>) -> slotcask_mvcc::Result<Access<'a>> {
         Access::of(view, &self.grants, self.principal.as_deref())

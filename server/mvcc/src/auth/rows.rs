@@ -46,7 +46,7 @@ pub struct AuthState {
     pub revision: u64,
     /// The revision at which authentication was last enabled. Tokens from before it are invalid.
     #[prost(uint64, tag = 3)]
-    pub(crate) enabled_at: u64,
+    pub enabled_at: u64,
     /// Signs tokens. Replaced whenever authentication is enabled.
     #[prost(bytes = "bytes", tag = 4)]
     pub(crate) secret: Bytes,

@@ -9,11 +9,10 @@ async fn watch(client: &Client, name: &str) -> Watch {
     watch
 }
 
-/// Expects the end of the stream, with the status after which clients log in again.
 async fn reason_for_end(watch: &mut Watch) -> String {
-    let end = tokio::time::timeout(PATIENCE, watch.responses.message()).await.unwrap().unwrap_err();
-    assert_eq!(end.code(), slotcask_etcd::Code::Unavailable);
-    end.message().to_owned()
+    let response = watch.next().await;
+    assert!(response.canceled && response.events.is_empty(), "{response:?}");
+    response.cancel_reason
 }
 
 #[tokio::test]
@@ -26,13 +25,17 @@ async fn a_watcher_resumes_after_its_token_was_replaced() {
     unused.send(WatchAction::Cancel(Default::default()));
     assert!(unused.next().await.canceled);
     change(&root, DISABLE, Empty {}).await;
+    let mut between = watch(&old, "app/key").await;
     change(&client, ENABLE, Empty {}).await;
     let new = logged_in(&client, "ann").await;
     let start_revision = put(&new, "app/key", "after", 0).await;
     let create = WatchCreateRequest { key: bytes("app/key"), start_revision, ..Default::default() };
     unused.send(WatchAction::Create(create.clone()));
-    for stream in [&mut open, &mut unused] {
-        assert!(reason_for_end(stream).await.ends_with(INVALID));
+    for stream in [&mut open, &mut unused, &mut between] {
+        let end = tokio::time::timeout(PATIENCE, stream.responses.message()).await.unwrap();
+        let end = end.unwrap_err();
+        assert_eq!(end.code(), slotcask_etcd::Code::Unavailable);
+        assert!(end.message().ends_with(INVALID), "{end:?}");
     }
     // A client that comes back with the old token must stop trying.
     let refused = Watch::open(&old, create.clone()).await.unwrap().next().await;
