@@ -36,7 +36,7 @@ pub struct Entry {
 /// objects at once and in any order.
 ///
 /// A put is atomic, and a listing shows all puts that were confirmed before it began. A request that has failed may
-/// still take effect, at any later time.
+/// still take effect, at any later time. A confirmed one may take effect again, because a silent request is repeated.
 pub trait Backend: Send + Sync + Debug {
     /// The URL of the archive, for messages.
     fn url(&self) -> &str;

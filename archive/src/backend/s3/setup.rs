@@ -29,6 +29,8 @@ const PASSED: [&str; 8] = [
 
 /// Amazon's endpoints of S3 do not serve STS.
 const AMAZON: [&str; 3] = [".amazonaws.com", ".amazonaws.com.cn", ".aws"];
+/// Part of the path at which Amazon's Kubernetes puts a token for Amazon's STS.
+const OF_EKS: &str = "/eks.amazonaws.com/";
 
 struct Setup {
     variables: Variables,
@@ -156,13 +158,23 @@ impl Setup {
     }
 
     fn web_identity(&mut self) -> Result<()> {
-        let is_amazon = |host: &str| AMAZON.iter().any(|end| host.ends_with(end));
-        let common = self.builder.get_config_value(&Key::Endpoint);
-        let private =
-            common.filter(|it| url(it).is_some_and(|it| !it.domain().is_some_and(is_amazon)));
-        let endpoint = self.variables.endpoint("AWS_ENDPOINT_URL_STS")?.or(private);
-        self.set(Key::StsEndpoint, endpoint);
-        self.pass(&["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN", "AWS_ROLE_SESSION_NAME"])
+        self.pass(&["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN", "AWS_ROLE_SESSION_NAME"])?;
+        let named = self.variables.endpoint("AWS_ENDPOINT_URL_STS")?;
+        self.set(Key::StsEndpoint, named.or_else(|| self.private_sts()));
+        Ok(())
+    }
+
+    /// Returns the common endpoint, unless it or the token is Amazon's. A private name may lead to Amazon's S3 too.
+    fn private_sts(&self) -> Option<String> {
+        let get = |key| self.builder.get_config_value(&key);
+        let (common, file) = (get(Key::Endpoint)?, get(Key::WebIdentityTokenFile)?);
+        let is_amazon =
+            |host: &str| AMAZON.iter().any(|end| host.trim_end_matches('.').ends_with(end));
+        if url(&common)?.domain().is_some_and(is_amazon) || file.contains(OF_EKS) {
+            return None;
+        }
+        warn_once("the token of the role goes to AWS_ENDPOINT_URL, and not to Amazon's STS; set AWS_ENDPOINT_URL_STS to choose".to_owned());
+        Some(common)
     }
 
     fn container(&mut self) -> Result<Token> {
@@ -230,4 +242,39 @@ fn no_credentials() -> Error {
         "there are no credentials for S3",
         "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_EC2_METADATA_DISABLED=false for the role of an EC2 instance",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the endpoint of STS; `None` is Amazon's. Builds no client, so nothing is sent.
+    fn sts(endpoint: &str, file: &str, named: &str) -> Option<String> {
+        let settings = [
+            ("AWS_ENDPOINT_URL", endpoint),
+            ("AWS_WEB_IDENTITY_TOKEN_FILE", file),
+            ("AWS_ENDPOINT_URL_STS", named),
+        ];
+        let variables = Variables::read(&settings.map(|it| (it.0.into(), it.1.into())));
+        let mut setup = Setup { variables, builder: AmazonS3Builder::new() };
+        setup.service().and_then(|()| setup.web_identity()).unwrap();
+        setup.builder.get_config_value(&Key::StsEndpoint)
+    }
+
+    #[test]
+    fn a_role_at_amazon_keeps_the_sts_of_amazon() {
+        let (own, named) = ("https://s3.amazonaws.com.example", "https://sts.example");
+        for (endpoint, file) in [
+            ("", "token"),
+            ("https://s3.eu-west-1.amazonaws.com", "token"),
+            ("https://S3.dualstack.eu-west-1.AmazonAWS.com:443/", "token"),
+            ("https://bucket.vpce-1a2b-3c4d.s3.us-east-1.vpce.amazonaws.com", "token"),
+            ("https://s3.eu-west-1.amazonaws.com.", "token"),
+            (own, "/var/run/secrets/eks.amazonaws.com/serviceaccount/token"),
+        ] {
+            assert_eq!(sts(endpoint, file, ""), None, "{endpoint}");
+            assert_eq!(sts(endpoint, file, named).as_deref(), Some(named));
+        }
+        assert_eq!(sts(own, "token", "").as_deref(), Some(own));
+    }
 }
