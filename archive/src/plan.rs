@@ -176,9 +176,12 @@ impl Survey {
         };
         let newest = self.plan_from(&chain, (*line, *number), at_ms);
         if newest.as_ref().is_err_and(Error::is_loss) {
-            // If only a part is lost, an older base and more log give the same state.
+            // If only a part is lost, an older base and more log give the same state. A full archive gives up
+            // several bases at once.
             let older = bases
-                .next()
+                .find(|(line, number, _)| {
+                    !self.parts_of(*line, *number).is_err_and(|it| it.is_loss())
+                })
                 .map(|(line, number, _)| self.plan_from(&chain, (*line, *number), at_ms));
             return older.filter(Result::is_ok).unwrap_or(newest);
         }

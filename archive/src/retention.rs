@@ -57,7 +57,10 @@ impl Retention {
         let swept = wanted.min(ripe.map(|(_, floor)| *floor).max(overdue.map(|(_, floor)| floor)));
         let swept = swept.map_or(Ok(false), |floor| survey.sweep(floor, goes_on));
         let is_marked = marks.iter().any(|(_, marked)| *marked == floor);
-        let marked = if is_marked { Ok(()) } else { survey.mark(floor, now_ms, settings) };
+        // One failed put does not show that the archive is full.
+        let may_thin = self.unmarked.is_some();
+        let marked =
+            if is_marked { Ok(()) } else { survey.mark(floor, now_ms, settings, may_thin) };
         let waiting = self.unmarked.filter(|_| overdue.is_none() || !matches!(swept, Ok(true)));
         self.unmarked = marked.is_err().then(|| waiting.unwrap_or((now, floor)));
         bucket.delete(&Vec::from_iter(void.iter().map(|(time_ms, _)| retired(*time_ms))))?;
@@ -123,11 +126,14 @@ impl Survey {
         Ok(wanted.max(self.floor()))
     }
 
-    /// Puts a mark. If that fails, makes room and tries again.
-    fn mark(&self, floor: Floor, now_ms: u64, settings: &Settings) -> Result<()> {
+    /// Puts a mark. If that fails and `may_thin` is set, makes room and tries again.
+    fn mark(&self, floor: Floor, now_ms: u64, settings: &Settings, may_thin: bool) -> Result<()> {
         let bucket = &self.bucket;
         let mark = bucket.seal(retired(now_ms), &floor.encode());
-        bucket.put(&mark).or_else(|_| self.thin(floor).and_then(|()| bucket.put(&mark)))?;
+        match bucket.put(&mark) {
+            Err(_) if may_thin => self.thin(floor).and_then(|()| bucket.put(&mark))?,
+            put => put?,
+        }
         let oldest_ms =
             |floor| self.bases().find(|it| Some(self.floor_at(*it)) >= floor).map(|it| it.2);
         if let Some((from_ms, to_ms)) =

@@ -237,3 +237,39 @@ fn denied_puts_cause_few_listings() {
     site.memory.state().denies = None;
     site.flush(&mut node).unwrap();
 }
+
+#[test]
+fn a_running_restore_outlasts_the_bases_that_a_full_bucket_gives_up() {
+    let (mut site, mut node, _) = archived(1);
+    let oldest = site.memory.names("base/");
+    put(&node, "k", "later");
+    (0..4).for_each(|_| take_base(&site, &mut node));
+    let (at, memory) = (site.flush(&mut node).unwrap(), site.memory.clone());
+    let options = RestoreOptions::new().at(at).progress(move |_, _| {
+        memory
+            .state()
+            .objects
+            .retain(|name, _| !name.starts_with("base/") || oldest.contains(name));
+        true
+    });
+    let disk = site.disk();
+    assert_eq!(site.restore_to(&disk, options).unwrap(), at);
+    let table = site.open(disk).unwrap().store.open_cask("t").unwrap();
+    assert_eq!(table.get("k").unwrap().unwrap(), b"later");
+}
+
+#[test]
+fn one_failed_mark_deletes_no_base() {
+    let (mut site, mut node, _) = archived(1);
+    (0..4).for_each(|_| take_base(&site, &mut node));
+    let bases = site.memory.names("base/");
+    (site.settings.keep, site.settings.base_every) = (Duration::from_secs(1), super::DAY);
+    site.memory.state().refuses = |name| name.starts_with("retired/");
+    node = restart(&mut site, node, 0);
+    node.log.step();
+    node.bases.step();
+    assert!(node.status().error.is_some());
+    assert_eq!(site.memory.names("base/"), bases);
+    site.pass(500, &mut [&mut node]);
+    assert!(site.memory.names("base/").len() < bases.len(), "lasting failures must make room");
+}
