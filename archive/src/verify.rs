@@ -3,7 +3,7 @@
 use crate::error::{Error, Result};
 use crate::lines::Chunk;
 use crate::names::{GROUP, LineId};
-use crate::objects::{ChunkHead, Piece};
+use crate::objects::{ChunkHead, Kind, Piece};
 use crate::survey::{Chain, Survey};
 
 /// The most findings in one report.
@@ -45,7 +45,18 @@ impl Survey {
             chain.bases.iter().try_for_each(|(line, number, _)| check.base(*line, *number))?;
             check.log(chain)?;
         }
+        self.warn_of_empty_line();
         Ok(check.report)
+    }
+
+    /// Warns if the newest writer restores nothing. No object tells whether it has just begun, or has lost its log.
+    pub fn warn_of_empty_line(&self) {
+        let newest = self.lines.iter().rfind(|(_, found)| found.line.kind != Kind::TakeOver);
+        if let Some((line, _)) =
+            newest.filter(|(id, _)| self.chains.iter().all(|it| it.head() < **id))
+        {
+            tracing::warn!(%line, "the newest line restores nothing: if its server has taken writes, the archive lacks them");
+        }
     }
 }
 

@@ -16,6 +16,10 @@ pub fn into_place<T>(
     to: &Path,
     fill: impl FnOnce(&Path) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
+    if to.is_symlink() && !to.exists() {
+        let what = format!("{} is a link to a missing directory", to.display());
+        return Err(Failure::usage(what, "create or mount that directory"));
+    }
     complete(Target::begin_unseen(&environment(), to), to, fill)
 }
 

@@ -11,6 +11,7 @@ use slotcask_directory::{Target, WORK};
 use slotcask_format::history::dated_epoch;
 use slotcask_format::mutants;
 use slotcask_io::Env;
+use slotcask_shard::ClockMark;
 use std::cell::Cell;
 use std::path::Path;
 
@@ -103,6 +104,9 @@ impl Archive {
         let target = Target::begin(env, root).map_err(refusal)?.unmarked_on_failure();
         let (survey, plan) = Survey::for_restore(&self.reached()?, options.at, options.line)?;
         self.entries_of(&plan)?;
+        if options.at.is_none() && options.line.is_none() {
+            survey.warn_of_empty_line();
+        }
         if options
             .progress
             .as_ref()
@@ -134,8 +138,12 @@ impl Archive {
         // Tokens of a restored store come from the clock, and this machine's clock may lag behind the archive's.
         let by_clock = if now_ms < newest.ms() { dated_epoch(newest.ms()) } else { 0 };
         let epoch = u32::try_from(highest).unwrap_or(u32::MAX).max(by_clock);
-        let delay_ms =
-            if options.extends_expiry { now_ms.saturating_sub(plan.store_time()?.ms()) } else { 0 };
+        let time_ms = plan.store_time()?.ms();
+        let delay_ms = if options.extends_expiry { now_ms.saturating_sub(time_ms) } else { 0 };
+        // Expiry times refer to the store's time, which stays ahead of a clock that was set back.
+        let wall_ms = if options.extends_expiry { now_ms } else { plan.time.ms() };
+        let mark = Some(ClockMark { time_ms, wall_ms })
+            .filter(|it| it.is_needed() && time_ms > plan.time.ms());
         loop {
             let (done, total) = (Cell::new(0), plan.base_size() + plan.log_size());
             let advance = |bytes: u64| {
@@ -155,7 +163,11 @@ impl Archive {
             };
             let error = match self.build(&replay) {
                 Err(error) if error.is_loss() && done.get() < plan.base_size() => error,
-                built => return built,
+                Err(error) => return Err(error),
+                Ok(report) => {
+                    mark.map(|mark| mark.create(env, dir)).transpose()?;
+                    return Ok(report);
+                }
             };
             let before = Time::from_ms(plan.base.time_ms.saturating_sub(1));
             let Ok(older) = survey.plan(options.at, options.line, Some(before)) else {

@@ -94,10 +94,10 @@ impl Target {
         Self::reserve(env, &absolute, work)?.start()
     }
 
-    /// Makes a drop remove the mark too, unless an earlier command has left it.
+    /// Makes a drop remove the directory too, if this command has created it.
     #[must_use]
     pub const fn unmarked_on_failure(mut self) -> Self {
-        self.marks_failure = false;
+        self.marks_failure = !self.was_missing;
         self
     }
 

@@ -36,7 +36,8 @@ impl ClockMark {
     }
 
     /// True if a store must record this mark.
-    pub(crate) const fn is_needed(self) -> bool {
+    #[must_use]
+    pub const fn is_needed(self) -> bool {
         self.lead_ms() >= LEAD_MIN_MS && self.wall_ms >= WALL_MIN_MS
     }
 

@@ -54,3 +54,21 @@ fn a_switchover_that_stops_the_archive_is_announced() {
         assert!(warning.contains("the archive stops") && warning.contains(cause), "{warning}");
     }
 }
+
+#[test]
+fn a_restore_that_lacks_objects_does_not_pass_unnoticed() {
+    let place = Place::new();
+    let (url, volume) = (text(&place, "archive"), text(&place, "volume"));
+    (0..2).for_each(|_| uploaded(&Server::start(&place.db(), &options(&url))));
+    let listed = json(&["archive", "list", &url], 0);
+    let line = |at: usize| listed["lines"][at]["line"].as_str().unwrap();
+    let warns = |verb: &[&str]| refusal(&mut slotcask(verb), 0).contains("restores nothing");
+    assert!(!warns(&["archive", "verify", &url]));
+    std::fs::remove_dir_all(format!("{url}/log/{}", line(1))).unwrap();
+    assert!(warns(&["archive", "verify", &url]) && warns(&["restore", &url, &text(&place, "old")]));
+
+    std::fs::write(format!("{url}/base/{}/00000001/00000000", line(0)), "damage").unwrap();
+    std::fs::create_dir(&volume).unwrap();
+    run(&["restore", &url, &volume], 3);
+    assert!(refusal(&mut slotcask(&["create", &volume]), 2).contains("interrupted"));
+}

@@ -101,6 +101,25 @@ fn log_that_has_waited_through_a_wrong_clock_gets_no_wrong_time() {
 }
 
 #[test]
+fn a_restore_keeps_the_times_to_live_of_a_store_that_is_ahead() {
+    for (extends, left_s) in [(false, 30), (true, 60)] {
+        let (mut site, mut node, _) = archived(1);
+        move_clock(&site, -YEAR_MS);
+        let options = slotcask::WriteOptions::new().ttl(Duration::from_secs(60));
+        node.store.cask("t").unwrap().put_with("k", "v", &options).unwrap();
+        site.flush(&mut node).unwrap();
+        site.clock.advance(Duration::from_secs(30));
+        let disk = site.disk();
+        site.restore_to(&disk, RestoreOptions::new().extend_expiry(extends)).unwrap();
+        let store = site.open(disk).unwrap().store;
+        for (after_s, is_there) in [(left_s - 10, true), (11, false)] {
+            site.clock.advance(Duration::from_secs(after_s));
+            assert_eq!(store.open_cask("t").unwrap().contains("k").unwrap(), is_there);
+        }
+    }
+}
+
+#[test]
 fn expiry_times_are_extended_by_the_clock_of_their_store() {
     for by_ms in [YEAR_MS, -YEAR_MS] {
         let (mut site, mut node, _) = archived(1);
