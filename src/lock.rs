@@ -110,7 +110,8 @@ impl Lock {
     pub async fn acquire_async(&self, holder: impl AsRef<[u8]>, timeout: Duration) -> Result<Held> {
         let (lock, holder) = (self.clone(), holder.as_ref().to_vec());
         let attempt = move |_| Ok(lock.try_acquire(&holder)?.map_or(Attempt::Lost, Attempt::Won));
-        wait_for_lock(&MapTable::Cask(self.table.clone()), &self.key, timeout, attempt).await
+        wait_for_lock(&MapTable::Cask(self.table.clone()), &self.key, self.ttl, timeout, attempt)
+            .await
     }
 
     /// Returns the `holder` that was passed to [`Lock::acquire`], or `None` if the lock is free.

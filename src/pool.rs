@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::task::Wake;
 use std::time::Duration;
 use undoing::Debts;
+pub(crate) use undoing::Terms;
 
 /// Maximum number of threads that run work and are not stuck. Further work waits in line.
 const ACTIVE_MAX: usize = 64;

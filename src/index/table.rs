@@ -209,7 +209,11 @@ impl<R: Backing> IndexedTable<R> {
 
         let entries_of = |value: &[u8]| indexes.entries(&self.0.declared, row, value);
         let new = value.map_or_else(|| Ok(Entries::default()), entries_of);
-        let new = new.map_err(|error| rows.unstorable(error))?;
+        let new = new.map_err(|error| match &old {
+            // A change of the expiry time writes the stored value again.
+            Some((stored, _)) if value == Some(&stored[..]) => ReadRows::malformed(rows, error),
+            _ => rows.unstorable(error),
+        })?;
         // A row that cannot be decoded must remain removable.
         let old = old.map_or_else(|| Ok(Entries::default()), |(value, _)| entries_of(&value));
         let (leaves_entries, old) = (old.is_err(), old.unwrap_or_default());

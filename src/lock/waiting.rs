@@ -1,7 +1,7 @@
 //! The future that waits for a lock of a store or of a cluster. It watches the lock's key, and tries again after each removal.
 
 use crate::backing::{Backing, Outcome};
-use crate::pool::Lane;
+use crate::pool::{Lane, Terms};
 use slotcask_shard::Error;
 use slotcask_typed::{RowChange, RowWatcher, Watched, offload};
 use std::task::{Context, Poll};
@@ -21,13 +21,14 @@ pub enum Attempt<H> {
     Unanswered,
 }
 
-/// Repeats `attempt`, which gets the remaining time, until it wins the lock that `key` represents in `table`.
+/// Repeats `attempt`, which gets the remaining time, until it wins the lock that `key` represents in `table` for `ttl`.
 ///
 /// # Errors
 /// [`Error::TimedOut`]; errors of `attempt` and of watches.
 pub async fn wait_for_lock<R: Backing, H: Send + 'static>(
     table: &R,
     key: &[u8],
+    ttl: Duration,
     timeout: Duration,
     attempt: impl Fn(Duration) -> Outcome<Attempt<H>, R> + Clone + Send + Sync + 'static,
 ) -> Outcome<H, R> {
@@ -37,8 +38,14 @@ pub async fn wait_for_lock<R: Backing, H: Send + 'static>(
         let (attempt, left) = (attempt.clone(), until.saturating_sub(pool.now()));
         move || attempt(left)
     };
-    let first = pool.run_or_undo(|work| table.spawn(work), next_attempt(), drop);
-    if let Attempt::Won(held) = first.await? {
+    let terms = || Terms {
+        lease: ttl,
+        is_claim: |it: &Attempt<H>| matches!(it, Attempt::Won(_)),
+        undo: drop,
+        order: None,
+    };
+    let first = pool.run_or_undo(|work| table.spawn(work), next_attempt, terms());
+    if let Some(Attempt::Won(held)) = first.await? {
         return Ok(held);
     }
     let won = async {
@@ -49,10 +56,10 @@ pub async fn wait_for_lock<R: Backing, H: Send + 'static>(
             // The holder may have left before the watch began, so an attempt comes first.
             loop {
                 let spawn = |work| Ok(pool.spawn_in(lane, work)?);
-                match pool.run_or_undo(spawn, next_attempt(), drop).await? {
-                    Attempt::Won(held) => return Ok::<_, R::Error>(held),
-                    Attempt::Lost => {}
-                    Attempt::Unanswered => break,
+                match pool.run_or_undo(spawn, next_attempt, terms()).await? {
+                    Some(Attempt::Won(held)) => return Ok::<_, R::Error>(held),
+                    Some(Attempt::Lost) => {}
+                    Some(Attempt::Unanswered) | None => break,
                 }
                 if !std::future::poll_fn(|context| poll_free(&mut changes, context)).await {
                     break;

@@ -1,23 +1,51 @@
-//! Work that takes something for its future, such as jobs or a lock. If the future is dropped, the pool returns it.
+//! Work that takes something for its future, such as jobs or a lock. If the future is dropped, or is polled after
+//! the lease has ended, the pool returns it.
 
-use super::Pool;
+use super::{Lane, Pool};
 use parking_lot::{Condvar, Mutex};
-use slotcask_io::Process;
+use slotcask_io::{Clock, Process};
 use slotcask_typed::{Work, offload};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Maximum wait of [`Pool::wait_undone`].
 const UNDONE_WITHIN: Duration = Duration::from_secs(10);
+/// Time for a future to fetch a result whose lease is shorter than the work. Another try would fare no better.
+const FETCHED_WITHIN: Duration = Duration::from_millis(10);
 
-/// Counts the dropped futures whose work is not undone yet.
+/// The terms on which work takes something.
+pub(crate) struct Terms<T> {
+    pub lease: Duration,
+    /// Returns whether a result holds anything.
+    pub is_claim: fn(&T) -> bool,
+    pub undo: fn(T),
+    /// The work begins after the dropped futures of this lane are undone.
+    pub order: Option<Lane>,
+}
+
+/// The dropped futures whose work is not undone yet.
 #[derive(Default)]
 pub(super) struct Debts {
-    count: Mutex<usize>,
+    open: Mutex<BTreeSet<DebtId>>,
+    next: AtomicU64,
     is_paid: Condvar,
 }
 
-struct Debt(Arc<Debts>);
+/// [`Terms::order`], and a serial number.
+type DebtId = (Option<Lane>, u64);
+
+struct Debt(Arc<Debts>, DebtId);
+
+impl Debts {
+    /// Waits for the debts of a lane whose numbers are below `end`.
+    fn wait(&self, lane: Lane, end: u64) {
+        let earlier = (Some(lane), 0)..(Some(lane), end);
+        let is_owing = |open: &mut BTreeSet<_>| open.range(earlier.clone()).next().is_some();
+        self.is_paid.wait_while_for(&mut self.open.lock(), is_owing, UNDONE_WITHIN);
+    }
+}
 
 /// The result on its way from the work to the future. Its last owner undoes it, unless the future has taken it.
 struct Parcel<T> {
@@ -31,34 +59,64 @@ struct Parcel<T> {
 struct Share<'a, T: Send + 'static> {
     pool: &'a Pool,
     process: Process,
+    order: Option<Lane>,
     parcel: Option<Arc<Parcel<T>>>,
 }
 
 impl Pool {
-    /// As [`offload`]. If the future is dropped, either `f` never runs, or a thread of the pool passes its result to `undo`.
-    pub(crate) async fn run_or_undo<T: Send + 'static, E: Send + 'static>(
+    /// As [`offload`], for the work that `next` returns. If the future is dropped, either the work never runs, or a thread of
+    /// the pool undoes it. A claim that lapses before the future fetches it is undone and made anew. Returns `None` if that
+    /// one lapses too.
+    pub(crate) async fn run_or_undo<T: Send + 'static, E: Send + 'static, F>(
         &self,
-        spawn: impl FnOnce(Work) -> Result<(), E>,
-        f: impl FnOnce() -> Result<T, E> + Send + 'static,
-        undo: fn(T),
-    ) -> Result<T, E> {
+        spawn: impl Fn(Work) -> Result<(), E>,
+        next: impl Fn() -> F,
+        Terms { lease, is_claim, undo, order }: Terms<T>,
+    ) -> Result<Option<T>, E>
+    where
+        F: FnOnce() -> Result<T, E> + Send + 'static,
+    {
         let parcel = Arc::new(Parcel { result: Mutex::new(None), undo, debt: OnceLock::new() });
-        let mut share =
-            Share { pool: self, process: Process::this(), parcel: Some(Arc::clone(&parcel)) };
-        let work = move || match parcel.debt.get() {
-            Some(_) => Ok(()),
-            None => f().map(|result| *parcel.result.lock() = Some(result)),
-        };
-        let done = offload(spawn, work).await;
-        let result = share.parcel.take().and_then(|parcel| parcel.result.lock().take());
-        done.map(|()| result.expect("the work runs unless its future is dropped"))
+        let mut share = Share { pool: self, process: Process::this(), order, parcel: Some(parcel) };
+        for _ in 0..2 {
+            let parcel = share.parcel.clone().expect("only a return takes the parcel");
+            let (f, pool, debts) = (next(), Arc::clone(&self.0), self.0.debts.next.load(Relaxed));
+            let work = move || {
+                let lapsed = parcel.result.lock().take();
+                lapsed.into_iter().for_each(undo);
+                order.into_iter().for_each(|lane| pool.debts.wait(lane, debts));
+                if parcel.debt.get().is_some() {
+                    return Ok(None);
+                }
+                let end = pool.clock.monotonic().saturating_add(lease);
+                let (result, now) = (f()?, pool.clock.monotonic());
+                let end =
+                    is_claim(&result).then_some(if now < end { end } else { now + FETCHED_WITHIN });
+                *parcel.result.lock() = Some(result);
+                Ok(end)
+            };
+            let end = offload(&spawn, work).await;
+            if !matches!(end, Ok(Some(end)) if end <= self.now()) {
+                let result = share.parcel.take().and_then(|parcel| parcel.result.lock().take());
+                return end.map(|_| result);
+            }
+        }
+        Ok(None)
+    }
+
+    /// As [`Pool::wait_undone`], for the futures with this [`Terms::order`] that are dropped by now.
+    pub(crate) fn wait_undone_in(&self, lane: Lane) {
+        let end = self.0.debts.next.load(Relaxed);
+        if end > 0 {
+            self.0.debts.wait(lane, end);
+        }
     }
 
     /// Waits until the work of all dropped futures is undone, for 10 seconds at most. Programs often drop their futures just
     /// before they close the store.
     pub fn wait_undone(&self) {
-        let Debts { count, is_paid } = &*self.0.debts;
-        is_paid.wait_while_for(&mut count.lock(), |count| *count > 0, UNDONE_WITHIN);
+        let Debts { open, is_paid, .. } = &*self.0.debts;
+        is_paid.wait_while_for(&mut open.lock(), |open| !open.is_empty(), UNDONE_WITHIN);
     }
 }
 
@@ -70,8 +128,9 @@ impl<T: Send + 'static> Drop for Share<'_, T> {
             return std::mem::forget(parcel);
         }
         let debts = &self.pool.0.debts;
-        *debts.count.lock() += 1;
-        parcel.debt.get_or_init(|| Debt(Arc::clone(debts)));
+        let id = (self.order, debts.next.fetch_add(1, Relaxed));
+        debts.open.lock().insert(id);
+        parcel.debt.get_or_init(|| Debt(Arc::clone(debts), id));
         // If the system refuses a thread, this one drops the parcel.
         drop(self.pool.spawn(Box::new(move || drop(parcel))));
     }
@@ -85,7 +144,7 @@ impl<T> Drop for Parcel<T> {
 
 impl Drop for Debt {
     fn drop(&mut self) {
-        *self.0.count.lock() -= 1;
+        self.0.open.lock().remove(&self.1);
         self.0.is_paid.notify_all();
     }
 }

@@ -6,7 +6,7 @@ use super::rows::{DUE, Progress, body_key, dead_key, due_key, no_body, split_due
 use super::{Queue, Shared, later};
 use crate::backing::{Backing, Failure, Outcome};
 use crate::options::{Durability, WriteOptions};
-use crate::pool::Lane;
+use crate::pool::{Lane, Terms};
 use slotcask_shard::Error;
 use slotcask_typed::{
     RowChange, RowWatcher, Transaction, Value, Watched, Work, offload, span_of_prefix,
@@ -120,12 +120,25 @@ impl<R: Backing> Shared<R> {
 
     async fn look_async(
         self: &Arc<Self>,
-        spawn: impl FnOnce(Work) -> Outcome<(), R>,
+        spawn: impl Fn(Work) -> Outcome<(), R>,
         count: usize,
         lease: Duration,
-    ) -> Outcome<Look<R>, R> {
-        let (queue, undo) = (Arc::clone(self), |look: Look<R>| look.undo(&WriteOptions::new()));
-        self.table.pool().run_or_undo(spawn, move || queue.look(count, lease), undo).await
+    ) -> Outcome<Option<Look<R>>, R> {
+        let terms = Terms::<Look<R>> {
+            lease,
+            is_claim: |look| !look.jobs.is_empty(),
+            undo: |look| look.undo(&WriteOptions::new()),
+            order: Some(self.lane()),
+        };
+        let next = || {
+            let queue = Arc::clone(self);
+            move || queue.look(count, lease)
+        };
+        self.table.pool().run_or_undo(spawn, next, terms).await
+    }
+
+    fn lane(&self) -> Lane {
+        Lane::of(self.table.name())
     }
 
     fn look_in(
@@ -201,6 +214,7 @@ impl<V: Value, R: Backing> Queue<V, R> {
     ) -> Outcome<Vec<Job<V, R>>, R> {
         let (count, queue, pool) = (check(count, lease)?, &self.shared, self.shared.table.pool());
         let (until, mut watcher) = (pool.now().saturating_add(wait), None);
+        pool.wait_undone_in(queue.lane());
         loop {
             let mut look = queue.look(count, lease)?;
             let jobs = self.decode(&mut look);
@@ -238,14 +252,19 @@ impl<V: Value, R: Backing> Queue<V, R> {
         let pool = table.pool();
         let (until, mut watcher) = (pool.now().saturating_add(wait), None::<R::Watcher>);
         loop {
-            let mut look = if watcher.is_some() && pool.now() < until {
+            let look = if watcher.is_some() && pool.now() < until {
                 // One push wakes all waiting workers, so they share a lane.
-                let spawn = |work| Ok(pool.spawn_in(Lane::of(table.name()), work)?);
+                let spawn = |work| Ok(pool.spawn_in(self.shared.lane(), work)?);
                 let look = pool.until(until, self.shared.look_async(spawn, count, lease));
                 let Some(look) = look.await? else { continue };
                 look
             } else {
                 self.shared.look_async(|work| table.spawn(work), count, lease).await?
+            };
+            let mut look = match look {
+                Some(look) => look,
+                None if pool.now() < until => continue,
+                None => return Ok(Vec::new()),
             };
             {
                 let jobs = self.decode(&mut look);

@@ -240,10 +240,15 @@ where
         self.storable(done)?
     }
 
-    /// Removes `key` and returns its value. Only one of several concurrent callers gets the value.
-    #[doc(alias = "delete")]
+    /// Removes `key` and returns its value. Only one of several concurrent callers gets the value. A value that cannot be
+    /// decoded stays in the map; [`Map::delete`] removes it.
     pub fn remove<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<Option<V::Item>, Error> {
         self.remove_with(key, &WriteOptions::default())
+    }
+
+    /// Removes `key` without decoding its value. Returns whether the map contained the key.
+    pub fn delete<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<bool, Error> {
+        Ok(key.lend(|key| self.table.take(key, &WriteOptions::default(), |_| Ok(())))?.is_some())
     }
 
     /// As [`Map::remove`], with options.

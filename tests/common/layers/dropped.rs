@@ -9,6 +9,7 @@ use super::{HOUR, PATIENCE, open, plain, reopen, until};
 use futures_core::Stream;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 pub fn with_store(test: impl FnOnce(&Store, &Pool)) {
@@ -269,6 +270,54 @@ fn a_watch_reports_each_change_once() {
                     matches!(change, Some(Ok(MapChange::Put { key, .. })) if key == moment.number)
                 );
             });
+        }
+    });
+}
+
+/// Polls a future once, and waits for its work. Returns `None` if that poll completes it.
+fn unfetched<F: Future>(pool: &Pool, future: F) -> Option<Pin<Box<F>>> {
+    let mut future = Box::pin(future);
+    let is_pending = future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending();
+    until("an idle pool", || pool.is_idle());
+    is_pending.then_some(future)
+}
+
+#[test]
+fn a_claim_that_lapses_unpolled_is_not_delivered() {
+    with_store(|store, pool| {
+        let (lease, locks) = (Duration::from_millis(500), store.cask("locks").unwrap());
+        let brief = Lock::new(&locks, "lock", lease);
+        let late = (0..99).find_map(|_| unfetched(pool, brief.acquire_async("late", lease)));
+        let _held = Lock::new(&locks, "lock", HOUR).acquire("other", PATIENCE).unwrap();
+        assert!(matches!(plain(run(late.unwrap()).unwrap_err()), slotcask::Error::TimedOut { .. }));
+
+        until("a take that is done but unpolled", || {
+            let queue = store.queue::<u32>("queue", Retry::attempts(3)).unwrap();
+            queue.push(&1).unwrap();
+            let late = unfetched(pool, queue.take_async(1, lease, PATIENCE));
+            assert_eq!(queue.take(1, HOUR, PATIENCE).unwrap()[0].body, 1);
+            let Some(late) = late else { return false };
+            queue.push(&2).unwrap();
+            assert_eq!(run(late).unwrap()[0].body, 2);
+            true
+        });
+    });
+}
+
+#[test]
+fn a_take_does_not_overtake_the_jobs_of_a_dropped_one() {
+    with_store(|store, pool| {
+        let queue = store.queue::<u32>("queue", Retry::attempts(1)).unwrap();
+        store.transact(|tx| (0..20).try_for_each(|it| tx.push(&queue, &it).map(drop))).unwrap();
+        for next in 0..20 {
+            if unfetched(pool, queue.take_async(1, HOUR, HOUR)).is_none() {
+                continue;
+            }
+            let jobs = match next % 2 {
+                0 => queue.take(1, HOUR, PATIENCE),
+                _ => run(queue.take_async(1, HOUR, PATIENCE)),
+            };
+            assert_eq!(jobs.unwrap()[0].body, next);
         }
     });
 }

@@ -205,7 +205,8 @@ fn a_value_is_decoded_equal_or_refused() {
 fn every_way_of_writing_stores_a_value_whole_or_not_at_all() {
     let (store, _dir) = open();
     let map = store.map::<u64, Serde<Node>>("map").unwrap();
-    let ways: [&dyn Fn(u64, &Node) -> Result<()>; 8] = [
+    type Write<'a> = &'a dyn Fn(u64, &Node) -> Result<()>;
+    let ways: [Write<'_>; 8] = [
         &|key, value| map.put(&key, value),
         &|key, value| map.put_many(&[(key, value.clone())]),
         &|key, value| map.put_if_absent(&key, value).map(drop),
@@ -287,6 +288,11 @@ fn rows_that_an_older_program_cannot_decode_leave_no_entries() {
     assert_eq!(older.delete_range(10..20).unwrap(), 10);
     users.put(&10, &pro(11)).and(users.put(&500, &pro(12))).unwrap();
     check(291);
+    let unread = plain(older.get(&30).unwrap_err()).to_string();
+    assert_eq!(plain(older.expire_in(&30, HOUR).unwrap_err()).to_string(), unread);
+    assert_eq!(plain(older.remove(&30).unwrap_err()).to_string(), unread);
+    assert_eq!((older.delete(&30).unwrap(), older.delete(&30).unwrap()), (true, false));
+    check(290);
     older.clear().unwrap();
     check(0);
 }

@@ -5,6 +5,7 @@ use super::shared_values::{Internal, Node, Untagged, accepted, check, recode};
 use serde::{Deserialize, Deserializer, Serialize};
 use slotcask::{AsValue, Serde, Value};
 use std::borrow::Cow;
+use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 #[test]
@@ -88,4 +89,46 @@ fn a_type_may_skip_and_tidy_its_own_fields() {
     let row = Row { cache: 1, peer: Some([1; 4].into()), tags: vec![3, 3] };
     assert_eq!(recode(&row), Some(Row { tags: vec![3], ..Row::default() }));
     assert!(recode(&f64::NAN).unwrap().is_nan());
+}
+
+#[test]
+fn a_field_that_is_read_under_another_name_is_refused() {
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    #[serde(rename_all(serialize = "camelCase"), default)]
+    struct Row {
+        user_name: String,
+        user_id: Option<u64>,
+        total_cents: u64,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Computed {
+        #[serde(rename(serialize = "n"), alias = "n")]
+        count: u8,
+        #[serde(skip_deserializing)]
+        total: u8,
+        #[serde(skip_serializing, default)]
+        legacy: u8,
+    }
+    for row in [
+        Row { user_name: "ann".into(), ..Row::default() },
+        Row { user_id: Some(7), ..Row::default() },
+        Row { total_cents: 5, ..Row::default() },
+    ] {
+        assert_eq!(recode(&row), None);
+        assert_eq!(recode(&vec![Row::default(), row]), None);
+    }
+    assert_eq!(recode(&Computed { count: 1, total: 2, legacy: 3 }).unwrap().count, 1);
+}
+
+#[test]
+fn a_list_that_is_read_as_a_set_is_refused() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Items<S> {
+        Set(S),
+        List(Vec<u8>),
+    }
+    assert_eq!(recode(&[Items::<BTreeSet<u8>>::List(vec![3, 1, 2])]), None);
+    assert_eq!(recode(&[Items::<HashSet<u8>>::List(vec![3, 3])]), None);
+    assert!(recode(&[Items::Set(HashSet::from([3, 1, 2]))]).is_some());
 }

@@ -25,14 +25,22 @@ use std::marker::PhantomData;
 /// - `Some(None)` and `Some(())`, which MessagePack writes as `None`;
 /// - a 128-bit integer inside an internally tagged enum, an untagged enum or a flattened struct;
 /// - a variant of an untagged enum that would be read as an earlier variant;
+/// - a field that is written under one name and read under another;
 /// - a field that is skipped and has no default;
 /// - a flattened `None` that would be read as `Some`, or a flattened map that would gain the fields of a flattened enum;
 /// - a field with `skip_deserializing` whose default has another structure, as JSON's null has: use `skip` instead;
 /// - more than 1023 nested levels of lists, maps and structs.
 ///
-/// The check sees only the output of `Serialize`. It cannot tell apart nested untagged variants with the same content, and
-/// it allows a type to normalize its numbers, strings and lists. A write serializes its value more than once and drops a
-/// decoded copy, so `Serialize`, `Deserialize` and `Drop` should have no side effects.
+/// The check sees only the output of `Serialize`, so it accepts these changes:
+/// - A nested untagged variant is read as an earlier one with the same output.
+/// - A part that `Serialize` leaves out is lost, such as the scope of a `SocketAddrV6`.
+/// - A type normalizes its numbers, strings and lists, or resets a field with `skip_deserializing`.
+/// - A field with two names is read as its default, if the value cannot be read whole by the positions of its fields either.
+///   That can happen with flattened, untagged, normalized and partly skipped parts. The check also misses such a field if
+///   it is written through `Display`, or has the length and the first and last 8 bytes of its default.
+///
+/// A write serializes its value more than once and drops decoded copies, so `Serialize`, `Deserialize` and `Drop` should
+/// have no side effects.
 #[derive(Debug)]
 pub struct Serde<T>(PhantomData<fn() -> T>);
 

@@ -25,6 +25,8 @@ type Name = &'static str;
 #[derive(Default)]
 pub struct Shape<S = u64> {
     pub types: S,
+    /// Hash of the numbers, and of the lengths and ends of the strings.
+    pub contents: u64,
     /// Hash of the contents of the parts that have a compact and a human-readable form; 0 without such parts.
     pub dual: u64,
     /// Estimate of the encoded size in bytes.
@@ -36,6 +38,10 @@ impl Shape {
     #[inline]
     pub fn of<T: Serialize>(value: &T) -> Result<Self, Reason> {
         walk(value)
+    }
+
+    pub const fn is_like(&self, other: &Self) -> bool {
+        self.types == other.types && self.contents == other.contents
     }
 }
 
@@ -111,6 +117,16 @@ fn hash(bytes: impl AsRef<[u8]>) -> u64 {
     bytes.as_ref().iter().fold(0, |hash, byte| mix(hash, u64::from(*byte)))
 }
 
+/// Hashes the length and up to 8 bytes at each end, so a long string costs no more than a short one.
+#[inline]
+fn sample(bytes: &[u8]) -> u64 {
+    let ends = match bytes.first_chunk().zip(bytes.last_chunk()) {
+        Some((first, last)) => mix(u64::from_le_bytes(*first), u64::from_le_bytes(*last)),
+        None => bytes.iter().fold(0, |word, byte| (word | u64::from(*byte)) << 8),
+    };
+    ends ^ bytes.len() as u64
+}
+
 /// The serializer of one part.
 struct Part<'a, S> {
     shape: &'a mut Shape<S>,
@@ -128,6 +144,8 @@ impl<'a, S: Types> Part<'a, S> {
     fn note(&mut self, kind: u64, size: usize, content: &[u8]) -> Done {
         self.shape.types.note(self.path, kind);
         self.shape.size += size;
+        self.shape.contents =
+            self.shape.contents.wrapping_add(sample(content).wrapping_mul(self.path | 1));
         if self.is_dual.get() {
             self.shape.dual.note(self.path, hash(content));
         }
@@ -259,6 +277,19 @@ impl<'a, S: Types> Serializer for Part<'a, S> {
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Parts<'a, S>, Reason> {
         self.parts(hash("seq"), false)
+    }
+
+    /// Tells the standard sets from lists, which keep their order and their duplicates.
+    #[inline]
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Done {
+        let name = std::any::type_name::<I>();
+        let is_set = name.starts_with("&alloc::collections::btree::set::")
+            || name.starts_with("&std::collections::hash::set::");
+        let mut parts = self.parts(if is_set { hash("set") } else { hash("seq") }, false)?;
+        items
+            .into_iter()
+            .try_for_each(|item| SerializeSeq::serialize_element(&mut parts, &item))?;
+        SerializeSeq::end(parts)
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Parts<'a, S>, Reason> {

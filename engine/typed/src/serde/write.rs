@@ -67,7 +67,21 @@ fn read_back<T: Serialize + DeserializeOwned>(
     {
         return Err(changed());
     }
+    if !found.is_like(shape) && survives_without_names(value, shape) {
+        return Err(reason(
+            "a field would be lost, because it is read under another name; rename it for both directions, or add an alias",
+        ));
+    }
     Ok(found.dual)
+}
+
+/// Returns whether a value comes back whole if its fields go by position. A type that skips or tidies a field on purpose
+/// changes in that form too.
+#[cold]
+fn survives_without_names<T: Serialize + DeserializeOwned>(value: &T, shape: &Shape) -> bool {
+    let read =
+        rmp_serde::to_vec(value).ok().and_then(|bytes| rmp_serde::from_slice::<T>(&bytes).ok());
+    read.is_some_and(|read| Shape::of(&read).is_ok_and(|found| found.is_like(shape)))
 }
 
 fn changed() -> Reason {

@@ -233,7 +233,7 @@ impl Lock {
     pub async fn acquire_async(&self, holder: impl AsRef<[u8]>, timeout: Duration) -> Result<Held> {
         let (lock, holder) = (self.clone(), holder.as_ref().to_vec());
         let attempt = move |left| lock.attempt_of_waiter(&holder, left);
-        wait_for_lock(&self.table, &self.key, timeout, attempt).await
+        wait_for_lock(&self.table, &self.key, self.ttl, timeout, attempt).await
     }
 
     fn attempt_of_waiter(&self, holder: &[u8], left: Duration) -> Result<Attempt<Held>> {
