@@ -109,7 +109,8 @@ fn of_calendar(text: &str) -> Result<Time, InvalidTime> {
     let is_offset = |word: &str| word.starts_with(['+', '-']);
     let is_year = |word: &str| word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_digit());
     let text = text.replace("UTC", "Z").replace("GMT", "Z").replace(", ", " ").replace(',', ".");
-    let mut words: Vec<&str> = text.split_whitespace().collect();
+    let words: Vec<String> = text.split_whitespace().map(with_plain_offset).collect();
+    let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
     match &mut words[..] {
         // `date` prints the year after the zone.
         [.., zone, year] if is_year(year) && (is_name(zone) || is_offset(zone)) => {
@@ -134,6 +135,18 @@ fn of_calendar(text: &str) -> Result<Time, InvalidTime> {
         }
     }
     Err(refusal)
+}
+
+/// Turns `Z+2`, which was typed as `UTC+2`, into `+02`.
+fn with_plain_offset(word: &str) -> String {
+    match word.split_once('Z') {
+        Some((clock, offset)) if offset.starts_with(['+', '-']) => {
+            let (sign, digits) = offset.split_at(1);
+            let zero = if digits.find(':').unwrap_or(digits.len()) % 2 == 1 { "0" } else { "" };
+            format!("{clock}{sign}{zero}{digits}")
+        }
+        _ => word.to_owned(),
+    }
 }
 
 /// Multiplies a decimal number by `unit`, and rounds down. Also returns whether the product is exact.

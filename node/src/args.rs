@@ -9,9 +9,9 @@ use crate::output::Global;
 use crate::serve::args::ServeArgs;
 use crate::text::shell_word;
 use crate::{bench, load};
-use clap::builder::Resettable;
+use clap::builder::{BoolishValueParser, Resettable};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use slotcask_foreign::{options, url};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -61,16 +61,20 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// Returns the definition of the command line. An empty environment variable counts as unset.
+/// Returns the definition of the command line. An empty environment variable counts as unset, and that of a flag may
+/// be `1`, `no` or the like.
 pub fn definition() -> clap::Command {
-    let unset = |argument: Arg| {
+    let adapt = |mut argument: Arg| {
+        if argument.get_env().is_some() && matches!(argument.get_action(), ArgAction::SetTrue) {
+            argument = argument.value_parser(BoolishValueParser::new());
+        }
         let value = argument.get_env().and_then(std::env::var_os);
         let is_empty = value.is_some_and(|value| value.is_empty());
         if is_empty { argument.env(Resettable::Reset) } else { argument }
     };
     let in_verb =
-        |verb: clap::Command| verb.mut_args(unset).mut_subcommands(|it| it.mut_args(unset));
-    Cli::command().mut_args(unset).mut_subcommands(in_verb)
+        |verb: clap::Command| verb.mut_args(adapt).mut_subcommands(|it| it.mut_args(adapt));
+    Cli::command().mut_args(adapt).mut_subcommands(in_verb)
 }
 
 /// Parses arguments. The first argument is the name of the program.

@@ -53,6 +53,8 @@ impl Drop for Bytes {
 pub struct Stages {
     /// The last stage that has begun.
     pub stage: Option<Stage>,
+    /// The notices that were warnings, without their label.
+    pub warnings: Vec<String>,
     bar: Option<Bytes>,
     interrupt: Interrupt,
 }
@@ -60,7 +62,7 @@ pub struct Stages {
 impl Stages {
     /// Handles SIGINT and SIGTERM from now on.
     pub fn new() -> Self {
-        Self { stage: None, bar: None, interrupt: Interrupt::install() }
+        Self { stage: None, warnings: Vec::new(), bar: None, interrupt: Interrupt::install() }
     }
 }
 
@@ -80,6 +82,7 @@ impl Progress for Stages {
     }
 
     fn notice(&mut self, text: &str) {
+        self.warnings.extend(text.strip_prefix("warning: ").map(str::to_owned));
         match &self.bar {
             Some(bar) => bar.0.suspend(|| complain(text, "")),
             None => complain(text, ""),

@@ -2,6 +2,7 @@
 
 use clap::CommandFactory;
 use slotcask::EncryptionKeys;
+use slotcask_foreign::options;
 use slotcask_io::saved;
 use std::collections::BTreeSet;
 
@@ -32,9 +33,8 @@ pub fn check(is_server: bool) {
             let Some((distance, nearest)) = distances.min() else { continue };
             if (is_server || distance <= 1 || usual.contains("KEY")) && !is_of_service(&name, value)
             {
-                tracing::warn!(
-                    "the variable {name} is unknown, and has no effect; the most similar one is {nearest}"
-                );
+                let hint = hint(&usual, nearest, distance);
+                tracing::warn!("the variable {name} is unknown, and has no effect; {hint}");
             }
         } else if name == "SLOTCASK_KEY" && is_mistaken_key(value, is_server) {
             tracing::warn!(
@@ -45,6 +45,38 @@ pub fn check(is_server: bool) {
                 "the quotes, blanks or line breaks around the value of {name} are part of that value"
             );
         }
+    }
+}
+
+/// Warns of each of these variables that is empty, so that the server lacks a `protection`.
+pub fn warn_of_empty(names: &[&str], protection: &str) {
+    for name in names.iter().filter(|name| std::env::var_os(name).is_some_and(|it| it.is_empty())) {
+        tracing::warn!(
+            "{name} is empty, so the server has no {protection}: clients need no password unless the user default has one"
+        );
+    }
+}
+
+/// Returns the option, or for the secret the variable, that people mean by a common name.
+pub fn meant_by(name: &str) -> Option<&'static str> {
+    match &*name.replace('_', "-") {
+        "port" | "host" | "address" | "addr" => Some("listen"),
+        "tls-port" => Some("tls-listen"),
+        "password" | "pass" | "auth" => Some("secret"),
+        "password-file" => Some("secret-file"),
+        _ => None,
+    }
+}
+
+/// Returns the advice for an unknown variable, which `distance` edits turn into `nearest`.
+fn hint(name: &str, nearest: &str, distance: usize) -> String {
+    let option = name.trim_start_matches(PREFIX).to_lowercase();
+    if let Some(meant) = meant_by(&option) {
+        format!("use {PREFIX}{}", meant.replace('-', "_").to_uppercase())
+    } else if distance <= (option.len() / 4).max(1) || name.starts_with(nearest) {
+        format!("the most similar one is {nearest}")
+    } else {
+        options::advice(&option).unwrap_or_else(|| "--help lists the variables".to_owned())
     }
 }
 

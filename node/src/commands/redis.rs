@@ -113,7 +113,10 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
                 (_, true) => Existing::Flush,
                 _ => Existing::Refuse,
             };
-            let (source, mut stages) = (source.open(*follow)?, Stages::new());
+            let ((source, warning), mut stages) = (source.open(*follow)?, Stages::new());
+            if let Some(warning) = warning {
+                stages.notice(&warning);
+            }
             let (is_hosted, is_new) = match &place {
                 Place::Dir(dir) => (true, Target::check(&opening::environment(), dir).is_ok()),
                 Place::Server(_) => (false, false),
@@ -123,7 +126,8 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
                     .and_then(|it| slotcask_import::import(source, it, existing, &mut stages));
                 // A signal also ends the server inside this process.
                 let is_stopped = is_hosted && stages.is_interrupted();
-                imported.map_err(|error| {
+                let warnings = std::mem::take(&mut stages.warnings);
+                imported.map(|imported| (imported, warnings)).map_err(|error| {
                     let error = if is_stopped { Error::Interrupted } else { error };
                     explain(&error, stages.stage.filter(|_| !is_new))
                 })
@@ -134,7 +138,8 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
                     hosted::with_server(dir, &ours.table, wait, import).map_err(advise_address)
                 }
             };
-            report(imported?, *follow, output)
+            let (imported, warnings) = imported?;
+            report(imported, &warnings, *follow, output)
         }
         Action::Export { ours, file, rdb_version } => {
             let (place, mut stages) = (ours.place()?, Stages::new());
@@ -158,9 +163,11 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
                 .and_then(|()| slotcask_import::verify(file, &mut stages))
                 .map_err(|error| explain(&error, None))
             })?;
+            let warnings = std::mem::take(&mut stages.warnings);
             drop(stages);
             let (keys, name) = (contents.keys, file.display().to_string());
-            let object = json!({ "keys": keys, "bytes": contents.size, "file": name });
+            let object =
+                json!({ "keys": keys, "bytes": contents.size, "file": name, "warnings": warnings });
             output.result(&object, &format!("wrote {} to {name}", count(keys, "key")))?;
             Ok(Exit::Done)
         }
@@ -177,7 +184,12 @@ fn advise_address(mut failure: Failure) -> Failure {
     failure
 }
 
-fn report(imported: Imported, follows: bool, output: &mut Output) -> Result<Exit, Failure> {
+fn report(
+    imported: Imported,
+    warnings: &[String],
+    follows: bool,
+    output: &mut Output,
+) -> Result<Exit, Failure> {
     let Imported { keys, expired, writes, has_late_writes } = imported;
     let mut text = format!("imported {}", count(keys, "key"));
     if expired > 0 {
@@ -189,7 +201,7 @@ fn report(imported: Imported, follows: bool, output: &mut Output) -> Result<Exit
     if has_late_writes {
         text += "\nwarning: the source had writes after the cut-over, which the target lacks: stop its clients, and import again with --flush";
     }
-    let object = json!({ "keys": keys, "expired": expired, "writes": writes, "late_writes": has_late_writes });
+    let object = json!({ "keys": keys, "expired": expired, "writes": writes, "late_writes": has_late_writes, "warnings": warnings });
     output.result(&object, &text)?;
     Ok(if has_late_writes { Exit::No } else { Exit::Done })
 }

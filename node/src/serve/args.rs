@@ -2,7 +2,7 @@
 
 use crate::logging::LogFormat;
 use crate::serve::ports::AuthClients;
-use crate::text::{parse_duration, parse_size};
+use crate::text::{parse_duration, parse_size, parse_time_limit};
 use slotcask_io::{FreeMemory, resident_limit};
 use slotcask_redis::Policy;
 use std::net::SocketAddr;
@@ -168,13 +168,13 @@ pub struct ServeArgs {
     #[arg(long, env = "SLOTCASK_BUFFERS_MAX", value_name = "SIZE", default_value = "1G", value_parser = parse_limit)]
     pub buffers_max: usize,
     /// Timeout for receiving a whole command after its first byte, and for authenticating; 0s: no limit
-    #[arg(long, env = "SLOTCASK_REQUEST_TIMEOUT", value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
+    #[arg(long, env = "SLOTCASK_REQUEST_TIMEOUT", value_name = "TIME", default_value = "60s", value_parser = parse_time_limit)]
     pub request_timeout: Duration,
     /// Timeout for a client that reads none of its answers; 0s: no limit
-    #[arg(long, env = "SLOTCASK_ANSWER_TIMEOUT", value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
+    #[arg(long, env = "SLOTCASK_ANSWER_TIMEOUT", value_name = "TIME", default_value = "60s", value_parser = parse_time_limit)]
     pub answer_timeout: Duration,
     /// Close connections after this time without a command; 0s: never
-    #[arg(long, env = "SLOTCASK_IDLE_TIMEOUT", value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
+    #[arg(long, env = "SLOTCASK_IDLE_TIMEOUT", value_name = "TIME", default_value = "0s", value_parser = parse_time_limit)]
     pub idle_timeout: Duration,
     /// Maximum time of a script. After it, the script is ended and writes nothing
     #[arg(long, env = "SLOTCASK_SCRIPT_TIME", value_name = "TIME", default_value = "5s", value_parser = parse_duration)]

@@ -6,7 +6,7 @@ use crate::serve::descriptors;
 use crate::serve::etcd_listeners::{Listen, Listener, Socket, parse_listen, sockets};
 use crate::serve::member::Member;
 use crate::serve::role::Role;
-use crate::text::{parse_duration, parse_size};
+use crate::text::{parse_duration, parse_size, parse_time_limit};
 use parking_lot::Mutex;
 use slotcask_etcd::{AuthOptions, Etcd, EtcdOptions, Peer};
 use slotcask_net::socket::notice_loss;
@@ -78,7 +78,7 @@ pub struct EtcdArgs {
     #[arg(long, env = "SLOTCASK_ETCD_KEEP_REVISIONS", value_name = "N", default_value = "0")]
     etcd_keep_revisions: u64,
     /// Compact automatically, and keep the revisions of this time, such as 1h; 0s: only clients compact
-    #[arg(long, env = "SLOTCASK_ETCD_KEEP_TIME", value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
+    #[arg(long, env = "SLOTCASK_ETCD_KEEP_TIME", value_name = "TIME", default_value = "0s", value_parser = parse_time_limit)]
     etcd_keep_time: Duration,
     /// Maximum size of a request, up to 10M
     #[arg(long, env = "SLOTCASK_ETCD_REQUEST_MAX", value_name = "SIZE", default_value = "1536K", value_parser = parse_request_max)]

@@ -82,6 +82,15 @@ pub fn start(
             "--acl-recover: the user default may do everything on this server; repair the users, and start without the option"
         );
     }
+    if secret.is_none() {
+        crate::variables::warn_of_empty(
+            &[slotcask_net::secret::VARIABLE, "SLOTCASK_SECRET_FILE"],
+            "secret",
+        );
+        if acl_file.is_none() {
+            crate::variables::warn_of_empty(&["SLOTCASK_ACL_FILE"], "file of users");
+        }
+    }
     let are_expected = has_users(&args.dir);
     let options =
         UserOptions { file: acl_file, recovers: acl_recover || is_internal, are_expected };

@@ -22,3 +22,11 @@ pub fn parse_seconds(text: &str) -> Result<Duration, String> {
     let seconds = text.parse().ok().and_then(|it| Duration::try_from_secs_f64(it).ok());
     seconds.map_or_else(|| parse(text), Ok)
 }
+
+/// Like [`parse`], for a limit that `0` turns off. Other options need `0s`, because there it may mean "at once".
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_time_limit(text: &str) -> Result<Duration, String> {
+    if text == "0" { Ok(Duration::ZERO) } else { parse(text) }
+}

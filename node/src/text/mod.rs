@@ -9,7 +9,7 @@ mod json;
 mod size;
 
 pub use csv::append as append_csv;
-pub use duration::{parse as parse_duration, parse_seconds};
+pub use duration::{parse as parse_duration, parse_seconds, parse_time_limit};
 pub use escape::{NOTICE as ESCAPES_NOTICE, is_unprintable, printable, unescape};
 pub use field::{Style, argument, count, fit, number, shown, unpadded};
 pub use hex::decode as decode_hex;

@@ -58,6 +58,9 @@ fn what_is_wrong_in_the_file() {
     for (text, what, help) in [
         ("lisen = \"127.0.0.1:0\"", "there is no option \"lisen\"", "did you mean listen?"),
         ("client_max = 1", "there is no option \"client_max\"", "did you mean clients-max?"),
+        ("[serve]", "there is no option", "no sections"),
+        ("config = 'x'", "there is no option", "cannot include"),
+        ("port = 1", "there is no option", "use listen"),
         ("zzz = 1", "there is no option \"zzz\"", "the options are listen, tls-listen"),
         ("clients-max = 0", "a whole number, at least 1", "see slotcask serve --help"),
         ("clients-max = [1]", "clients-max is of the type array", "a text or a whole number"),

@@ -2,7 +2,6 @@
 
 use super::append_only;
 use crate::errors::Failure;
-use crate::logging::complain;
 use crate::remote::{ANSWER_WITHIN, Place, Remote};
 use crate::tls::TlsArgs;
 use slotcask_import::{Source, Wire};
@@ -39,18 +38,22 @@ pub struct SourceArgs {
 }
 
 impl SourceArgs {
-    /// Opens the file, or checks that the server accepts a connection.
-    pub fn open(&self, follows: bool) -> Result<Source, Failure> {
+    /// Opens the file, or checks that the server accepts a connection. Also returns a warning about the file.
+    pub fn open(&self, follows: bool) -> Result<(Source, Option<String>), Failure> {
         let (address, is_secure) = match self.source.to_str().and_then(|it| it.split_once("://")) {
             Some((scheme @ ("redis" | "rediss" | "valkey" | "valkeys"), rest)) => {
                 (address_of(rest)?, scheme == "rediss" || scheme == "valkeys")
             }
+            Some(("unix" | "redis+unix" | "valkey+unix", path)) => (socket_of(path)?, false),
             _ => match Place::of(&self.source) {
                 Place::Server(address) => (address, false),
                 Place::Dir(_) if follows => {
                     return Err(Failure::usage("a file cannot be followed", "leave out --follow"));
                 }
-                Place::Dir(path) => return file(&path).map(Source::File),
+                Place::Dir(path) => {
+                    let warning = append_only::check(&path)?;
+                    return Ok((Source::File(file(&path)?), warning));
+                }
             },
         };
         let files = [&self.source_ca_cert, &self.source_cert, &self.source_key].map(Clone::clone);
@@ -66,7 +69,7 @@ impl SourceArgs {
         let help = "check the address of the source, and --source-secret-file, --source-user, --source-tls and --source-ca-cert";
         connect().map_err(|failure| Failure { help: help.to_owned(), ..failure })?;
         let connect = Arc::new(move || connect().map_err(|it| std::io::Error::other(it.what)));
-        Ok(Source::Server { connect, follows })
+        Ok((Source::Server { connect, follows }, None))
     }
 }
 
@@ -85,6 +88,14 @@ fn address_of(rest: &str) -> Result<String, Failure> {
     Ok(if has_port { address.to_owned() } else { format!("{address}:6379") })
 }
 
+/// As [`address_of`], for the URL of a Unix socket.
+fn socket_of(path: &str) -> Result<String, Failure> {
+    slotcask_net::unix::is_socket(path).then(|| path.to_owned()).ok_or_else(|| {
+        let help = "give unix:///PATH of a running server, without a user, password or options";
+        Failure::usage("the URL of the source names no Unix socket", help)
+    })
+}
+
 /// Opens a dump. A pipe is copied to a temporary file, because the import reads it twice.
 fn file(path: &Path) -> Result<File, Failure> {
     let failed = |error: std::io::Error| Failure::stream(&path.display().to_string(), &error);
@@ -96,7 +107,6 @@ fn file(path: &Path) -> Result<File, Failure> {
         };
         return Err(Failure::usage(what, help));
     }
-    append_only::check(path)?.inspect(|warning| complain(warning, ""));
     let mut pipe: Box<dyn Read> = match (path != Path::new("-")).then(|| File::open(path)) {
         Some(file) if path.is_file() => return file.map_err(failed),
         Some(pipe) => Box::new(pipe.map_err(failed)?),

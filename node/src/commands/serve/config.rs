@@ -22,7 +22,7 @@ use toml::Value;
 const SIZE_MAX: usize = 1 << 20;
 
 /// Minimum similarity of a name to be suggested.
-const ALIKE: f64 = 0.7;
+const ALIKE: f64 = 0.8;
 
 /// Parses `arguments` again with the values of the configuration file, if they name one. Adds a warning for each
 /// setting without an effect.
@@ -107,7 +107,7 @@ fn read(path: &Path, command: &clap::Command) -> Result<Vec<(String, String)>, F
                 options.iter().map(|(option, _)| option.replace('_', "-")).collect();
             return Err(Failure::usage(
                 format!("{name}: there is no option {key:?}"),
-                options::advice(&key).unwrap_or_else(|| {
+                advice(&key, &value).unwrap_or_else(|| {
                     suggest(&key.replace('_', "-"), names.iter().map(String::as_str))
                 }),
             ));
@@ -130,6 +130,21 @@ fn read(path: &Path, command: &clap::Command) -> Result<Vec<(String, String)>, F
         Ok((id.clone(), value))
     });
     set.collect()
+}
+
+/// Returns the advice for an unknown key that is no misspelling.
+fn advice(key: &str, value: &Value) -> Option<String> {
+    match crate::variables::meant_by(key) {
+        _ if value.is_table() => Some(
+            "the file has no sections: write each option at the top, with its full name".to_owned(),
+        ),
+        _ if key == "config" => {
+            Some("a file cannot include another: put all options into one".to_owned())
+        }
+        Some("secret") => Some(format!("use secret-file, or the variable {VARIABLE}")),
+        Some(option) => Some(format!("use {option}")),
+        None => options::advice(key),
+    }
 }
 
 /// Returns whether the number at `key` is written with `0o`.

@@ -1,13 +1,13 @@
 //! All options read durations and times as people type them.
 
 use super::{Kind, SETTINGS};
-use crate::common::slotcask;
+use crate::common::{Place, Server, slotcask};
 use slotcask::archive::{InvalidTime, Time};
 
 const MOMENT: Time = Time::from_ms(1_796_306_460_000);
 
 /// Texts for 2026-12-03T14:01Z.
-const TIMES: [&str; 19] = [
+const TIMES: [&str; 22] = [
     "Thu Dec  3 14:01:00 UTC 2026",
     "@1796306460",
     "Thu, 03 Dec 2026 15:01:00 +0100",
@@ -27,6 +27,9 @@ const TIMES: [&str; 19] = [
     "20261203T140100Z",
     "@1796306460.000999",
     "1796306460",
+    "2026-12-03 16:01 UTC+2",
+    "2026-12-03 10:31 GMT-3:30",
+    "Thu Dec 03 2026 15:01:00 GMT+0100",
 ];
 
 #[test]
@@ -39,7 +42,7 @@ fn each_time_names_its_moment_or_is_refused() {
     assert_eq!(Time::parse("Thu Dec  3 02:01:00 PM 2026", MOMENT), Err(InvalidTime::NoZone));
     for text in [
         "Fri 2026-12-03 14:01Z",
-        "2026-12-03 14:01 UTC+2",
+        "2026-12-03 14:01 UTC+",
         "03/12/2026 14:01Z",
         "03/12/26 14:01Z",
         "20261203",
@@ -100,4 +103,13 @@ fn every_option_takes_these_forms() {
     });
     let wrong: Vec<_> = wrong.map(|setting| &setting.name).collect();
     assert!(wrong.is_empty(), "{wrong:?}");
+}
+
+#[test]
+fn the_idle_timeout_is_rounded_up_to_seconds_and_zero_needs_no_unit() {
+    let place = Place::new();
+    for (time, shown) in [("0", 0), ("60500ms", 61)] {
+        let server = Server::start(&place.db(), &["--idle-timeout", time]);
+        assert_eq!(server.client().ask("CONFIG GET timeout"), format!("['timeout' '{shown}']"));
+    }
 }

@@ -71,3 +71,38 @@ fn a_doubtful_secret_works_with_a_warning() {
         assert!(server.client().ask("AUTH ~").starts_with("-WRONGPASS"));
     }
 }
+
+#[test]
+fn empty_secrets_tiny_limits_and_common_names_get_advice() {
+    let place = Place::new();
+    let cases = [
+        ("SECRET", "", "SLOTCASK_SECRET is empty"),
+        ("SECRET_FILE", "", "SLOTCASK_SECRET_FILE is empty"),
+        ("ACL_FILE", "", "SLOTCASK_ACL_FILE is empty"),
+        ("MAXMEMORY", "512", "only 512 bytes"),
+        ("PORT", "1", "use SLOTCASK_LISTEN"),
+        ("PASSWORD", "x", "use SLOTCASK_SECRET"),
+        ("MAXCLIENTS", "1", "use --clients-max"),
+        ("COLOUR", "1", "--help lists"),
+    ];
+    let mut command = serve(&place.db(), &[]);
+    command.envs(cases.map(|(name, value, _)| (format!("SLOTCASK_{name}"), value)));
+    let (_, log) = logged(&place, &mut command);
+    for (.., text) in cases {
+        assert!(log.contains(text), "{text}: {log}");
+    }
+    let (_, log) = logged(&place, command.env("SLOTCASK_SECRET", SECRET).arg("--maxmemory=1M"));
+    assert!(!log.contains("is empty") && !log.contains("is only"), "{log}");
+}
+
+#[test]
+fn the_variable_of_every_flag_takes_the_usual_words() {
+    let place = Place::new();
+    for (off, recover, is_on) in [("0", "0", false), ("No", "1", true)] {
+        let flags = SETTINGS.iter().filter(|it| it.value.is_empty());
+        let mut command = serve(&place.db(), &[]);
+        command.envs(flags.filter_map(|it| Some((it.variable.as_ref()?, off))));
+        let (_, log) = logged(&place, command.env("SLOTCASK_ACL_RECOVER", recover));
+        assert_eq!(log.contains("--acl-recover"), is_on, "{log}");
+    }
+}

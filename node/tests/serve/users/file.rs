@@ -187,3 +187,54 @@ fn rules_of_newer_servers_load_unless_a_limit_would_be_lost() {
         assert!(load(rules).contains(error), "{rules}");
     }
 }
+
+#[test]
+fn a_save_drops_only_users_that_the_server_has_had() {
+    let place = Place::new();
+    let (file, secret) = (place.file("users", "user a +gte"), place.file("secret", "word"));
+    let server = Server::start(&place.db(), &["--acl-file", &file, "--secret-file", &secret]);
+    let mut client = log_in(server.address, "default");
+    client.ok("ACL SETUSER z");
+    for (text, error) in
+        [("user a +gte", "-ERR --acl-file cannot"), ("user a +get", "-ERR the user 'a'")]
+    {
+        place.file("users", text);
+        client.gets("ACL SAVE", error);
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
+    }
+    client.ok("ACL LOAD");
+    client.gets("ACL DELUSER a", ":1");
+    client.ok("ACL SAVE");
+    assert!(!std::fs::read_to_string(&file).unwrap().contains("user a"));
+}
+
+#[test]
+fn a_save_writes_through_a_link() {
+    let place = Place::new();
+    let link = place.path("link");
+    std::os::unix::fs::symlink("users", &link).unwrap();
+    let server = Server::start(&place.db(), &["--acl-file", link.to_str().unwrap()]);
+    for name in ["first", "second"] {
+        server.client().all_get(&[format!("ACL SETUSER {name}"), "ACL SAVE".into()], "OK");
+        assert!(link.is_symlink());
+        assert!(std::fs::read_to_string(place.path("users")).unwrap().contains(name));
+    }
+}
+
+#[test]
+fn an_open_default_gets_a_warning_unless_the_file_asks_for_it() {
+    let stored = Place::new();
+    Server::start(&stored.db(), &[]).client().ok("ACL SETUSER z");
+    for (text, expected) in [
+        ("", [1, 1]),
+        ("user a on >word", [1, 1]),
+        (USERS, [0, 1]),
+        ("user default on nopass", [0, 0]),
+    ] {
+        let counts = [&Place::new(), &stored].map(|place| {
+            let (_, log) = logged(place, &["--acl-file", &place.file("users", text)]);
+            log.matches("every client is admitted").count()
+        });
+        assert_eq!(counts, expected, "{text}");
+    }
+}

@@ -8,11 +8,14 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Maximum bytes of the file.
 const SIZE_MAX: usize = 1 << 20;
 const TOO_LARGE: &str = "a file of users has at most 1 MiB";
+
+/// Maximum length of a chain of symbolic links, as in Linux.
+const LINKS_MAX: usize = 40;
 
 /// Reads the file.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
@@ -27,11 +30,24 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Replaces the file. Only its owner may read the new one.
+/// Follows symbolic links. The last one may name a missing file.
+fn resolve(path: &Path) -> io::Result<PathBuf> {
+    let mut path = path.to_owned();
+    for _ in 0..=LINKS_MAX {
+        if !path.is_symlink() {
+            return Ok(path);
+        }
+        path = path.with_file_name(fs::read_link(&path)?);
+    }
+    Err(io::Error::other("too many symbolic links"))
+}
+
+/// Replaces the file, and keeps symbolic links to it. Only its owner may read the new one.
 pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     if text.len() > SIZE_MAX {
         return Err(io::Error::other(TOO_LARGE));
     }
+    let path = &resolve(path)?;
     let mut new = path.as_os_str().to_owned();
     new.push(format!(".{:x}.new", rows::random()));
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
@@ -44,6 +60,18 @@ pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
 
 /// Parses the users of a file. `default` is always among them. An error quotes no rule, which might be a password.
 pub fn parse(text: &[u8], parsing: Parsing) -> Result<BTreeMap<String, User>, String> {
+    let mut users = parse_lines(text, parsing)?;
+    users.entry(DEFAULT.to_owned()).or_insert_with(|| User::initial(0));
+    Ok(users)
+}
+
+/// Returns whether a line of the file lets `default` in without a password.
+pub fn opens_default(text: &[u8]) -> bool {
+    parse_lines(text, Parsing::default())
+        .is_ok_and(|users| users.get(DEFAULT).is_some_and(|it| it.is_on && it.takes_any_password))
+}
+
+fn parse_lines(text: &[u8], parsing: Parsing) -> Result<BTreeMap<String, User>, String> {
     let mut users = BTreeMap::new();
     let text = saved::decode(text);
     for (number, line) in saved::lines(&text).filter(|(_, line)| !saved::is_comment(line)) {
@@ -63,6 +91,5 @@ pub fn parse(text: &[u8], parsing: Parsing) -> Result<BTreeMap<String, User>, St
             return Err(refused(TOO_MANY_USERS));
         }
     }
-    users.entry(DEFAULT.to_owned()).or_insert_with(|| User::initial(0));
     Ok(users)
 }

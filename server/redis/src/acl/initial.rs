@@ -9,6 +9,7 @@ use crate::server::Server;
 use slotcask_resp::Arguments;
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
@@ -54,12 +55,15 @@ impl Users {
             file::read(path).and_then(|text| Ok((parse(&text).map_err(io::Error::other)?, text)));
         let has_other_rules =
             self.options.are_expected || self.options.recovers || self.has_secret();
+        let is_meant_open = read.as_ref().is_ok_and(|(_, text)| file::opens_default(text));
+        self.warns_if_open = (has_clients && !is_meant_open).into();
         match read {
             Ok((users, text)) => {
                 let applies = self.lines(users.values()) != self.lines([&User::initial(0)]);
                 self.initial = Some(Initial { text, users, applies });
                 if !self.options.are_expected {
                     self.replace(Vec::new());
+                    self.warn_if_open();
                 }
             }
             Err(error) if has_other_rules || !has_clients => {
@@ -87,8 +91,21 @@ impl Users {
         users.map(|(name, user)| (name.clone(), rows::encode(user))).collect()
     }
 
+    /// Logs one warning if clients need no password, although the file does not ask for that.
+    fn warn_if_open(&self) {
+        let default = self.find(DEFAULT.as_bytes()).map(|user| self.shown(&user));
+        if default.is_some_and(|it| it.is_on && it.takes_any_password)
+            && self.warns_if_open.swap(false, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                "every client is admitted without a password, as the user default: set a secret, or run ACL LOAD with a line such as `user default off` in --acl-file"
+            );
+        }
+    }
+
     /// Logs a warning if the store's users differ from those of the file.
     pub(super) fn compare_with_file(&self) {
+        self.warn_if_open();
         if self.initial.as_ref().is_some_and(|it| self.lines(it.users.values()) != self.text()) {
             tracing::warn!(
                 "the users of --acl-file differ from those of the store, which apply: ACL LOAD replaces the store's users, and ACL SAVE the file's"

@@ -17,6 +17,7 @@ use slotcask_io::{Entropy, OsEntropy};
 use slotcask_resp::{Arguments, Replies};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::path::Path;
 use std::time::Duration;
 
 /// Subcommands of `ACL`.
@@ -324,11 +325,28 @@ fn replace(
 fn save(users: &Users) -> Done {
     let Some(path) = &users.options.file else { return Ok(()) };
     let text = users.text();
-    let in_file = || Some(users.lines(initial::parse(&file::read(path).ok()?).ok()?.values()));
-    if !users.are_stored() && path.exists() && in_file().as_ref() != Some(&text) {
+    if path.exists() {
+        check_replaceable(users, path, &text)?;
+    }
+    file::write(path, &text).map_err(|error| refusal(format_args!("{}: {error}", path.display())))
+}
+
+/// Refuses to replace a file by `text` if it has users that this server has not loaded.
+fn check_replaceable(users: &Users, path: &Path, text: &[u8]) -> Done {
+    let old =
+        file::read(path).map_err(|error| error.to_string()).and_then(|it| initial::parse(&it));
+    if !users.are_stored() && !old.as_ref().is_ok_and(|old| users.lines(old.values()) == text) {
         return Err(refusal(
             "the store has no users, and those of --acl-file would be lost: run ACL LOAD, or remove the file",
         ));
     }
-    file::write(path, &text).map_err(|error| refusal(format_args!("{}: {error}", path.display())))
+    let old = old.map_err(|why| {
+        refusal(format_args!("--acl-file cannot be loaded, and its users would be lost: correct or empty the file ({why})"))
+    })?;
+    old.keys().find(|name| !users.has_had(name.as_bytes())).map_or(Ok(()), |name| {
+        Err(refusal(format_args!(
+            "the user '{}' is only in --acl-file, and would be lost: run ACL LOAD, or remove its line",
+            name.escape_debug()
+        )))
+    })
 }

@@ -23,6 +23,9 @@ const EVICTIONS_MAX: usize = 4096;
 /// Under a volatile policy, writers wait for the sweeper while the keys exceed the limit by more than this part of it.
 const SLACK_PART: u64 = 16;
 
+/// A limit below this size probably lacks its unit.
+const PLAUSIBLE_MIN: u64 = 1_000_000;
+
 /// Units of Redis.
 const UNITS: [(&str, u64); 8] = [
     ("", 1),
@@ -70,6 +73,14 @@ pub fn parse_redis_size(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(*size)
 }
 
+fn warn_if_tiny(size: u64) {
+    if (1..PLAUSIBLE_MIN).contains(&size) {
+        tracing::warn!(
+            "maxmemory is only {size} bytes, above which the server evicts keys or refuses writes: if you meant more, add a unit, as in 512mb"
+        );
+    }
+}
+
 /// The size of the keys, compared with the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Room {
@@ -110,6 +121,7 @@ pub struct MaxMemory {
 impl MaxMemory {
     /// Begins with the settings of the command line.
     pub fn new(size: u64, policy: Policy) -> Self {
+        warn_if_tiny(size);
         Self { size: size.into(), policy: policy.into(), swept: 0.into() }
     }
 
@@ -125,6 +137,7 @@ impl MaxMemory {
 
     /// Changes the maximum size of the keys.
     pub fn set_size(&self, size: u64, keyspace: &Keyspace) {
+        warn_if_tiny(size);
         self.size.store(size, Ordering::Relaxed);
         self.apply(keyspace, false);
     }
