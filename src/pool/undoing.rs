@@ -6,7 +6,7 @@ use parking_lot::{Condvar, Mutex};
 use slotcask_io::{Clock, Process};
 use slotcask_typed::{Work, offload};
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -51,7 +51,9 @@ impl Debts {
 struct Parcel<T> {
     result: Mutex<Option<T>>,
     undo: fn(T),
-    /// Set when the future is dropped.
+    /// The work has begun, or will never begin. The work and the drop of the future race to set this.
+    is_decided: AtomicBool,
+    /// Set when the future is dropped after its work has begun.
     debt: OnceLock<Debt>,
 }
 
@@ -76,22 +78,27 @@ impl Pool {
     where
         F: FnOnce() -> Result<T, E> + Send + 'static,
     {
-        let parcel = Arc::new(Parcel { result: Mutex::new(None), undo, debt: OnceLock::new() });
+        let (result, is_decided, debt) = Default::default();
+        let parcel = Arc::new(Parcel { result, undo, is_decided, debt });
         let mut share = Share { pool: self, process: Process::this(), order, parcel: Some(parcel) };
-        for _ in 0..2 {
+        for is_first in [true, false] {
             let parcel = share.parcel.clone().expect("only a return takes the parcel");
             let (f, pool, debts) = (next(), Arc::clone(&self.0), self.0.debts.next.load(Relaxed));
             let work = move || {
                 let lapsed = parcel.result.lock().take();
                 lapsed.into_iter().for_each(undo);
                 order.into_iter().for_each(|lane| pool.debts.wait(lane, debts));
-                if parcel.debt.get().is_some() {
+                if is_first && parcel.is_decided.swap(true, Relaxed) || parcel.debt.get().is_some()
+                {
                     return Ok(None);
                 }
                 let end = pool.clock.monotonic().saturating_add(lease);
                 let (result, now) = (f()?, pool.clock.monotonic());
-                let end =
-                    is_claim(&result).then_some(if now < end { end } else { now + FETCHED_WITHIN });
+                let end = is_claim(&result).then_some(if is_first || now < end {
+                    end
+                } else {
+                    now + FETCHED_WITHIN
+                });
                 *parcel.result.lock() = Some(result);
                 Ok(end)
             };
@@ -126,6 +133,9 @@ impl<T: Send + 'static> Drop for Share<'_, T> {
         if !self.process.is_this() {
             // The result belongs to the parent of this forked child.
             return std::mem::forget(parcel);
+        }
+        if !parcel.is_decided.swap(true, Relaxed) {
+            return;
         }
         let debts = &self.pool.0.debts;
         let id = (self.order, debts.next.fetch_add(1, Relaxed));

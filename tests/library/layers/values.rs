@@ -132,3 +132,21 @@ fn a_list_that_is_read_as_a_set_is_refused() {
     assert_eq!(recode(&[Items::<HashSet<u8>>::List(vec![3, 3])]), None);
     assert!(recode(&[Items::Set(HashSet::from([3, 1, 2]))]).is_some());
 }
+
+#[test]
+fn a_hash_set_may_be_written_as_one_string() {
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[serde(from = "String", into = "String")]
+    struct Letters(HashSet<char>);
+    impl From<String> for Letters {
+        fn from(text: String) -> Self {
+            Self(text.chars().collect())
+        }
+    }
+    impl From<Letters> for String {
+        fn from(letters: Letters) -> Self {
+            letters.0.into_iter().collect()
+        }
+    }
+    assert!((0..100).all(|_| recode(&Letters::from("ab".to_owned())).is_some()));
+}

@@ -8,6 +8,9 @@ use serde::de::{DeserializeOwned, Expected, Visitor};
 use serde::{Deserializer, Serialize};
 use std::mem::discriminant;
 
+/// Reads that must agree on a loss. A hash set that is written as one string has another order after each read.
+const REPEATS: usize = 16;
+
 pub fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, Reason> {
     let shape = Shape::of(value)?;
     let bytes = compact(value, shape.size)?;
@@ -67,7 +70,7 @@ fn read_back<T: Serialize + DeserializeOwned>(
     {
         return Err(changed());
     }
-    if !found.is_like(shape) && survives_without_names(value, shape) {
+    if !found.is_like(shape) && (0..REPEATS).all(|_| is_lost_by_name(value, shape, bytes)) {
         return Err(reason(
             "a field would be lost, because it is read under another name; rename it for both directions, or add an alias",
         ));
@@ -75,13 +78,18 @@ fn read_back<T: Serialize + DeserializeOwned>(
     Ok(found.dual)
 }
 
-/// Returns whether a value comes back whole if its fields go by position. A type that skips or tidies a field on purpose
+/// Returns whether a value comes back whole only if its fields go by position. A type that skips or tidies a field on purpose
 /// changes in that form too.
 #[cold]
-fn survives_without_names<T: Serialize + DeserializeOwned>(value: &T, shape: &Shape) -> bool {
-    let read =
-        rmp_serde::to_vec(value).ok().and_then(|bytes| rmp_serde::from_slice::<T>(&bytes).ok());
-    read.is_some_and(|read| Shape::of(&read).is_ok_and(|found| found.is_like(shape)))
+fn is_lost_by_name<T: Serialize + DeserializeOwned>(
+    value: &T,
+    shape: &Shape,
+    bytes: &[u8],
+) -> bool {
+    let is_whole = |read: T| Shape::of(&read).is_ok_and(|found| found.is_like(shape));
+    let by_position =
+        rmp_serde::to_vec(value).ok().and_then(|it| rmp_serde::from_slice::<T>(&it).ok());
+    by_position.is_some_and(is_whole) && !decode::<T>(bytes).is_ok_and(is_whole)
 }
 
 fn changed() -> Reason {

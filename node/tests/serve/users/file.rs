@@ -189,22 +189,18 @@ fn rules_of_newer_servers_load_unless_a_limit_would_be_lost() {
 }
 
 #[test]
-fn a_save_drops_only_users_that_the_server_has_had() {
+fn a_save_keeps_a_copy_of_the_lines_that_it_drops() {
     let place = Place::new();
     let (file, secret) = (place.file("users", "user a +gte"), place.file("secret", "word"));
     let server = Server::start(&place.db(), &["--acl-file", &file, "--secret-file", &secret]);
     let mut client = log_in(server.address, "default");
     client.ok("ACL SETUSER z");
-    for (text, error) in
-        [("user a +gte", "-ERR --acl-file cannot"), ("user a +get", "-ERR the user 'a'")]
-    {
+    for text in ["user a +gte", "user a +get"] {
         place.file("users", text);
-        client.gets("ACL SAVE", error);
-        assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
+        client.ok("ACL SAVE");
+        client.ok("ACL SAVE");
+        assert_eq!(std::fs::read_to_string(place.path("users.old")).unwrap(), text);
     }
-    client.ok("ACL LOAD");
-    client.gets("ACL DELUSER a", ":1");
-    client.ok("ACL SAVE");
     assert!(!std::fs::read_to_string(&file).unwrap().contains("user a"));
 }
 

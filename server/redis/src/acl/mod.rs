@@ -25,20 +25,16 @@ use slotcask::{CaskTable, Error};
 use slotcask_format::superblock::FEATURE_REDIS_USERS;
 use slotcask_io::Env;
 use slotcask_net::Secret;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use user::{DEFAULT, Parsing, User};
-use xxhash_rust::xxh3::xxh3_64;
 
 /// Maximum number of users, including `default`.
 pub const USERS_MAX: usize = 1000;
 pub const TOO_MANY_USERS: &str = "a store has at most 1000 users";
-
-/// Maximum number of removed users whose names a process remembers.
-const REMOVED_MAX: usize = 10 * USERS_MAX;
 
 /// The id of `default` on a server that ignores the stored rules of that user.
 pub const RECOVERY: u64 = u64::MAX;
@@ -102,8 +98,6 @@ pub struct Users {
     initial: Option<initial::Initial>,
     /// The file does not ask for an open `default`, and no warning has reported one yet.
     warns_if_open: AtomicBool,
-    /// Checksums of the names of removed users, the latest first. `ACL SAVE` may drop their lines.
-    removed: Mutex<VecDeque<u64>>,
     pub(crate) options: UserOptions,
     /// `acl-pubsub-default`.
     pub(crate) has_all_channels: AtomicBool,
@@ -125,7 +119,6 @@ impl Users {
             recovery: Arc::new(User::initial(RECOVERY)),
             initial: None,
             warns_if_open: AtomicBool::new(false),
-            removed: Mutex::default(),
             options,
             has_all_channels: AtomicBool::new(false),
             log: Log::default(),
@@ -166,11 +159,6 @@ impl Users {
     /// A user as it is stored.
     pub(crate) fn find(&self, name: &[u8]) -> Option<Arc<User>> {
         self.state.read().by_name.get(std::str::from_utf8(name).ok()?).cloned()
-    }
-
-    /// Returns whether the user exists, or was removed while this process ran.
-    pub(crate) fn has_had(&self, name: &[u8]) -> bool {
-        self.find(name).is_some() || self.removed.lock().contains(&xxh3_64(name))
     }
 
     /// The user that a client gets for this name.
@@ -231,11 +219,6 @@ impl Users {
             });
             new.checksums.insert(name.clone(), checksum);
             new.by_name.insert(name, user);
-        }
-        for name in old.by_name.keys().filter(|name| !new.by_name.contains_key(*name)) {
-            let mut removed = self.removed.lock();
-            removed.push_front(xxh3_64(name.as_bytes()));
-            removed.truncate(REMOVED_MAX);
         }
         drop(old);
         new.by_name.entry(DEFAULT.to_owned()).or_insert_with(|| Arc::new(User::initial(0)));

@@ -326,27 +326,26 @@ fn save(users: &Users) -> Done {
     let Some(path) = &users.options.file else { return Ok(()) };
     let text = users.text();
     if path.exists() {
-        check_replaceable(users, path, &text)?;
+        protect_old(users, path, &text)?;
     }
     file::write(path, &text).map_err(|error| refusal(format_args!("{}: {error}", path.display())))
 }
 
-/// Refuses to replace a file by `text` if it has users that this server has not loaded.
-fn check_replaceable(users: &Users, path: &Path, text: &[u8]) -> Done {
-    let old =
-        file::read(path).map_err(|error| error.to_string()).and_then(|it| initial::parse(&it));
+/// Copies the file before `text` replaces it, if it may have users that the store lacks.
+fn protect_old(users: &Users, path: &Path, text: &[u8]) -> Done {
+    let failed = |error: std::io::Error| refusal(format_args!("{}: {error}", path.display()));
+    let old_text = file::read(path).map_err(failed)?;
+    let old = initial::parse(&old_text);
     if !users.are_stored() && !old.as_ref().is_ok_and(|old| users.lines(old.values()) == text) {
         return Err(refusal(
             "the store has no users, and those of --acl-file would be lost: run ACL LOAD, or remove the file",
         ));
     }
-    let old = old.map_err(|why| {
-        refusal(format_args!("--acl-file cannot be loaded, and its users would be lost: correct or empty the file ({why})"))
-    })?;
-    old.keys().find(|name| !users.has_had(name.as_bytes())).map_or(Ok(()), |name| {
-        Err(refusal(format_args!(
-            "the user '{}' is only in --acl-file, and would be lost: run ACL LOAD, or remove its line",
-            name.escape_debug()
-        )))
-    })
+    if !old.is_ok_and(|old| old.keys().all(|name| users.find(name.as_bytes()).is_some())) {
+        let mut copy = path.as_os_str().to_owned();
+        copy.push(".old");
+        file::write(Path::new(&copy), &old_text).map_err(failed)?;
+        tracing::warn!(?copy, "ACL SAVE drops lines of --acl-file, and has kept a copy");
+    }
+    Ok(())
 }
