@@ -70,5 +70,5 @@ fn a_restore_that_lacks_objects_does_not_pass_unnoticed() {
     std::fs::write(format!("{url}/base/{}/00000001/00000000", line(0)), "damage").unwrap();
     std::fs::create_dir(&volume).unwrap();
     run(&["restore", &url, &volume], 3);
-    assert!(refusal(&mut slotcask(&["create", &volume]), 2).contains("interrupted"));
+    assert!(refusal(&mut slotcask(&["create", &volume]), 2).contains("is not complete"));
 }

@@ -78,12 +78,16 @@ impl Member {
         if self.peers.cluster.get().is_none() {
             return Err(refused("this member belongs to no cluster yet"));
         }
-        let Some((id, address)) = self.node.leader() else {
-            return Err(refused(format!(
-                "the cluster has no leader now: repeat this in a moment, or {NO_MAJORITY}"
-            )));
+        let mut result = match self.node.leader() {
+            Some((id, address)) => self.change_at(id, &address, &change).await,
+            // A leader that removes itself leaves the list before it ceases to lead.
+            None if self.node.state().leader.is_some() => Err(moved()),
+            None => {
+                return Err(refused(format!(
+                    "the cluster has no leader now: repeat this in a moment, or {NO_MAJORITY}"
+                )));
+            }
         };
-        let mut result = self.change_at(id, &address, &change).await;
         let (until, mut turn) = (Instant::now() + self.failover_time, 0);
         while has_moved(&result) && Instant::now() < until {
             sleep(AGAIN_AFTER).await;
