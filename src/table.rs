@@ -151,7 +151,7 @@ impl Table {
     ///
     /// # Errors
     /// As [`Table::get`], and [`Error::ValueLength`].
-    #[inline]
+    #[inline(always)]
     pub fn get_into(&self, key: impl AsRef<[u8]>, out: &mut [u8]) -> Result<bool> {
         let key = key.as_ref();
         self.check_key(key)?;

@@ -142,13 +142,13 @@ impl<T: OrderedTable> Range<T> {
     ///
     /// # Errors
     /// As [`crate::Table::get`] and [`crate::CaskTable::get`].
-    #[inline]
+    #[inline(always)]
     pub fn next_ref(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         Ok(self.next_after(|_, _| ())?.map(|seen| (seen.key, seen.value)))
     }
 
     /// Returns the next pair with its shard. Calls `before` for the key before the value is read.
-    #[inline]
+    #[inline(always)]
     pub(super) fn next_after<S>(
         &mut self,
         mut before: impl FnMut(&T, &Cursor) -> S,

@@ -475,7 +475,7 @@ impl Cursor {
         self.at == 1
     }
 
-    #[inline]
+    #[inline(always)]
     fn hit_of(&self, at: usize) -> Hit<'_> {
         let (stream, at) = self.merged[at];
         let Stream { shard, chunk, .. } = &self.streams[stream as usize];

@@ -71,6 +71,15 @@ impl Pages {
     }
 }
 
+/// Appends one row for [`copy`].
+#[inline(always)]
+fn push(chunk: &mut Chunk, expected: usize, row: Row<'_>, with_value: bool) {
+    if !chunk.has_rows() {
+        chunk.reserve_rows(expected.min(RESERVED_MAX), &row, with_value);
+    }
+    chunk.push_row(&row, with_value);
+}
+
 /// Appends rows of a page to `chunk`. If the chunk is empty, memory is reserved for `expected` rows.
 #[inline]
 fn copy(page: &Page, rows: Range<usize>, wanted: Wanted, expected: usize, chunk: &mut Chunk) {
@@ -78,16 +87,10 @@ fn copy(page: &Page, rows: Range<usize>, wanted: Wanted, expected: usize, chunk:
         return;
     }
     let with_values = wanted != Wanted::Keys;
-    let mut push = |row: Row<'_>, with_value: bool| {
-        if !chunk.has_rows() {
-            chunk.reserve_rows(expected.min(RESERVED_MAX), &row, with_value);
-        }
-        chunk.push_row(&row, with_value);
-    };
     let marks = match (with_values, page.used() / page.len()) {
-        (false, _) => page.visit::<1>(rows, |row| push(row, false)),
-        (true, ..=64) => page.visit::<2>(rows, |row| push(row, true)),
-        (true, _) => page.visit::<4>(rows, |row| push(row, true)),
+        (false, _) => page.visit::<1>(rows, |row| push(chunk, expected, row, false)),
+        (true, ..=64) => page.visit::<2>(rows, |row| push(chunk, expected, row, true)),
+        (true, _) => page.visit::<4>(rows, |row| push(chunk, expected, row, true)),
     };
     if wanted == Wanted::Values {
         page.set_marks(marks);
