@@ -1,7 +1,7 @@
 //! Brings the member that answers at an address into the cluster, in place of all members that had the address before.
 //! This runs on the leader: for an operator's change, and whenever a probe finds an empty member.
 
-use crate::cluster::change::{CHANGE_TIME, in_time, moved, refused};
+use crate::cluster::change::{in_time, moved, refused};
 use crate::cluster::health::NO_ROOM;
 use crate::cluster::member::Member;
 use crate::cluster::releases::Feature;
@@ -89,19 +89,7 @@ impl Member {
         if !is_new && ids_at(&state, address).is_empty() {
             return Err(removed(address));
         }
-        // openraft's call also waits for the learner, without a limit. The lock is needed only until the commit.
-        let committed = async {
-            self.node.wait_until(CHANGE_TIME, |state| state.members.contains_key(&id)).await?;
-            let last = self.node.log().state().last;
-            self.node.wait_until(CHANGE_TIME, |state| state.applied >= last).await.map(drop)
-        };
-        in_time(async {
-            tokio::select! {
-                added = self.node.add_learner(id, address) => added,
-                committed = committed => committed,
-            }
-        })
-        .await
+        in_time(self.node.list_learner(id, address)).await
     }
 
     /// Waits until a member has all entries that are applied now. Fails as soon as the member cannot get them.

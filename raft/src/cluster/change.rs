@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// Timeout for a leadership transfer.
 const HAND_OVER_TIME: Duration = Duration::from_secs(2);
 /// Timeout for each step of a change that needs a majority.
-pub(crate) const CHANGE_TIME: Duration = Duration::from_secs(15);
+const CHANGE_TIME: Duration = Duration::from_secs(15);
 /// Pause before a change is offered to the next leader.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 

@@ -21,10 +21,11 @@ use bytes::Bytes;
 #[cfg(feature = "cluster")]
 use openraft::Instant;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::metrics::WaitError;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{InstantOf, OneshotSenderOf};
 use openraft::type_config::async_runtime::watch::WatchReceiver;
-use openraft::{BasicNode, ChangeMembers, EntryPayload, Raft, ReadPolicy};
+use openraft::{BasicNode, ChangeMembers, EntryPayload, Raft, RaftMetrics, ReadPolicy};
 use parking_lot::Mutex;
 use slotcask_format::mutants;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,9 @@ const FILL_MAX: u32 = 800;
 
 /// Log usage in thousandths above which a node refuses commands. A full log would stop the node.
 const FILL_LAST: u32 = 950;
+
+/// Time without an answer after which the wait for a new learner fails.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
 
 /// The reason why a node has stopped after a panic.
 const PANICKED: &str = "one of its tasks has panicked, which is a bug: start it again";
@@ -494,13 +498,42 @@ impl<M: StateMachine> Node<M> {
         told.map_err(|error| failed("hand over the lead", error))
     }
 
-    /// Adds a node without a vote, and waits until it has nearly caught up.
+    /// Adds a node without a vote, and waits until it lacks at most 1,000 entries, or this node no longer replicates to it.
     ///
     /// # Errors
-    /// As [`Node::propose`].
+    /// As [`Node::propose`]; [`Error::Consensus`] if the node is silent for two minutes. It then stays a learner.
     pub async fn add_learner(&self, id: u64, address: &str) -> Result<()> {
+        // openraft's own wait has no limit, and needs the learner to run even if the log is short.
+        self.list_learner(id, address).await?;
+        let lag_max = self.raft.config().replication_lag_threshold;
+        let is_over = |metrics: &RaftMetrics<TypeConfig>| {
+            let Some(matched) = metrics.replication.as_ref().and_then(|all| all.get(&id)) else {
+                return true;
+            };
+            let count = matched.as_ref().map_or(0, |last| last.index() + 1);
+            metrics.last_log_index.is_none_or(|last| last < count + lag_max)
+        };
+        let answered =
+            || self.raft.metrics().borrow_watched().heartbeat.as_ref()?.get(&id).cloned()?;
+        loop {
+            let before = answered();
+            match self.raft.wait(Some(SILENCE_MAX)).metrics(is_over, "a learner").await {
+                Ok(_) | Err(WaitError::ShuttingDown) => return Ok(()),
+                Err(_) if answered() != before => {}
+                Err(_) => {
+                    let reason = format!(
+                        "the node at {address} does not answer. It stays a learner: start it, and repeat this"
+                    );
+                    return Err(Error::Consensus { action: "add a learner", reason });
+                }
+            }
+        }
+    }
+
+    /// Adds a node without a vote, and waits only for the commit of that change.
+    pub(crate) async fn list_learner(&self, id: u64, address: &str) -> Result<()> {
         self.await_first_entry().await?;
-        let added = Box::pin(self.raft.add_learner(id, BasicNode::new(address), true)).await;
+        let added = Box::pin(self.raft.add_learner(id, BasicNode::new(address), false)).await;
         added.map(drop).map_err(|error| of_write("add a learner", &error))
     }
 
@@ -684,7 +717,7 @@ impl<M: StateMachine> Node<M> {
     #[cfg(feature = "cluster")]
     pub(crate) async fn wait_for_election(&self, known: (u64, Option<u64>), timeout: Duration) {
         let wait = self.raft.wait(Some(timeout));
-        let is_new = |metrics: &openraft::RaftMetrics<TypeConfig>| {
+        let is_new = |metrics: &RaftMetrics<TypeConfig>| {
             (metrics.current_term, metrics.current_leader) != known
                 || metrics.running_state.is_err()
         };

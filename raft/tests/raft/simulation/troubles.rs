@@ -48,6 +48,7 @@ enum Trouble {
     SlowInstall,
     LostDisk,
     EarlySnapshot,
+    AbsentLearner,
     NoRoomForCopy,
     Panic,
     Backlog,
@@ -67,7 +68,9 @@ impl Trouble {
 
     async fn live(self, seed: u64) -> Checked {
         let setup = match self {
-            Self::SlowMember | Self::LostDisk | Self::EarlySnapshot => Setup::members(4, 3),
+            Self::SlowMember | Self::LostDisk | Self::EarlySnapshot | Self::AbsentLearner => {
+                Setup::members(4, 3)
+            }
             Self::PartialPartition => Setup::members(5, 5),
             Self::SmallDisk => {
                 Setup { log_size: 64 << 20, disk_size: Some(6 << 20), ..Setup::members(3, 3) }
@@ -117,6 +120,7 @@ impl Trouble {
             Self::SlowInstall => cluster.slow_install(&leader, others[0]).await,
             Self::LostDisk => cluster.lost_disk(&leader, others[0], others[1]).await,
             Self::EarlySnapshot => cluster.early_snapshot(&leader).await,
+            Self::AbsentLearner => cluster.absent_learner(&leader).await,
             Self::NoRoomForCopy => cluster.no_room_for_copy(&leader, others[0]).await,
             Self::Panic => cluster.panic(&leader).await,
             Self::Backlog => backlog(&leader).await,
@@ -401,6 +405,28 @@ impl Cluster {
         new.wait_until(PATIENCE, |state| state.applied >= applied).await.map(drop).map_err(text)
     }
 
+    /// A node is added before it runs. That needs no wait while the log is short, and fails in time once it is long.
+    async fn absent_learner(&mut self, leader: &Member) -> Checked {
+        self.stop_clients().await?;
+        self.machine(4).die(None).await;
+        let add = async |limit| {
+            timeout(limit, leader.add_learner(4, "node-4")).await.map_err(|_| "the wait goes on")
+        };
+        add(PATIENCE).await?.map_err(text)?;
+        for _ in 0..20 {
+            let writes = (0..50).map(|_| write(leader, put("more")));
+            futures_util::future::try_join_all(writes).await.map_err(text)?;
+        }
+        let added = add(Duration::from_secs(150)).await?.map_err(text);
+        ensure(
+            added.is_err_and(|it| it.contains("does not answer")),
+            "the learner lacks no entry",
+        )?;
+        self.start_all().await?;
+        add(PATIENCE).await?.map_err(text)?;
+        ensure(leader.state().matched.contains_key(&4), "the wait has ended too early")
+    }
+
     /// A node has room to receive a copy, but not to install it. It must wait until it has.
     async fn no_room_for_copy(&mut self, leader: &Member, late: u64) -> Checked {
         self.cut(leader.id(), late);
@@ -475,6 +501,7 @@ tests! {
     a_slow_installation_needs_one_copy: SlowInstall,
     a_node_with_a_lost_disk_elects_no_leader: LostDisk,
     a_new_node_may_take_a_snapshot: EarlySnapshot,
+    the_wait_for_an_absent_learner_ends: AbsentLearner,
     a_node_without_room_refuses_a_copy: NoRoomForCopy,
     a_panic_stops_its_node: Panic,
     a_backlog_is_read_in_parts: Backlog,
