@@ -261,7 +261,7 @@ impl StoreInner {
     /// Restarts the timers of the leases that were found when the store was opened.
     pub(crate) fn take_in_leases(self: &Arc<Self>) -> Result<()> {
         let has_leases = self.names.read().values().any(|table| table.schema.has_leases());
-        if !has_leases || self.read_only || self.role.follows() {
+        if !has_leases || self.read_only || self.options.keeps_time || self.role.follows() {
             return Ok(());
         }
         // Begin the epoch now, so that leases end even without writes. If the disk is full, they end after the next

@@ -43,6 +43,7 @@ pub struct Options {
     pub(crate) batch_threads: bool,
     pub(crate) adopt_copy: bool,
     pub(crate) reset_time: bool,
+    pub(crate) keeps_time: bool,
     /// See [`crate::driven`].
     pub(crate) is_time_driven: bool,
     /// An opening recognises a backup or a copy, and the next epoch is then the first after a restore.
@@ -105,6 +106,7 @@ impl Default for Options {
             batch_threads: true,
             adopt_copy: false,
             reset_time: false,
+            keeps_time: false,
             is_time_driven: false,
             notes_restore: true,
             is_guarded: false,
@@ -291,6 +293,15 @@ impl Options {
     #[must_use]
     pub fn reset_time(mut self, yes: bool) -> Self {
         self.reset_time = yes;
+        self
+    }
+
+    /// Continues at the store's recorded time instead of the machine's, and ends no leases. A tool that writes no rows then
+    /// expires nothing, even under a wrong clock.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keep_time(mut self) -> Self {
+        self.keeps_time = true;
         self
     }
 

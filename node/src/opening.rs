@@ -76,7 +76,7 @@ pub fn refuse_store_of_member(dir: &Path) -> Result<(), Failure> {
 /// Errors of the store, and of [`refuse_store_of_member`].
 pub fn for_writing(dir: &Path, wait: Duration) -> Result<Store, Failure> {
     refuse_store_of_member(dir)?;
-    for_streaming(dir, wait)
+    Ok(crate::keys::options().create(false).lock_timeout(wait).open(dir)?)
 }
 
 /// Opens an existing store for a backup or a watch. These write no rows, but a read-only store refuses them.
@@ -84,7 +84,7 @@ pub fn for_writing(dir: &Path, wait: Duration) -> Result<Store, Failure> {
 /// # Errors
 /// Errors of the store.
 pub fn for_streaming(dir: &Path, wait: Duration) -> Result<Store, Failure> {
-    Ok(crate::keys::options().create(false).lock_timeout(wait).open(dir)?)
+    Ok(crate::keys::options().create(false).keep_time().lock_timeout(wait).open(dir)?)
 }
 
 /// Opens a store for writing. If it does not exist and `may_create` is set, creates it with default options.

@@ -61,6 +61,9 @@ impl Backup {
         let options = Options::new().huge_pages(inner.options.huge_pages);
         // A cluster sends its backups to members that may still run an earlier release.
         let options = Options { sorts: false, ..options };
+        // If the source ignores the machine's clock, the backup records no time, and its first opening sets one.
+        let keeps_time = inner.options.keeps_time;
+        let options = Options { keeps_time, reset_time: keeps_time, ..options };
         let target = Target::begin(env, root)?;
         let copy = begin_copy(env, target.dir(), &superblock, source.history(), options)?;
         let parts = (0..inner.shards.len()).map(|shard| BackupPart { shard, ..Default::default() });

@@ -233,7 +233,8 @@ impl Store {
         let now = env.clock.monotonic();
         let base = time_of(&context, opened.iter().map(|shard| shard.time_floor_ms));
         let driven = options.is_time_driven.then(Default::default);
-        let timer = Arc::new(Timer { base, opened: now, driven, marks });
+        let timer =
+            Arc::new(Timer { base, opened: now, driven, marks, is_behind: options.keeps_time });
         if !options.read_only {
             timer.keep_mark(&env);
         }
@@ -335,6 +336,7 @@ fn context(
         read_only: options.read_only,
         is_time_driven: options.is_time_driven,
         reset_time: options.reset_time && !options.read_only,
+        keeps_time: options.keeps_time,
         ..context
     }
 }

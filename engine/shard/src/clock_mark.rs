@@ -35,6 +35,12 @@ impl ClockMark {
         self.time_ms.saturating_sub(self.wall_ms)
     }
 
+    /// Returns a mark with the same lead, at `time_ms` if that is later.
+    pub(crate) fn at(self, time_ms: u64) -> Self {
+        let time_ms = time_ms.max(self.time_ms);
+        Self { time_ms, wall_ms: time_ms - self.lead_ms() }
+    }
+
     /// True if a store must record this mark.
     #[must_use]
     pub const fn is_needed(self) -> bool {

@@ -74,6 +74,8 @@ pub struct ShardContext {
     pub is_time_driven: bool,
     /// Ignore the latest time recorded in the shards, and start from the wall clock.
     pub reset_time: bool,
+    /// Ignore the wall clock, and continue at the latest recorded time.
+    pub keeps_time: bool,
     /// The store's time and the wall clock at one moment, if the store was ahead of that clock.
     pub clock_mark: Option<ClockMark>,
     /// Number of threads that load each shard.
@@ -121,6 +123,7 @@ impl ShardContext {
             large_threads: false,
             read_only: true,
             reset_time: false,
+            keeps_time: false,
             clock_mark: None,
             load_threads: if small { 1 } else { load_threads(superblock.shard_count.get()) },
             small,

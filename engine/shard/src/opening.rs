@@ -48,6 +48,7 @@ pub fn open_shards(
 pub fn time_of(context: &ShardContext, floors: impl Iterator<Item = u64>) -> Duration {
     let (floor_ms, wall) = (latest(floors), context.env.clock.wall());
     match context.clock_mark {
+        _ if context.keeps_time => Duration::from_millis(floor_ms),
         Some(mark) => mark.resume(floor_ms, wall),
         None => Duration::from_millis(floor_ms).max(wall),
     }

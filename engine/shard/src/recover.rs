@@ -172,6 +172,9 @@ pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
     if context.reset_time {
         opening.forget_time();
     }
+    if context.keeps_time {
+        opening.keep_time();
+    }
     let time_floor_ms = if context.reset_time { 0 } else { scan.time_floor_ms };
     Ok(ReadShard {
         number,

@@ -21,6 +21,8 @@ pub struct Timer {
     pub driven: Option<AtomicU64>,
     /// Records how far this clock is ahead of the wall clock.
     pub marks: ClockMarks,
+    /// This clock has skipped the time for which the store was closed, so the mark of the last opening stays.
+    pub is_behind: bool,
 }
 
 thread_local! {
@@ -65,7 +67,9 @@ impl Timer {
     /// Updates the mark of a store that is open for writing, if its lead has changed. A failure is only logged: without
     /// the mark, values expire later, and the next call retries.
     pub fn keep_mark(&self, env: &Env) {
-        self.marks.keep(env, || self.mark(env));
+        if !self.is_behind {
+            self.marks.keep(env, || self.mark(env));
+        }
     }
 
     /// Gives the store's time to a copy in `root`, whose expiry times depend on it.
@@ -73,6 +77,8 @@ impl Timer {
     /// # Errors
     /// Errors of the disk.
     pub fn pass_on(&self, env: &Env, root: &Path) -> Result<()> {
-        self.mark(env).map_or(Ok(()), |mark| mark.create(env, root))
+        let kept = || self.marks.newest().map(|mark| mark.at(self.now_ms(env)));
+        let mark = if self.is_behind { kept() } else { self.mark(env) };
+        mark.map_or(Ok(()), |mark| mark.create(env, root))
     }
 }

@@ -53,6 +53,7 @@ pub struct Opening {
     pub(crate) end: Option<ScanEnd>,
     /// The store's epochs, each as its number and the last sequence before it.
     pub(crate) cuts: Vec<(u32, u64)>,
+    pub(crate) keeps_time: bool,
 }
 
 /// Generation of a new store's first manifest. Each opening for writing creates the next generation.
@@ -66,6 +67,11 @@ impl Opening {
         if let Some(end) = &mut self.end {
             end.time_floor_ms = 0;
         }
+    }
+
+    /// Makes all flushes and checkpoints of this opening repeat the recorded time.
+    pub const fn keep_time(&mut self) {
+        self.keeps_time = true;
     }
 
     /// Makes the scan stop before any records that a later epoch has discarded. `cuts` lists the
@@ -219,6 +225,7 @@ impl Opening {
             forgotten,
             end: None,
             cuts: Vec::new(),
+            keeps_time: false,
             manifest,
         };
         opening.find_history(&generations);

@@ -68,8 +68,11 @@ impl Opening {
         let repeated = end.pending.iter().map(|flush| flush.header.length.get() as usize).sum();
         let step = self.config.step_for(repeated).min(self.config.segment_size);
         let first = self.first_segment(&mut maintenance, step)?;
-        let redo = maintenance.state.redo_sequence;
+        let (redo, keeps_time) = (maintenance.state.redo_sequence, self.keeps_time);
         let log = self.assemble(state, &end, maintenance, (&first, step));
+        if keeps_time {
+            log.set_time(|| 0);
+        }
         log.write_restart(&end, moved)?;
         tracing::debug!(shard = log.ident.shard, last = end.last_sequence, redo, "log started");
         Ok(log)
