@@ -86,9 +86,9 @@ impl LineId {
         self.random >> 48 == TAG | 1
     }
 
-    /// Returns whether the line is known to come from another place than `place`.
-    pub(crate) const fn is_from_elsewhere(self, place: u64) -> bool {
-        self.random >> 49 == TAG >> 1 && ((self.random >> 24) ^ place) & BITS_24 != 0
+    /// Returns whether the line is known to come from `place`. The lines of release 0.2 have no place.
+    pub(crate) const fn is_from(self, place: u64) -> bool {
+        self.random >> 49 == TAG >> 1 && ((self.random >> 24) ^ place) & BITS_24 == 0
     }
 
     pub(crate) fn object(self) -> String {
@@ -189,5 +189,19 @@ impl ChunkName {
     pub(crate) fn object(self) -> String {
         let group = self.line.group(self.number / GROUP);
         format!("{group}/{}-{}", padded(self.number), padded(self.time_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_without_a_place_may_come_from_anywhere() {
+        for begins_era in [false, true] {
+            let id = LineId::new(1, begins_era, 7, u64::MAX);
+            assert!(id.is_from(7) && !id.is_from(8));
+        }
+        assert!(!LineId { number: 1, random: 7 << 24 }.is_from(7));
     }
 }

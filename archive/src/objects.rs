@@ -48,7 +48,7 @@ pub(crate) struct ChunkHead {
     pub confirmed: u64,
     /// Bytes of pieces in this chunk and all earlier ones.
     pub log_bytes: u64,
-    /// See [`Source::fingerprint`](crate::writer::Source::fingerprint).
+    /// [`Source::fingerprint`](crate::writer::Source::fingerprint), or the offset of a store's dates.
     pub fingerprint: u64,
     /// The writer knew of a complete base for this log.
     pub has_base: bool,

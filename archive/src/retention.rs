@@ -5,13 +5,14 @@
 //!
 //! Each pass plans from a fresh survey, and deletes only below both its own floor and the mark. So a writer that stalls
 //! in a pass, and continues much later, still deletes nothing that is needed. A pass withdraws the marks above its own
-//! floor, which undoes a start with too short a time to keep, or with a clock that was ahead.
+//! floor, which undoes a start with too short a time to keep, or with a clock that was ahead. A pause between two lines may
+//! be the step of such a clock, so it counts only for a part of the grace period.
 
 use crate::bucket::Bucket;
 use crate::eras::SKEW_MS_MAX;
 use crate::error::Result;
 use crate::names::{self, BASES, DONE, GROUP, LOG, LineId, RETIRED};
-use crate::objects::Floor;
+use crate::objects::{Floor, Kind};
 use crate::survey::{Survey, retired};
 use crate::time::Time;
 use crate::writer::Settings;
@@ -20,6 +21,9 @@ use std::time::Duration;
 
 /// Retention always keeps this many bases, so that one damaged base loses nothing.
 const BASES_MIN: usize = 2;
+
+/// The fewest pauses between lines that make up a grace period.
+const PAUSES_MIN: u64 = 4;
 
 /// The state of retention between its passes.
 #[derive(Debug, Default)]
@@ -47,9 +51,8 @@ impl Retention {
             survey.floors.iter().copied().partition(|(time_ms, marked)| {
                 *marked <= floor && *time_ms <= now_ms + SKEW_MS_MAX
             });
-        let ripe = marks
-            .iter()
-            .filter(|(time_ms, _)| time_ms.saturating_add(ms(settings.grace)) <= now_ms);
+        let ripe_ms = survey.time_before(now_ms, ms(settings.grace));
+        let ripe = marks.iter().filter(|(time_ms, _)| *time_ms <= ripe_ms);
         let ripe = ripe.max_by_key(|(_, floor)| *floor);
         let overdue =
             self.unmarked.filter(|(since, _)| now >= since.saturating_add(settings.grace));
@@ -81,6 +84,28 @@ impl Retention {
 impl Survey {
     fn floor_at(&self, (line, base, _): (LineId, u64, u64)) -> Floor {
         Floor { line, base, chunk: self.base(line, base).first }
+    }
+
+    /// Returns the latest time since which `grace_ms` have passed at `now_ms`, with a limit on each pause between two lines.
+    fn time_before(&self, now_ms: u64, grace_ms: u64) -> u64 {
+        let lines = self.lines.values().rev().filter(|found| found.line.kind != Kind::TakeOver);
+        let (mut at_ms, mut left_ms) = (now_ms, grace_ms);
+        for (index, found) in lines.enumerate() {
+            let began_ms = found.line.time_ms;
+            // The writer of a full archive may have no line of its own, so the newest one counts until now.
+            let end_ms = if index == 0 { now_ms } else { found.end_ms().unwrap_or(began_ms) };
+            let pause_ms = at_ms.saturating_sub(end_ms).min(grace_ms / PAUSES_MIN);
+            if pause_ms >= left_ms {
+                break;
+            }
+            (at_ms, left_ms) = (end_ms, left_ms - pause_ms);
+            let run_ms = end_ms.saturating_sub(began_ms);
+            if run_ms >= left_ms {
+                break;
+            }
+            (at_ms, left_ms) = (began_ms, left_ms - run_ms);
+        }
+        at_ms.saturating_sub(left_ms).min(now_ms.saturating_sub(grace_ms))
     }
 
     /// The bases of all chains, in the order in which they were archived.

@@ -12,6 +12,7 @@ use slotcask_directory::look;
 use slotcask_format::history::{EpochKind, History};
 use slotcask_log::{Cursor, Keeping, LogError, Run};
 use slotcask_shard::Shard;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -150,8 +151,18 @@ impl Source for StoreSource {
         has(EpochKind::Recovered) && !has(EpochKind::Promoted)
     }
 
-    fn fingerprint(&self, _: &[u64]) -> u64 {
-        self.dating.offset_ms().cast_unsigned()
+    fn since_crash_ms(&self, line: &Line) -> Option<Range<u64>> {
+        let epochs = self.store.history().epochs;
+        let mut since = epochs.iter().filter(|it| u64::from(it.number) > line.epoch);
+        Some(since.find(|it| it.kind == EpochKind::Recovered)?.time_ms..epochs.last()?.time_ms)
+    }
+
+    fn offset_ms(&self) -> Option<i64> {
+        Some(self.dating.offset_ms())
+    }
+
+    fn steady_since_ms(&self) -> u64 {
+        self.dating.steady_since_ms(&self.store.inner)
     }
 
     fn now_ms(&self) -> u64 {

@@ -221,10 +221,13 @@ impl Writer {
             (None, ..) => {
                 let ends = tip.as_ref().map_or(&[][..], |tip| &tip.ends);
                 let original =
-                    newest.claimant.as_ref().or(newest.last.as_ref()).filter(|(id, last, _)| {
-                        id.is_from_elsewhere(bucket.place)
+                    newest.claimant.as_ref().or(newest.last.as_ref()).filter(|(id, last, end)| {
+                        let end_ms = end.last.map_or(last.time_ms, |chunk| chunk.time_ms);
+                        let was_silent = |dates| self.settings.was_silent(end_ms, dates);
+                        !id.is_from(bucket.place)
                             && last.node == line.node
                             && self.source.may_be_clone(last, ends)
+                            && !self.source.since_crash_ms(last).is_some_and(was_silent)
                     });
                 let confirmed = if newest.claimant.is_some() { 0 } else { confirmed };
                 let end = original.map(|(id, _, end)| (*id, end.next, confirmed));
@@ -274,7 +277,10 @@ impl Writer {
         }
         let from_now = |it: Moment| Tip {
             time_ms: it.time_ms,
-            fingerprint: self.source.fingerprint(&it.ends),
+            fingerprint: self
+                .source
+                .offset_ms()
+                .map_or_else(|| self.source.fingerprint(&it.ends), i64::cast_unsigned),
             ends: it.ends,
             ..Tip::default()
         };
@@ -307,12 +313,8 @@ pub fn take_over(bucket: &Bucket, node: NodeId) -> Result<LineId> {
     const ATTEMPTS: usize = 10;
     for _ in 0..ATTEMPTS {
         let ids = bucket.line_ids()?;
-        let Some(newest) = ids.last() else {
+        if !bucket.has_writer()? {
             return Err(Error::Empty { url: bucket.url().to_owned() });
-        };
-        match bucket.line(*newest) {
-            Err(error) if !error.is_loss() => return Err(error),
-            _ => {}
         }
         let (time_ms, history) = (bucket.env.clock.wall_ms(), Vec::new());
         let line = Line {

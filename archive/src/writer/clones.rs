@@ -3,8 +3,10 @@
 //! Both have the writer's identity, and look as after a crash. So a source that finds its last line written from another
 //! place watches that line first. A running writer extends it, even if its store is idle.
 
+use crate::eras::SKEW_MS_MAX;
 use crate::names::LineId;
 use crate::writer::Settings;
+use std::ops::Range;
 use std::time::Duration;
 
 /// The observation of a line that another place has written.
@@ -31,6 +33,18 @@ impl Settings {
     fn margin(&self) -> Duration {
         self.idle_interval / 4
     }
+
+    /// Time within which a running writer extends its line.
+    fn watch_time(&self) -> Duration {
+        self.idle_interval + self.interval + self.margin()
+    }
+
+    /// Returns whether a line that ends at `end_ms` was silent for a whole watch within `dates`. A program whose runs are
+    /// all shorter than a watch would otherwise never archive again.
+    pub(super) fn was_silent(&self, end_ms: u64, dates: Range<u64>) -> bool {
+        let length = Duration::from_millis(dates.end.saturating_sub(dates.start));
+        end_ms <= dates.start + SKEW_MS_MAX && length >= self.watch_time()
+    }
 }
 
 impl Watch {
@@ -41,7 +55,7 @@ impl Watch {
         settings: &Settings,
         now: Duration,
     ) -> Sign {
-        let until = now + settings.idle_interval + settings.interval + settings.margin();
+        let until = now + settings.watch_time();
         watch.take_if(|watch| watch.line != line);
         let watch = watch.get_or_insert(Self { line, first: next, next, until });
         // One new chunk may be the late put of a dead writer. Only a running one can have seen its confirmation.

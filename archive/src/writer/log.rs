@@ -321,6 +321,13 @@ impl Open {
         let (mut pieces, mut ends) = (Pieces::default(), self.made.ends.clone());
         let earliest_ms = self.made.time_ms + 1;
         let latest_ms = writer.source.now_ms() + SKEW_MS_MAX;
+        // After a step of the clock, nothing tells on which side of it the waiting records were written.
+        let is_stepped =
+            |offset_ms: i64| offset_ms.abs_diff(self.made.fingerprint.cast_signed()) > SKEW_MS_MAX;
+        let recent_ms = writer.source.offset_ms().filter(|it| is_stepped(*it)).map(|_| {
+            let waited_ms = SKEW_MS_MAX + writer.settings.interval.as_millis() as u64;
+            round.moment.time_ms.saturating_sub(waited_ms).min(writer.source.steady_since_ms())
+        });
         let mut spare = Vec::new();
         let time_ms = loop {
             for (stream, ahead) in round.ahead.iter_mut().enumerate() {
@@ -329,7 +336,9 @@ impl Open {
                     let (last, time_ms) = self.reader.read(stream, ends[stream], &mut records)?;
                     // Another clock has dated these records, so their true times are unknown. 0 is no date.
                     if self.continues_ms.is_some_and(|end_ms| {
-                        time_ms > latest_ms || (time_ms > 0 && time_ms + SKEW_MS_MAX < end_ms)
+                        let first_ms =
+                            end_ms.saturating_sub(SKEW_MS_MAX).max(recent_ms.unwrap_or(0));
+                        time_ms > 0 && !(first_ms..=latest_ms).contains(&time_ms)
                     }) {
                         return Err(Error::LogGone);
                     }
@@ -365,10 +374,10 @@ impl Open {
             return Ok(());
         }
         let (number, log_bytes) = (self.made.next, self.made.log_bytes + pieces.0.len() as u64);
-        let fingerprint = if pieces.0.is_empty() {
-            self.made.fingerprint
-        } else {
-            writer.source.fingerprint(&ends)
+        let fingerprint = match writer.source.offset_ms() {
+            Some(offset_ms) => offset_ms.cast_unsigned(),
+            None if pieces.0.is_empty() => self.made.fingerprint,
+            None => writer.source.fingerprint(&ends),
         };
         self.made = Tip { next: number + 1, time_ms, ends: ends.clone(), log_bytes, fingerprint };
         let mut has_base = false;

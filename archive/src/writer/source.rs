@@ -2,6 +2,7 @@
 
 use crate::error::Result;
 use crate::objects::{Line, Pieces};
+use std::ops::Range;
 
 /// The streams of records that an archiver uploads: the logs of a store's shards, or the Raft log. A position is the
 /// number of a stream's last record. Several threads call the methods.
@@ -28,9 +29,24 @@ pub trait Source: Send + Sync {
         false
     }
 
+    /// The dates from the first start after that crash to the present start.
+    fn since_crash_ms(&self, _line: &Line) -> Option<Range<u64>> {
+        None
+    }
+
     /// A number that tells the records at these positions from those of another history. It is 0 if the later records
-    /// are gone. A store needs none, and returns the signed milliseconds by which the dates are ahead of its own time.
+    /// are gone. A store needs none.
     fn fingerprint(&self, _ends: &[u64]) -> u64 {
+        0
+    }
+
+    /// The milliseconds by which the dates are ahead of a store's own time. Chunks have them in place of a fingerprint.
+    fn offset_ms(&self) -> Option<i64> {
+        None
+    }
+
+    /// The date since which the offset is known to hold.
+    fn steady_since_ms(&self) -> u64 {
         0
     }
 

@@ -101,6 +101,81 @@ fn log_that_has_waited_through_a_wrong_clock_gets_no_wrong_time() {
 }
 
 #[test]
+fn starts_with_several_wrong_clocks_delete_no_history() {
+    let (mut site, mut node, first) = archived(1);
+    (site.settings.keep, site.settings.grace) = (7 * super::DAY, super::DAY);
+    (0..3).for_each(|_| take_base(&site, &mut node));
+    for by_days in [400, 2, 30, -432] {
+        node = restart(&mut site, node, by_days * 86_400_000);
+        count_up(&site, &mut node, 1);
+        site.pass(5000, &mut [&mut node]);
+    }
+    assert_eq!(value_at(&mut site, Some(first)).unwrap(), "first");
+}
+
+#[test]
+fn a_program_that_runs_briefly_each_day_deletes_its_old_bases() {
+    let (mut site, mut node, _) = archived(1);
+    (site.settings.keep, site.settings.grace) = (super::DAY, super::DAY);
+    for _ in 0..12 {
+        node = restart(&mut site, node, 86_400_000);
+        count_up(&site, &mut node, 1);
+        site.pass(3000, &mut [&mut node]);
+    }
+    let bases = site.memory.names("base/").iter().filter(|name| name.ends_with("/done")).count();
+    assert!(bases <= 7, "{bases}");
+}
+
+#[test]
+fn log_that_has_waited_through_a_step_of_the_clock_gets_no_wrong_time() {
+    for (by_ms, restarts) in [(-30_000, false), (-30_000, true), (30_000, false)] {
+        let (mut site, mut node, _) = archived(1);
+        site.memory.state().is_down = true;
+        site.pass(40_000, &mut [&mut node]);
+        let before = site.now();
+        site.pass(1000, &mut [&mut node]);
+        put(&node, "k", "waited");
+        site.pass(1000, &mut [&mut node]);
+        let after = site.now();
+        site.pass(40_000, &mut [&mut node]);
+        move_clock(&site, by_ms);
+        if restarts {
+            node = restart(&mut site, node, 0);
+        }
+        site.memory.state().is_down = false;
+        site.flush(&mut node).unwrap();
+        for (at, right) in [(before, "first"), (after, "waited")] {
+            let found = value_at(&mut site, Some(at)).ok();
+            assert!(found.as_ref().is_none_or(|it| it == right), "{by_ms}, {restarts}: {found:?}");
+        }
+        assert_eq!(value_at(&mut site, None).unwrap(), "waited");
+    }
+}
+
+#[test]
+fn a_step_of_the_clock_and_a_later_outage_cause_no_gap() {
+    for (by_ms, is_idle) in [(30_000, false), (-30_000, true)] {
+        let (mut site, mut node, _) = archived(1);
+        move_clock(&site, by_ms);
+        site.pass(40_000, &mut [&mut node]);
+        site.memory.state().is_down = true;
+        if is_idle {
+            // Only chunks without records have the new offset.
+            put(&node, "k", "waited");
+        }
+        node = restart(&mut site, node, 0);
+        put(&node, "k", "waited");
+        site.pass(1000, &mut [&mut node]);
+        let after = site.now();
+        site.pass(20_000, &mut [&mut node]);
+        site.memory.state().is_down = false;
+        site.flush(&mut node).unwrap();
+        assert_eq!(node.status().gaps, 0, "{by_ms}");
+        assert_eq!(value_at(&mut site, Some(after)).unwrap(), "waited");
+    }
+}
+
+#[test]
 fn a_restore_keeps_the_times_to_live_of_a_store_that_is_ahead() {
     for (extends, left_s) in [(false, 30), (true, 60)] {
         let (mut site, mut node, _) = archived(1);
@@ -172,6 +247,23 @@ fn a_clone_outwaits_an_outage_and_needs_a_take_over() {
     assert_eq!(value_at(&mut site, None).unwrap(), "0");
     take_over(&mut site, &mut clone);
     assert_eq!(value_at(&mut site, None).unwrap(), "clone");
+}
+
+#[test]
+fn brief_runs_after_a_crash_and_a_reboot_archive_again() {
+    let (mut site, node, _) = archived(1);
+    site.settings = Settings::default();
+    site.place += 1;
+    let mut node = site.open(node.kill(None)).unwrap();
+    for (pause_ms, archives) in [(20_000, false), (60_000, false), (0, true)] {
+        put(&node, "k", "brief");
+        site.pass(5000, &mut [&mut node]);
+        assert_eq!(node.status().phase == Phase::Archiving, archives, "{:?}", node.status());
+        let disk = node.close().unwrap();
+        site.pass(pause_ms, &mut []);
+        node = site.open(disk).unwrap();
+    }
+    assert_eq!(value_at(&mut site, None).unwrap(), "brief");
 }
 
 #[test]
