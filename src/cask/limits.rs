@@ -95,15 +95,14 @@ impl CaskTable {
         }
     }
 
-    /// Sets the bytes outside of the group that the eviction of `key` frees.
+    /// Sets the bytes outside of the group that the eviction of `key` frees. 0 releases its former bytes.
     pub fn set_attached(&self, key: &[u8], bytes: u64) {
         let route = self.route(key);
         let Some(group) = self.keydir(route.shard).group() else { return };
-        let (attached, row) = (&mut group.members().attached, (self.shared.id, route.hash));
-        match bytes {
-            0 => attached.remove(&row),
-            _ => attached.insert(row, bytes),
-        };
+        let old = group.members().attach((self.shared.id, route.hash), bytes);
+        if bytes == 0 {
+            group.release(old);
+        }
     }
 
     /// Returns whether the policy finds a row to evict in some group, and in each group that exceeds its limit.

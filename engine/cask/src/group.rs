@@ -1,7 +1,7 @@
 //! Cache tables of one shard that share a size limit and a clock, so that eviction can compare their rows.
 //!
 //! A row may have *attached* bytes in another table, which the owner of the group deletes some time after the row's
-//! eviction. They count against the limit until that eviction, and are *released* from then on.
+//! removal. They count against the limit until that removal, and are *released* from then on.
 
 use crate::hash::KeyHash;
 use crate::recency::{START, STEPS};
@@ -10,13 +10,42 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU16, AtomicU64};
 
+/// A table, and the hash of a key.
+type Row = (u32, KeyHash);
+
+/// Rows with at least this many attached bytes are ranked by them.
+const RANKED_MIN: u64 = 16 << 10;
+
 /// The tables of a [`CacheGroup`].
 #[derive(Debug, Default)]
 pub struct GroupMembers {
     /// Table ids.
     pub tables: BTreeSet<u32>,
-    /// Estimates of the attached bytes, by table and row.
-    pub attached: BTreeMap<(u32, KeyHash), u64>,
+    /// Estimates of the attached bytes.
+    attached: BTreeMap<Row, u64>,
+    ranked: BTreeSet<(u64, Row)>,
+}
+
+impl GroupMembers {
+    /// The attached bytes of a row, if it has any.
+    #[must_use]
+    pub fn attached(&self, row: Row) -> Option<u64> {
+        self.attached.get(&row).copied()
+    }
+
+    /// Sets the attached bytes of a row, and returns the former ones.
+    pub fn attach(&mut self, row: Row, bytes: u64) -> u64 {
+        let old = self.attached.remove(&row).unwrap_or(0);
+        self.ranked.remove(&(old, row));
+        self.attached.extend((bytes > 0).then_some((row, bytes)));
+        self.ranked.extend((bytes >= RANKED_MIN).then_some((bytes, row)));
+        old
+    }
+
+    /// The rows with the most attached bytes, in descending order.
+    pub fn heaviest(&self) -> impl Iterator<Item = Row> {
+        self.ranked.iter().rev().map(|(_, row)| *row)
+    }
 }
 
 /// The shared state of the tables.
@@ -79,14 +108,14 @@ impl CacheGroup {
         self.attached.load(Acquire).saturating_sub(self.released())
     }
 
-    /// Sum of the attached bytes of all rows that were ever evicted.
+    /// Sum of the attached bytes of all rows that were ever removed.
     #[must_use]
     #[inline]
     pub fn released(&self) -> u64 {
         self.released.load(Acquire)
     }
 
-    /// Records the attached bytes of a row, after its eviction.
+    /// Records the attached bytes of a row, after its removal.
     pub fn release(&self, bytes: u64) {
         self.released.fetch_add(bytes, Release);
     }

@@ -183,6 +183,34 @@ fn each_policy_compares_the_keys_of_all_databases() {
 }
 
 #[test]
+fn the_parts_of_a_removed_key_cost_no_other_keys() {
+    let value = "v".repeat(1000);
+    for removal in ["DEL big", "UNLINK big", "PEXPIREAT big 1", "FLUSHDB"] {
+        let place = Place::new();
+        let options = ["--maxmemory", "4M", "--maxmemory-policy", "allkeys-lru"];
+        let server = Server::start(&place.db(), &options);
+        let mut client = server.client();
+        client.ask("SELECT 1");
+        each(&mut client, 0..300, &format!("RPUSH big {}", value.repeat(10)));
+        client.ask("SELECT 0");
+        // The first eviction shows that the parts count.
+        let mut next = 0;
+        while number(&mut client, "evicted_keys") == 0 {
+            fill(&mut client, next..next + 20, "");
+            assert_eq!(["SELECT 1", "LLEN big", "SELECT 0"].map(|it| client.ask(it))[1], ":300");
+            next += 20;
+        }
+        await_limit(&mut client, 4 << 20);
+        let evicted = number(&mut client, "evicted_keys");
+        ["SELECT 1", removal, "SELECT 0"].iter().for_each(|command| client.send(command));
+        (0..1000).for_each(|key| client.send(&format!("SET new{key} {value}")));
+        assert!((0..1003).all(|_| !client.text().starts_with('-')), "{removal}");
+        await_limit(&mut client, 3 << 20);
+        assert_eq!(number(&mut client, "evicted_keys"), evicted, "{removal}");
+    }
+}
+
+#[test]
 fn keys_without_a_time_to_live_stop_at_the_limit() {
     let value = "v".repeat(20_000);
     let writes = ["SET kept#", "RPUSH kept", "EVAL return~redis.call('rpush','kept',ARGV[1]) 0"];

@@ -1,7 +1,7 @@
 //! `maxmemory` and `maxmemory-policy`: the size limit of the served keys, and the eviction policy.
 //!
 //! The tables of all databases form one cache group, in which puts evict the coldest keys. Parts are attached bytes of
-//! their heads: the sweeper reports their sizes, and deletes them after an eviction. Commands that need memory are
+//! their heads: the sweeper reports their sizes, and deletes them after a removal. Commands that need memory are
 //! refused under `noeviction`, or when the policy finds no key to evict.
 
 use crate::keyspace::Keyspace;
