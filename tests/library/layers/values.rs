@@ -2,10 +2,12 @@
 
 use super::open;
 use super::shared_values::{Internal, Node, Untagged, accepted, check, recode};
+use crate::alone::alone;
 use serde::{Deserialize, Deserializer, Serialize};
 use slotcask::{AsValue, Serde, Value};
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
+use std::io::{Read, Seek};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 #[test]
@@ -118,6 +120,34 @@ fn a_field_that_is_read_under_another_name_is_refused() {
         assert_eq!(recode(&vec![Row::default(), row]), None);
     }
     assert_eq!(recode(&Computed { count: 1, total: 2, legacy: 3 }).unwrap().count, 1);
+}
+
+#[test]
+fn a_change_that_may_be_on_purpose_is_logged_once() {
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Inner {
+        #[serde(rename(serialize = "n"), default)]
+        count: u8,
+    }
+    #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Flattened {
+        #[serde(flatten)]
+        inner: Inner,
+    }
+    alone(|| {
+        let mut file = tempfile::tempfile().unwrap();
+        tracing_subscriber::fmt().with_writer(file.try_clone().unwrap()).init();
+        let mut log = || {
+            let mut text = String::new();
+            file.rewind().and_then(|()| file.read_to_string(&mut text)).unwrap();
+            text
+        };
+        check(1000, |_, value| recode(value));
+        assert!(recode(&Flattened::default()).is_some());
+        assert_eq!(log(), "", "equal values need no warning");
+        (1..3).for_each(|count| assert!(recode(&Flattened { inner: Inner { count } }).is_some()));
+        assert!(log().lines().count() == 1 && log().contains("Flattened"), "{}", log());
+    });
 }
 
 #[test]

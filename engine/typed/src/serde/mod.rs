@@ -31,13 +31,14 @@ use std::marker::PhantomData;
 /// - a field with `skip_deserializing` whose default has another structure, as JSON's null has: use `skip` instead;
 /// - more than 1023 nested levels of lists, maps and structs.
 ///
-/// The check sees only the output of `Serialize`, so it accepts these changes:
+/// A write accepts other changes of the contents, and logs a warning for the first one of each type. A type may normalize a
+/// field or reset it with `skip_deserializing`, and beside flattened, untagged or skipped parts, a field with two names looks
+/// the same. The stored bytes have that field, so an alias brings it back.
+///
+/// The check sees only the output of `Serialize`, so it misses these changes:
 /// - A nested untagged variant is read as an earlier one with the same output.
 /// - A part that `Serialize` leaves out is lost, such as the scope of a `SocketAddrV6`.
-/// - A type normalizes its numbers, strings and lists, or resets a field with `skip_deserializing`.
-/// - A field with two names is read as its default, if the value cannot be read whole by the positions of its fields either.
-///   That can happen with flattened, untagged, normalized and partly skipped parts. The check also misses such a field if
-///   it is written through `Display`, or has the length and the first and last 8 bytes of its default.
+/// - A text changes that is written through `Display`, or that keeps its length and its first and last 8 bytes.
 ///
 /// A write serializes its value more than once and drops decoded copies, so `Serialize`, `Deserialize` and `Drop` should
 /// have no side effects.

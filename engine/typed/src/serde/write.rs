@@ -6,7 +6,10 @@ use super::{Reason, reason};
 use crate::names::short_name;
 use serde::de::{DeserializeOwned, Expected, Visitor};
 use serde::{Deserializer, Serialize};
+use std::any::type_name;
+use std::collections::BTreeSet;
 use std::mem::discriminant;
+use std::sync::Mutex;
 
 /// Reads that must agree on a loss. A hash set that is written as one string has another order after each read.
 const REPEATS: usize = 16;
@@ -16,7 +19,9 @@ pub fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, Rea
     let bytes = compact(value, shape.size)?;
     match read_back(value, &shape, &bytes) {
         Ok(dual) if dual == shape.dual => Ok(bytes),
-        read if shape.dual == 0 => read.map(|_| bytes),
+        read if shape.dual == 0 => {
+            read.inspect(|_| warn_of_change(type_name::<T>())).map(|_| bytes)
+        }
         read => choose_form(value, &shape, bytes, read),
     }
 }
@@ -47,6 +52,7 @@ fn choose_form<T: Serialize + DeserializeOwned>(
     // The type itself makes the change if both forms give one result, or if each read gives another.
     let read = Ok(read?);
     if other == read || read_back(value, shape, &compact) != read {
+        warn_of_change(type_name::<T>());
         Ok(compact)
     } else {
         Err(changed())
@@ -75,7 +81,23 @@ fn read_back<T: Serialize + DeserializeOwned>(
             "a field would be lost, because it is read under another name; rename it for both directions, or add an alias",
         ));
     }
+    if !found.is_like(shape) && found.dual == shape.dual {
+        warn_of_change(type_name::<T>());
+    }
     Ok(found.dual)
+}
+
+/// Warns once for each type. Serde's traits cannot always tell a field that is lost from one that is reset on purpose, and a
+/// refusal would stop programs that work.
+#[cold]
+fn warn_of_change(name: &'static str) {
+    static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    if WARNED.lock().is_ok_and(|mut warned| warned.insert(name)) {
+        tracing::warn!(
+            r#type = name,
+            "a stored value will be read back changed. Unless the type skips or normalizes a field on purpose, check that each field has one name for both directions"
+        );
+    }
 }
 
 /// Returns whether a value comes back whole only if its fields go by position. A type that skips or tidies a field on purpose
