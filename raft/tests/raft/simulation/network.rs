@@ -14,6 +14,8 @@ use std::time::Duration;
 pub mod kind {
     pub const APPEND: u8 = 3;
     pub const OFFER: u8 = 4;
+    /// A roster alone, which costs a round trip of its own.
+    pub const ROSTER: u8 = 7;
     /// The request begins with a roster.
     pub const INTRODUCED: u8 = 9;
     /// An answer: the node has the entries of a snapshot, or a higher vote.

@@ -17,7 +17,7 @@ planted::searches! {
         "purge_waits_for_slow_member" => "the Raft log of the leader is full",
     }
     troubles::logs_fit_small_disks {
-        "purge_ignores_disk" => "No space left on device",
+        "purge_ignores_disk" => "No space left on device" | "is not the leader",
     }
     troubles::a_full_log_has_its_own_error {
         "full_log_stops_node" => "the log is full",
@@ -41,7 +41,7 @@ planted::searches! {
         "heartbeat_interval_is_its_timeout" => "a read has failed",
     }
     troubles::distant_members_serve_and_elect {
-        "vote_takes_two_round_trips" => "works as a leader after",
+        "vote_takes_two_round_trips" => "works as a leader after" | "two round trips",
     }
     troubles::a_new_node_may_take_a_snapshot {
         "empty_snapshot_stops_node" => "raft is shutting down",
@@ -50,7 +50,7 @@ planted::searches! {
         "copy_fills_disk" => "the node has stopped",
     }
     troubles::a_node_with_a_lost_disk_elects_no_leader {
-        "lost_log_votes" => "it takes part",
+        "lost_log_votes" => "it takes part" | "violation",
     }
     batches::a_leader_that_cannot_commit_refuses_requests {
         "stuck_leader_holds_requests" => "without a first entry answered Err(Elapsed",

@@ -267,7 +267,9 @@ impl Cluster {
             write(leader, put("far")).await.map_err(text)?;
         }
         self.machine(leader.id()).die(None).await;
-        self.leader_among(others).await.map(drop)
+        self.leader_among(others).await?;
+        // With two round trips, only the longest election timeouts would win.
+        ensure(self.network.wires().count(kind::ROSTER) == 0, "a request took two round trips")
     }
 
     async fn damaged_leader(&mut self, leader: &Member, others: &[u64]) -> Checked {
