@@ -36,7 +36,8 @@ use std::marker::PhantomData;
 /// the same. The stored bytes have that field, so an alias brings it back.
 ///
 /// The check sees only the output of `Serialize`, so it misses these changes:
-/// - A nested untagged variant is read as an earlier one with the same output.
+/// - A nested untagged variant is read as an earlier one with the same output, or a flattened field takes the keys of a
+///   flattened map.
 /// - A part that `Serialize` leaves out is lost, such as the scope of a `SocketAddrV6`.
 /// - A text changes that is written through `Display`, or that keeps its length and its first and last 8 bytes.
 ///
