@@ -176,6 +176,10 @@ impl BaseReader for StoreBase {
         Ok((moment, description.encode()))
     }
 
+    fn offset_ms(&self) -> i64 {
+        self.dating.offset_ms()
+    }
+
     fn pause(&mut self) {
         for part in &mut self.shards {
             let Live::Reading(image) = &mut part.live else { continue };

@@ -27,6 +27,7 @@ impl Dating {
         let (mut state, clock) = (self.0.lock(), &store.env.clock);
         // With two readings, a pause of this thread cannot look like a step.
         let (before_ms, own_ms, after_ms) = (clock.wall_ms(), store.now_ms(), clock.wall_ms());
+        let own_ms = own_ms + store.timer.omitted.unwrap_or_default().as_millis() as u64;
         let near = before_ms.saturating_sub(STEP_MS_MIN)..=after_ms.saturating_add(STEP_MS_MIN);
         if !near.contains(&own_ms.saturating_add_signed(state.offset_ms)) {
             state.offset_ms = after_ms.wrapping_sub(own_ms).cast_signed();

@@ -161,6 +161,15 @@ impl Source for StoreSource {
         Some(self.dating.offset_ms())
     }
 
+    fn has_stepped_since(&self, time_ms: u64) -> bool {
+        self.store
+            .inner
+            .timer
+            .marks
+            .newest()
+            .is_some_and(|it| it.is_behind() && it.time_ms > time_ms)
+    }
+
     fn steady_since_ms(&self) -> u64 {
         self.dating.steady_since_ms(&self.store.inner)
     }

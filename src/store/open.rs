@@ -26,6 +26,7 @@ use slotcask_watch::{Ident, Routing};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 impl Options {
     /// Opens the store in the directory `path`, or creates it.
@@ -231,10 +232,13 @@ impl Store {
             EpochKind::Recovered
         };
         let now = env.clock.monotonic();
-        let base = time_of(&context, opened.iter().map(|shard| shard.time_floor_ms));
+        let floors = || opened.iter().map(|shard| shard.time_floor_ms);
+        let (time, recorded) =
+            (time_of(&context, floors()), Duration::from_millis(latest(floors())));
+        let (base, omitted) =
+            if options.keeps_time { (recorded, Some(time - recorded)) } else { (time, None) };
         let driven = options.is_time_driven.then(Default::default);
-        let timer =
-            Arc::new(Timer { base, opened: now, driven, marks, is_behind: options.keeps_time });
+        let timer = Arc::new(Timer { base, opened: now, driven, marks, omitted });
         if !options.read_only {
             timer.keep_mark(&env);
         }

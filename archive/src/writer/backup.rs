@@ -1,8 +1,9 @@
-//! A backup as an archive with one base and no log.
+//! A backup as an archive with one base and no records of the log.
 
 use crate::bucket::Bucket;
 use crate::error::{Error, Result};
-use crate::objects::{Base, Line};
+use crate::names::ChunkName;
+use crate::objects::{Base, ChunkHead, Line, Pieces};
 use crate::writer::BaseReader;
 use crate::writer::upload::Upload;
 
@@ -31,6 +32,15 @@ pub fn back_up(
         bucket.repeat(|| upload.put_parts(bucket, &mut 0))?;
         progress(upload.base.bytes);
     }
-    bucket.repeat(|| upload.put_done(bucket, 0))?;
+    let offset_ms = reader.offset_ms();
+    if offset_ms != 0 {
+        // Expiry times refer to the store's own time, and only a chunk has a field for its offset.
+        let (fingerprint, ends) = (offset_ms.cast_unsigned(), upload.base.ends.clone());
+        let head = ChunkHead { confirmed: 0, log_bytes: 0, fingerprint, has_base: false, ends };
+        let name = ChunkName { line: id, number: 0, time_ms: upload.base.time_ms }.object();
+        let chunk = bucket.seal(name, &head.encode(&Pieces::default()));
+        bucket.repeat(|| bucket.put(&chunk))?;
+    }
+    bucket.repeat(|| upload.put_done(bucket, u64::from(offset_ms != 0)))?;
     Ok(upload.base)
 }

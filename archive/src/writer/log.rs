@@ -315,19 +315,26 @@ impl Open {
         Ok(())
     }
 
+    /// Returns the earliest credible date of the records that continue a line which ends at `end_ms`. If the clock was set
+    /// meanwhile, nothing tells on which side of that step a record was written, so only those that have not waited count.
+    fn dates_from(&self, writer: &Writer, end_ms: u64) -> u64 {
+        let (source, then_ms) = (&writer.source, self.made.fingerprint.cast_signed());
+        let has_stepped = source.offset_ms().is_some_and(|offset_ms| {
+            offset_ms.abs_diff(then_ms) > SKEW_MS_MAX
+                || source.has_stepped_since(end_ms.saturating_add_signed(then_ms.saturating_neg()))
+        });
+        let recent_ms = source.now_ms().saturating_sub(writer.settings.interval.as_millis() as u64);
+        let steady_ms = recent_ms.saturating_sub(SKEW_MS_MAX).min(source.steady_since_ms());
+        end_ms.saturating_sub(SKEW_MS_MAX).max(if has_stepped { steady_ms } else { 0 })
+    }
+
     /// Makes the next chunk of the round. After an error, a new round reads the same records again.
     fn make_chunk(&mut self, writer: &Writer) -> Result<()> {
         let Some(mut round) = self.round.take() else { return Ok(()) };
         let (mut pieces, mut ends) = (Pieces::default(), self.made.ends.clone());
         let earliest_ms = self.made.time_ms + 1;
         let latest_ms = writer.source.now_ms() + SKEW_MS_MAX;
-        // After a step of the clock, nothing tells on which side of it the waiting records were written.
-        let is_stepped =
-            |offset_ms: i64| offset_ms.abs_diff(self.made.fingerprint.cast_signed()) > SKEW_MS_MAX;
-        let recent_ms = writer.source.offset_ms().filter(|it| is_stepped(*it)).map(|_| {
-            let waited_ms = SKEW_MS_MAX + writer.settings.interval.as_millis() as u64;
-            round.moment.time_ms.saturating_sub(waited_ms).min(writer.source.steady_since_ms())
-        });
+        let dated_ms = self.continues_ms.map(|end_ms| self.dates_from(writer, end_ms)..=latest_ms);
         let mut spare = Vec::new();
         let time_ms = loop {
             for (stream, ahead) in round.ahead.iter_mut().enumerate() {
@@ -335,11 +342,7 @@ impl Open {
                     let mut records = std::mem::take(&mut spare);
                     let (last, time_ms) = self.reader.read(stream, ends[stream], &mut records)?;
                     // Another clock has dated these records, so their true times are unknown. 0 is no date.
-                    if self.continues_ms.is_some_and(|end_ms| {
-                        let first_ms =
-                            end_ms.saturating_sub(SKEW_MS_MAX).max(recent_ms.unwrap_or(0));
-                        time_ms > 0 && !(first_ms..=latest_ms).contains(&time_ms)
-                    }) {
+                    if dated_ms.as_ref().is_some_and(|it| time_ms > 0 && !it.contains(&time_ms)) {
                         return Err(Error::LogGone);
                     }
                     *ahead = Some((records, last, time_ms.min(latest_ms).max(earliest_ms)));

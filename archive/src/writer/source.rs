@@ -45,6 +45,11 @@ pub trait Source: Send + Sync {
         None
     }
 
+    /// Returns whether the wall clock was set forward after this time of the store, also before its present start.
+    fn has_stepped_since(&self, _time_ms: u64) -> bool {
+        false
+    }
+
     /// The date since which the offset is known to hold.
     fn steady_since_ms(&self) -> u64 {
         0
@@ -145,6 +150,11 @@ pub trait BaseReader: Send {
     /// # Errors
     /// Errors of the store.
     fn choose(&mut self) -> Result<(Moment, Vec<u8>)>;
+
+    /// [`Source::offset_ms`] at the chosen moment.
+    fn offset_ms(&self) -> i64 {
+        0
+    }
 
     /// Lets the store merge its files until the next read of live records.
     fn pause(&mut self);

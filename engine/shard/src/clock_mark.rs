@@ -4,6 +4,9 @@
 //! clock. The store then records the difference, its *lead*, and the next opening adds the lead to the wall clock. A
 //! store that agrees with the wall clock has no mark, and writes none.
 //!
+//! A mark that is *behind* records a forward step of the wall clock. It adds no time, and stays, because the next opening
+//! skips that step: an archiver could otherwise not tell that it has happened.
+//!
 //! The mark is the name of an empty file, so a rename updates it atomically and needs no free space.
 
 use crate::error::Result;
@@ -16,6 +19,8 @@ use std::time::Duration;
 
 /// Smaller leads, and smaller changes of a lead, are not recorded.
 const LEAD_MIN_MS: u64 = 250;
+/// Smaller forward steps of the wall clock are not recorded.
+const LAG_MIN_MS: u64 = 5000;
 /// The start of 2001. An earlier wall clock was never set, so its readings do not measure time across a restart.
 const WALL_MIN_MS: u64 = 978_307_200_000;
 /// A wall clock that has made up all but this fraction of the lead has caught up with the store.
@@ -33,6 +38,16 @@ pub struct ClockMark {
 impl ClockMark {
     const fn lead_ms(self) -> u64 {
         self.time_ms.saturating_sub(self.wall_ms)
+    }
+
+    /// True if the wall clock was set forward while the store was open.
+    #[must_use]
+    pub const fn is_behind(self) -> bool {
+        self.wall_ms.saturating_sub(self.time_ms) > LAG_MIN_MS
+    }
+
+    const fn offset_ms(self) -> i64 {
+        self.wall_ms.wrapping_sub(self.time_ms).cast_signed()
     }
 
     /// Returns a mark with the same lead, at `time_ms` if that is later.
@@ -112,13 +127,19 @@ impl ClockMarks {
         self.state.lock().marks.last().copied()
     }
 
-    /// Stores the mark that `now` returns, if the lead has changed. A failure is only logged.
-    pub(crate) fn keep(&self, env: &Env, now: impl FnOnce() -> Option<ClockMark>) {
+    /// Stores the mark that `now` returns, if it differs from the last one. `opened_ms` is the store's time at its opening.
+    /// A failure is only logged.
+    pub(crate) fn keep(&self, env: &Env, opened_ms: u64, now: impl FnOnce() -> Option<ClockMark>) {
         let mut state = self.state.lock();
         let wanted = now();
         let is_current = match (&state.marks[..], wanted) {
             ([], None) => true,
-            ([kept], Some(wanted)) => kept.lead_ms().abs_diff(wanted.lead_ms()) < LEAD_MIN_MS,
+            // A later mark has a time that this opening has reset.
+            ([kept], None) => kept.is_behind() && kept.time_ms <= opened_ms,
+            ([kept], Some(wanted)) => {
+                kept.offset_ms().abs_diff(wanted.offset_ms()) < LEAD_MIN_MS
+                    && (!kept.is_behind() || kept.time_ms >= opened_ms)
+            }
             _ => false,
         };
         if is_current {

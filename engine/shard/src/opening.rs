@@ -38,8 +38,11 @@ pub fn open_shards(
     if context.read_only {
         complete_ddl_in_memory(context, &mut read)?;
     }
-    let now = time_of(context, read.iter().map(|shard| shard.time_floor_ms));
-    let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+    let floors = || read.iter().map(|shard| shard.time_floor_ms);
+    let now_ms = match context.keeps_time {
+        true => latest(floors()),
+        false => u64::try_from(time_of(context, floors()).as_millis()).unwrap_or(u64::MAX),
+    };
     on_each(context, read, |context, shard| start_shard(context, shard, now_ms))
 }
 
@@ -48,7 +51,6 @@ pub fn open_shards(
 pub fn time_of(context: &ShardContext, floors: impl Iterator<Item = u64>) -> Duration {
     let (floor_ms, wall) = (latest(floors), context.env.clock.wall());
     match context.clock_mark {
-        _ if context.keeps_time => Duration::from_millis(floor_ms),
         Some(mark) => mark.resume(floor_ms, wall),
         None => Duration::from_millis(floor_ms).max(wall),
     }

@@ -21,8 +21,8 @@ pub struct Timer {
     pub driven: Option<AtomicU64>,
     /// Records how far this clock is ahead of the wall clock.
     pub marks: ClockMarks,
-    /// This clock has skipped the time for which the store was closed, so the mark of the last opening stays.
-    pub is_behind: bool,
+    /// The time for which the store was closed, if this clock omits it. The mark of the last opening then stays.
+    pub omitted: Option<Duration>,
 }
 
 thread_local! {
@@ -67,8 +67,13 @@ impl Timer {
     /// Updates the mark of a store that is open for writing, if its lead has changed. A failure is only logged: without
     /// the mark, values expire later, and the next call retries.
     pub fn keep_mark(&self, env: &Env) {
-        if !self.is_behind {
-            self.marks.keep(env, || self.mark(env));
+        // Read the wall clock first, so that a pause in between cannot look like a step.
+        let step = || {
+            let mark = ClockMark { wall_ms: env.clock.wall_ms(), time_ms: self.now_ms(env) };
+            (mark.is_behind() && self.driven.is_none()).then_some(mark)
+        };
+        if self.omitted.is_none() {
+            self.marks.keep(env, self.base.as_millis() as u64, || self.mark(env).or_else(step));
         }
     }
 
@@ -78,7 +83,11 @@ impl Timer {
     /// Errors of the disk.
     pub fn pass_on(&self, env: &Env, root: &Path) -> Result<()> {
         let kept = || self.marks.newest().map(|mark| mark.at(self.now_ms(env)));
-        let mark = if self.is_behind { kept() } else { self.mark(env) };
+        let mark = if self.omitted.is_some() {
+            kept().filter(|it| it.is_needed())
+        } else {
+            self.mark(env)
+        };
         mark.map_or(Ok(()), |mark| mark.create(env, root))
     }
 }

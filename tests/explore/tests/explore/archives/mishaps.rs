@@ -128,7 +128,7 @@ fn a_program_that_runs_briefly_each_day_deletes_its_old_bases() {
 
 #[test]
 fn log_that_has_waited_through_a_step_of_the_clock_gets_no_wrong_time() {
-    for (by_ms, restarts) in [(-30_000, false), (-30_000, true), (30_000, false)] {
+    for (by_ms, restarts) in (0..3).flat_map(|restarts| [(-30_000, restarts), (30_000, restarts)]) {
         let (mut site, mut node, _) = archived(1);
         site.memory.state().is_down = true;
         site.pass(40_000, &mut [&mut node]);
@@ -139,16 +139,45 @@ fn log_that_has_waited_through_a_step_of_the_clock_gets_no_wrong_time() {
         let after = site.now();
         site.pass(40_000, &mut [&mut node]);
         move_clock(&site, by_ms);
-        if restarts {
+        let stepped = site.now();
+        site.pass(1000, &mut [&mut node]);
+        put(&node, "k", "last");
+        for _ in 0..restarts {
             node = restart(&mut site, node, 0);
         }
         site.memory.state().is_down = false;
         site.flush(&mut node).unwrap();
-        for (at, right) in [(before, "first"), (after, "waited")] {
+        for (at, right) in [(before, "first"), (after, "waited"), (stepped, "waited")] {
             let found = value_at(&mut site, Some(at)).ok();
             assert!(found.as_ref().is_none_or(|it| it == right), "{by_ms}, {restarts}: {found:?}");
         }
-        assert_eq!(value_at(&mut site, None).unwrap(), "waited");
+        assert_eq!(value_at(&mut site, None).unwrap(), "last");
+    }
+}
+
+#[test]
+fn a_backup_keeps_the_times_to_live_of_a_store_that_is_ahead() {
+    for is_closed in [false, true] {
+        let mut site = Site::new(1, 1);
+        let node = site.create().unwrap();
+        move_clock(&site, -YEAR_MS);
+        let options = slotcask::WriteOptions::new().ttl(Duration::from_secs(60));
+        node.store.cask("t").unwrap().put_with("k", "v", &options).unwrap();
+        let (mut store, disk) = (node.store.clone(), node.disk.clone());
+        if is_closed {
+            node.close().unwrap();
+        }
+        site.clock.advance(Duration::from_secs(30));
+        if is_closed {
+            store = site.options().keep_time().open_in(site.env(&disk), store.path()).unwrap();
+        }
+        store.backup_to(&site.archive_options(), &|_| {}).unwrap();
+        assert!(findings(&mut site).is_empty());
+        let table = site.restore(None).unwrap().store.open_cask("t").unwrap();
+        for (after_s, is_there) in [(20, true), (11, false)] {
+            site.clock.advance(Duration::from_secs(after_s));
+            assert_eq!(table.contains("k").unwrap(), is_there, "{is_closed}");
+        }
     }
 }
 
