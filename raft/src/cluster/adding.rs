@@ -89,7 +89,7 @@ impl Member {
         if !is_new && ids_at(&state, address).is_empty() {
             return Err(removed(address));
         }
-        in_time(self.node.list_learner(id, address)).await
+        in_time(async { self.node.list_learner(id, address).await.map(drop) }).await
     }
 
     /// Waits until a member has all entries that are applied now. Fails as soon as the member cannot get them.

@@ -501,14 +501,15 @@ impl<M: StateMachine> Node<M> {
     /// Adds a node without a vote, and waits until it lacks at most 1,000 entries, or this node no longer replicates to it.
     ///
     /// # Errors
-    /// As [`Node::propose`]; [`Error::Consensus`] if the node is silent for two minutes. It then stays a learner.
+    /// As [`Node::propose`]; [`Error::Consensus`] if the node is silent for two to four minutes. It then stays a learner.
     pub async fn add_learner(&self, id: u64, address: &str) -> Result<()> {
         // openraft's own wait has no limit, and needs the learner to run even if the log is short.
-        self.list_learner(id, address).await?;
+        let listed = Some(self.list_learner(id, address).await?);
         let lag_max = self.raft.config().replication_lag_threshold;
         let is_over = |metrics: &RaftMetrics<TypeConfig>| {
             let Some(matched) = metrics.replication.as_ref().and_then(|all| all.get(&id)) else {
-                return true;
+                // The metrics may be older than the change.
+                return metrics.last_log_index >= listed;
             };
             let count = matched.as_ref().map_or(0, |last| last.index() + 1);
             metrics.last_log_index.is_none_or(|last| last < count + lag_max)
@@ -530,11 +531,11 @@ impl<M: StateMachine> Node<M> {
         }
     }
 
-    /// Adds a node without a vote, and waits only for the commit of that change.
-    pub(crate) async fn list_learner(&self, id: u64, address: &str) -> Result<()> {
+    /// Adds a node without a vote, and waits only for the commit of that change. Returns its index.
+    pub(crate) async fn list_learner(&self, id: u64, address: &str) -> Result<u64> {
         self.await_first_entry().await?;
         let added = Box::pin(self.raft.add_learner(id, BasicNode::new(address), false)).await;
-        added.map(drop).map_err(|error| of_write("add a learner", &error))
+        added.map(|it| it.log_id.index()).map_err(|error| of_write("add a learner", &error))
     }
 
     /// Replaces the set of voters. Each new voter must already be a voter or a learner.
