@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use slotcask_format::file_name::{clock_mark, parse_clock_mark};
 use slotcask_format::mutants;
 use slotcask_io::{Env, OpenMode};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -127,18 +128,23 @@ impl ClockMarks {
         self.state.lock().marks.last().copied()
     }
 
-    /// Stores the mark that `now` returns, if it differs from the last one. `opened_ms` is the store's time at its opening.
+    /// Stores the mark that `now` returns, if it differs from the last one. `time` is the store's time since its opening.
     /// A failure is only logged.
-    pub(crate) fn keep(&self, env: &Env, opened_ms: u64, now: impl FnOnce() -> Option<ClockMark>) {
+    pub(crate) fn keep(
+        &self,
+        env: &Env,
+        time: Range<u64>,
+        now: impl FnOnce() -> Option<ClockMark>,
+    ) {
         let mut state = self.state.lock();
         let wanted = now();
         let is_current = match (&state.marks[..], wanted) {
             ([], None) => true,
-            // A later mark has a time that this opening has reset.
-            ([kept], None) => kept.is_behind() && kept.time_ms <= opened_ms,
+            // A mark from the future has a time that this opening has reset.
+            ([kept], None) => kept.is_behind() && kept.time_ms <= time.end,
             ([kept], Some(wanted)) => {
                 kept.offset_ms().abs_diff(wanted.offset_ms()) < LEAD_MIN_MS
-                    && (!kept.is_behind() || kept.time_ms >= opened_ms)
+                    && (!kept.is_behind() || kept.time_ms >= time.start)
             }
             _ => false,
         };

@@ -73,7 +73,9 @@ impl Timer {
             (mark.is_behind() && self.driven.is_none()).then_some(mark)
         };
         if self.omitted.is_none() {
-            self.marks.keep(env, self.base.as_millis() as u64, || self.mark(env).or_else(step));
+            self.marks.keep(env, self.base.as_millis() as u64..self.now_ms(env), || {
+                self.mark(env).or_else(step)
+            });
         }
     }
 
@@ -82,12 +84,8 @@ impl Timer {
     /// # Errors
     /// Errors of the disk.
     pub fn pass_on(&self, env: &Env, root: &Path) -> Result<()> {
-        let kept = || self.marks.newest().map(|mark| mark.at(self.now_ms(env)));
-        let mark = if self.omitted.is_some() {
-            kept().filter(|it| it.is_needed())
-        } else {
-            self.mark(env)
-        };
+        let kept = self.omitted.and(self.marks.newest()).filter(|mark| mark.is_needed());
+        let mark = kept.map(|mark| mark.at(self.now_ms(env))).or_else(|| self.mark(env));
         mark.map_or(Ok(()), |mark| mark.create(env, root))
     }
 }

@@ -61,3 +61,17 @@ fn verbs_that_only_read_expire_nothing_under_a_clock_that_is_ahead() {
     }
     check(&backup, "the backup");
 }
+
+#[test]
+fn a_backup_gets_the_time_of_a_store_that_is_ahead() {
+    let (place, clock) = (Place::new(), Arc::new(SimClock::new()));
+    let (options, backup) = (Options::new().background(false), place.path("backup"));
+    clock.set_wall_ms(options.env().clock.wall_ms() + 400 * 86_400_000);
+    let store = options.clone().open_in(Env { clock, ..options.env() }, place.db()).unwrap();
+    let hour = Duration::from_secs(3600);
+    store.cask("t").unwrap().put_with("k", "v", &WriteOptions::new().ttl(hour)).unwrap();
+    store.close().unwrap();
+    slotcask(&["backup", &place.db(), &backup]).exits(0);
+    let expiry = options.open(backup).unwrap().open_cask("t").unwrap().expiry("k").unwrap();
+    assert!(expiry.and_then(|it| it.left()).is_some_and(|left| left <= hour), "{expiry:?}");
+}
