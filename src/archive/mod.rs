@@ -41,6 +41,7 @@ mod replay;
 mod restore;
 mod source;
 mod standing;
+mod watched;
 
 pub use archiver::Archiver;
 pub use changes::{Change, ChangeKind};

@@ -4,6 +4,7 @@ use crate::archive::base::StoreBase;
 use crate::archive::dating::Dating;
 use crate::archive::options::ArchiveOptions;
 use crate::archive::standing::{Own, standing};
+use crate::archive::watched::first_seen_ms;
 use crate::store::{Store, StoreInner};
 use parking_lot::Mutex;
 use slotcask_archive::writer::{BaseReader, LogReader, Moment, Source, Standing, Writer};
@@ -12,7 +13,6 @@ use slotcask_directory::look;
 use slotcask_format::history::{EpochKind, History};
 use slotcask_log::{Cursor, Keeping, LogError, Run};
 use slotcask_shard::Shard;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -151,10 +151,11 @@ impl Source for StoreSource {
         has(EpochKind::Recovered) && !has(EpochKind::Promoted)
     }
 
-    fn since_crash_ms(&self, line: &Line) -> Option<Range<u64>> {
-        let epochs = self.store.history().epochs;
-        let mut since = epochs.iter().filter(|it| u64::from(it.number) > line.epoch);
-        Some(since.find(|it| it.kind == EpochKind::Recovered)?.time_ms..epochs.last()?.time_ms)
+    fn note_watched(&self, end: &str) -> Duration {
+        let started_ms = self.store.history().epochs.last().map_or(0, |epoch| epoch.time_ms);
+        // Without its file, the watch only takes longer.
+        let seen_ms = first_seen_ms(&self.store.inner, end).unwrap_or(u64::MAX);
+        Duration::from_millis(started_ms.saturating_sub(seen_ms))
     }
 
     fn offset_ms(&self) -> Option<i64> {

@@ -3,10 +3,8 @@
 //! Both have the writer's identity, and look as after a crash. So a source that finds its last line written from another
 //! place watches that line first. A running writer extends it, even if its store is idle.
 
-use crate::eras::SKEW_MS_MAX;
 use crate::names::LineId;
 use crate::writer::Settings;
-use std::ops::Range;
 use std::time::Duration;
 
 /// The observation of a line that another place has written.
@@ -35,15 +33,8 @@ impl Settings {
     }
 
     /// Time within which a running writer extends its line.
-    fn watch_time(&self) -> Duration {
+    pub(super) fn watch_time(&self) -> Duration {
         self.idle_interval + self.interval + self.margin()
-    }
-
-    /// Returns whether a line that ends at `end_ms` was silent for a whole watch within `dates`. A program whose runs are
-    /// all shorter than a watch would otherwise never archive again.
-    pub(super) fn was_silent(&self, end_ms: u64, dates: Range<u64>) -> bool {
-        let length = Duration::from_millis(dates.end.saturating_sub(dates.start));
-        end_ms <= dates.start + SKEW_MS_MAX && length >= self.watch_time()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::error::Result;
 use crate::objects::{Line, Pieces};
-use std::ops::Range;
+use std::time::Duration;
 
 /// The streams of records that an archiver uploads: the logs of a store's shards, or the Raft log. A position is the
 /// number of a stream's last record. Several threads call the methods.
@@ -29,9 +29,9 @@ pub trait Source: Send + Sync {
         false
     }
 
-    /// The dates from the first start after that crash to the present start.
-    fn since_crash_ms(&self, _line: &Line) -> Option<Range<u64>> {
-        None
+    /// Records that a watched line has this `end`. Returns the time between the first such record and the present start.
+    fn note_watched(&self, _end: &str) -> Duration {
+        Duration::ZERO
     }
 
     /// A number that tells the records at these positions from those of another history. It is 0 if the later records

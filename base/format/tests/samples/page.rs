@@ -40,7 +40,12 @@ fn tree() -> String {
     line(0, LOCK, "locked by the process that has the store open, shared by those that only read");
     line(0, SUPERBLOCK, "superblock, twice");
     line(0, HISTORY, "epochs of the store");
-    line(0, "clock-TIME-WALL", "the store's time and the wall clock (only if the store is ahead)");
+    line(0, "clock-TIME-WALL", "the store's time and the wall clock (only if they have differed)");
+    line(
+        0,
+        "watch-LINE-CHUNK-WALL",
+        "when an archiver first saw this end of a line that it watched",
+    );
     line(0, &format!("{}/", shard_dir(0)), "one directory a shard, from 0");
     line(1, &ShardFile::Manifest(1).name(), "manifest, by generation");
     line(1, &ShardFile::Segment(1).name(), "log segment, by generation");

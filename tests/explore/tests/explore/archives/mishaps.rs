@@ -296,6 +296,23 @@ fn brief_runs_after_a_crash_and_a_reboot_archive_again() {
 }
 
 #[test]
+fn the_restarts_of_a_clone_do_not_end_its_watch() {
+    let (mut site, node, _) = archived(1);
+    site.settings = Settings::default();
+    let mut node = restart(&mut site, node, 0);
+    count_up(&site, &mut node, 1);
+    site.place += 1;
+    let mut disk = node.disk.after_kill();
+    for _ in 0..5 {
+        let mut clone = site.open(disk).unwrap();
+        site.pass(1000, &mut [&mut clone, &mut node]);
+        assert_eq!(clone.status().line, None);
+        disk = clone.close().unwrap();
+        site.pass(40_000, &mut [&mut node]);
+    }
+}
+
+#[test]
 fn a_bucket_without_room_for_a_line_or_a_mark_recovers() {
     let mut site = Site::new(1, 1);
     let mut node = site.create().unwrap();
