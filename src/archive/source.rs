@@ -151,10 +151,12 @@ impl Source for StoreSource {
         has(EpochKind::Recovered) && !has(EpochKind::Promoted)
     }
 
-    fn note_watched(&self, end: &str) -> Duration {
+    fn note_watched(&self, end: &str, end_ms: u64) -> Duration {
         let started_ms = self.store.history().epochs.last().map_or(0, |epoch| epoch.time_ms);
+        // The correction of a clock must not count as silence.
+        let now_ms = self.store.inner.env.clock.wall_ms().max(started_ms).max(end_ms);
         // Without its file, the watch only takes longer.
-        let seen_ms = first_seen_ms(&self.store.inner, end).unwrap_or(u64::MAX);
+        let seen_ms = first_seen_ms(&self.store.inner, end, now_ms).unwrap_or(u64::MAX);
         Duration::from_millis(started_ms.saturating_sub(seen_ms))
     }
 

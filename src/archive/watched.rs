@@ -7,8 +7,12 @@ use crate::store::StoreInner;
 use slotcask_format::file_name::ARCHIVE_WATCH;
 use slotcask_io::OpenMode;
 
-/// Returns the wall clock at the first call with this `end`, and forgets other ends.
-pub(super) fn first_seen_ms(store: &StoreInner, end: &str) -> slotcask_io::Result<u64> {
+/// Returns the `now_ms` of the first call with this `end`, and forgets other ends.
+pub(super) fn first_seen_ms(
+    store: &StoreInner,
+    end: &str,
+    now_ms: u64,
+) -> slotcask_io::Result<u64> {
     let (disk, prefix) = (&store.env.disk, format!("{ARCHIVE_WATCH}{end}-"));
     for entry in disk.list(&store.root)?.iter().filter(|it| it.name.starts_with(ARCHIVE_WATCH)) {
         match entry.name.strip_prefix(&prefix).and_then(|time| time.parse().ok()) {
@@ -16,7 +20,6 @@ pub(super) fn first_seen_ms(store: &StoreInner, end: &str) -> slotcask_io::Resul
             None => disk.remove(&store.root.join(&entry.name))?,
         }
     }
-    let now_ms = store.env.clock.wall_ms();
     disk.open(&store.root.join(format!("{prefix}{now_ms}")), OpenMode::Create)?;
     Ok(now_ms)
 }

@@ -222,10 +222,11 @@ impl Writer {
                 let ends = tip.as_ref().map_or(&[][..], |tip| &tip.ends);
                 let original =
                     newest.claimant.as_ref().or(newest.last.as_ref()).filter(|(id, last, end)| {
+                        let end_ms = end.last.map_or(last.time_ms, |chunk| chunk.time_ms);
                         !id.is_from(bucket.place)
                             && last.node == line.node
                             && self.source.may_be_clone(last, ends)
-                            && self.source.note_watched(&format!("{id}-{}", end.next))
+                            && self.source.note_watched(&format!("{id}-{}", end.next), end_ms)
                                 < self.settings.watch_time()
                     });
                 let confirmed = if newest.claimant.is_some() { 0 } else { confirmed };

@@ -29,8 +29,9 @@ pub trait Source: Send + Sync {
         false
     }
 
-    /// Records that a watched line has this `end`. Returns the time between the first such record and the present start.
-    fn note_watched(&self, _end: &str) -> Duration {
+    /// Records that a watched line has this `end`, dated `end_ms`. Returns the time between the first such record and the
+    /// present start.
+    fn note_watched(&self, _end: &str, _end_ms: u64) -> Duration {
         Duration::ZERO
     }
 

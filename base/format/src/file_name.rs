@@ -9,7 +9,7 @@ pub const HISTORY: &str = "history";
 /// The lock file.
 pub const LOCK: &str = "LOCK";
 /// Prefix of the empty file that records an archiver's watch for another writer.
-pub const ARCHIVE_WATCH: &str = "watch-";
+pub const ARCHIVE_WATCH: &str = "archive-watch-";
 /// The double-write area of a shard.
 pub const DOUBLE_WRITE: &str = "double-write";
 /// Suffix of a file that is still being written. The next opening removes such files.

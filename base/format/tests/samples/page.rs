@@ -43,7 +43,7 @@ fn tree() -> String {
     line(0, "clock-TIME-WALL", "the store's time and the wall clock (only if they have differed)");
     line(
         0,
-        "watch-LINE-CHUNK-WALL",
+        "archive-watch-LINE-CHUNK-WALL",
         "when an archiver first saw this end of a line that it watched",
     );
     line(0, &format!("{}/", shard_dir(0)), "one directory a shard, from 0");

@@ -313,6 +313,27 @@ fn the_restarts_of_a_clone_do_not_end_its_watch() {
 }
 
 #[test]
+fn a_corrected_clock_does_not_end_the_watch_of_a_clone() {
+    let takes_archive = |by_ms: &i64| {
+        let (mut site, node, _) = archived(1);
+        site.settings = Settings::default();
+        let mut node = restart(&mut site, node, 0);
+        count_up(&site, &mut node, 1);
+        site.place += 1;
+        move_clock(&site, *by_ms);
+        let mut clone = site.open(node.disk.after_kill()).unwrap();
+        site.pass(1000, &mut [&mut clone]);
+        move_clock(&site, -by_ms);
+        if *by_ms < 0 {
+            clone = restart(&mut site, clone, 0);
+        }
+        site.pass(200_000, &mut [&mut clone, &mut node]);
+        clone.status().line.is_some() || node.status().phase != Phase::Archiving
+    };
+    assert_eq!(Vec::from_iter([YEAR_MS, -YEAR_MS].into_iter().filter(takes_archive)), [0_i64; 0]);
+}
+
+#[test]
 fn a_bucket_without_room_for_a_line_or_a_mark_recovers() {
     let mut site = Site::new(1, 1);
     let mut node = site.create().unwrap();
