@@ -92,8 +92,8 @@ impl Survey {
         let (mut at_ms, mut left_ms) = (now_ms, grace_ms);
         for (index, found) in lines.enumerate() {
             let began_ms = found.line.time_ms;
-            // The writer of a full archive may have no line of its own, so the newest one counts until now.
-            let end_ms = if index == 0 { now_ms } else { found.end_ms().unwrap_or(began_ms) };
+            // The writer of a full archive puts no data, or even no line. That is no pause, or it would never get room.
+            let end_ms = found.end_ms().filter(|_| index > 0).unwrap_or(at_ms);
             let pause_ms = at_ms.saturating_sub(end_ms).min(grace_ms / PAUSES_MIN);
             if pause_ms >= left_ms {
                 break;

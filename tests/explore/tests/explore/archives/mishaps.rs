@@ -351,6 +351,25 @@ fn a_bucket_without_room_for_a_line_or_a_mark_recovers() {
 }
 
 #[test]
+fn a_full_bucket_recovers_although_each_start_is_brief() {
+    let mut site = Site::new(1, 1);
+    let mut node = site.create().unwrap();
+    noise(&mut site, &node);
+    (0..6).for_each(|_| take_base(&site, &mut node));
+    let size = site.memory.state().size();
+    // There is room for lines and marks, but not for the next writes.
+    site.memory.state().capacity = Some(size + 3000);
+    (site.settings.keep, site.settings.grace) = (Duration::from_secs(1), super::DAY);
+    for days in [0, 2] {
+        node = restart(&mut site, node, days * 86_400_000);
+        noise(&mut site, &node);
+        site.pass(4000, &mut [&mut node]);
+    }
+    count_up(&site, &mut node, 2);
+    assert_eq!(value_at(&mut site, None).unwrap(), "1");
+}
+
+#[test]
 fn the_parts_of_an_interrupted_base_make_room_for_the_next_one() {
     let (mut site, mut node, first) = archived(1);
     noise(&mut site, &node);
