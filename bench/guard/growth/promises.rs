@@ -1,0 +1,62 @@
+//! Reads the table of promises, and compares the counts of a small and a big store with it.
+
+use crate::Outcome;
+use crate::meter::{COUNTS, Counts};
+use crate::scale::Scale;
+use std::collections::BTreeMap;
+
+/// What ten times the size may cost, in tenths: if the promise is constant or logarithmic, and if it is linear.
+const FLAT: u64 = 15;
+const LINEAR: u64 = 130;
+
+/// For each operation, the axes in which it is linear.
+pub struct Promises(BTreeMap<String, Scale>);
+
+impl Promises {
+    pub fn read() -> Outcome<Self> {
+        let mut promises = BTreeMap::new();
+        let lines = include_str!("promises.txt").lines();
+        for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let [subjects, calls, promise] = line.split('|').map(str::trim).collect::<Vec<_>>()[..]
+            else {
+                return Err(format!("a promise needs three columns: {line}").into());
+            };
+            let linear: Scale = match promise {
+                "constant" | "logarithmic" => Scale::default(),
+                _ => promise
+                    .strip_prefix("linear in ")
+                    .ok_or(format!("no promise: {line}"))?
+                    .parse()?,
+            };
+            for subject in subjects.split(", ") {
+                for call in calls.split(", ") {
+                    if promises.insert(format!("{subject}: {call}"), linear.clone()).is_some() {
+                        return Err(format!("{subject}: {call} has two promises").into());
+                    }
+                }
+            }
+        }
+        Ok(Self(promises))
+    }
+
+    pub fn operations(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
+    /// Returns a line for each count of the operation that has grown more than promised.
+    pub fn broken(
+        &self,
+        name: &str,
+        scale: &Scale,
+        small: &Counts,
+        big: &Counts,
+    ) -> Outcome<Vec<String>> {
+        let linear = self.0.get(name).ok_or(format!("promises.txt lacks `{name}`"))?;
+        let tenths = if linear.shares_axis(scale) { LINEAR } else { FLAT };
+        let counts = COUNTS.iter().zip(small.iter().zip(big));
+        let broken = counts.filter(|((_, noise), (small, big))| {
+            **small != u64::MAX && **big > **small * tenths / 10 + noise
+        });
+        Ok(broken.map(|((count, _), (small, big))| format!("{small} -> {big} {count}")).collect())
+    }
+}
