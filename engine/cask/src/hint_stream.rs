@@ -6,7 +6,7 @@
 use crate::CaskIdent;
 use crate::error::Result;
 use crate::hash::STRIPES;
-use crate::hints::{hint_of, open_hint, unless_unreadable};
+use crate::hints::{Contents, hint_of, open_hint, unless_unreadable};
 use slotcask_format::hint::{
     HintChecksum, HintEntry, HintHeader, HintTables, ShortEntry, check_entries,
 };
@@ -101,6 +101,11 @@ impl<'a> HintStream<'a> {
     /// The tables that were not read to their end.
     pub(crate) fn tables(&self) -> impl Iterator<Item = u32> {
         self.left.iter().map(|(table, _)| *table)
+    }
+
+    /// A summary of the unread entries. It can be trusted only after [`HintStream::finish`].
+    pub(crate) fn contents(&self) -> Contents {
+        Contents::of_counts(self.left.iter().copied())
     }
 
     /// Returns the number of unread entries of `table`, if it is the next table.

@@ -18,6 +18,31 @@ const PIECE_SIZE: usize = 512 << 10;
 const CHECK_SIZE: usize = 1 << 20;
 const WHAT: &str = "the hint of a data file";
 
+/// A summary of a hint that stays in memory, so that merges know which hints to read. It must come from a hint that was
+/// just built, or whose checksum was verified: a missing table would let a merge drop deletes that are needed.
+#[derive(Debug, Clone)]
+pub struct Contents {
+    /// The tables with records in the file, in ascending order.
+    pub tables: Arc<[u32]>,
+    /// Number of entries: one for each put, and one for each key that a record removes.
+    pub entries: u64,
+}
+
+impl Contents {
+    /// Summarizes a hint.
+    #[must_use]
+    pub fn of(hint: &HintTables) -> Self {
+        Self::of_counts(hint.iter().map(|(table, entries)| (*table, entries.len())))
+    }
+
+    /// `counts` has each table with its number of entries, in any order.
+    pub fn of_counts(counts: impl Iterator<Item = (u32, usize)>) -> Self {
+        let (mut tables, counts): (Vec<u32>, Vec<usize>) = counts.unzip();
+        tables.sort_unstable();
+        Self { tables: tables.into(), entries: counts.iter().sum::<usize>() as u64 }
+    }
+}
+
 /// The identity that the hint of a data file must have.
 #[must_use]
 pub fn hint_of(ident: &CaskIdent, file: &DataFileState) -> HintIdent {

@@ -48,14 +48,16 @@ pub use group::{CacheGroup, GroupMembers};
 pub use hash::{ByHash, Hashed, KeyHash};
 pub use hint_builder::{HintBuilder, Listed};
 pub use hints::{
-    hint_of, open_data, read_hint, rebuild_hint, remove_data, remove_hint, write_hint,
+    Contents, hint_of, open_data, read_hint, rebuild_hint, remove_data, remove_hint, write_hint,
 };
 pub use key_place::KeyPlace;
 pub use keydir::Keydir;
 pub use load::{Expiring, FileFigures, Loaded, TableToLoad, load};
 pub use load_pages::{LiveFile, load_pages};
 pub use location::{GENERATION_MAX, Location};
-pub use merge::{Input, Limits, Merge, Merged, SortedLimits, Vanished, View};
+pub use merge::{
+    ENTRIES_PER_TOMBSTONE, Input, Limits, Merge, Merged, Other, SortedLimits, Vanished, View,
+};
 pub use moves::{Move, Moves, MovesRead};
 pub use ordered::{Moment, Ordered, Removal};
 pub use output::Output;

@@ -10,7 +10,7 @@ use crate::data::{frames_of, small_walk_buffer, walk_buffer};
 use crate::error::Result;
 use crate::hash::{KeyHash, STRIPES};
 use crate::hint_stream::HintStream;
-use crate::hints::{open_data, rebuild_hint};
+use crate::hints::{Contents, open_data, rebuild_hint};
 use crate::key_place::KeyPlace;
 use crate::keydir::Keydir;
 use crate::location::Location;
@@ -56,6 +56,8 @@ pub struct Loaded {
     pub keydirs: BTreeMap<u32, Keydir>,
     /// Open data files with their statistics, by generation.
     pub files: BTreeMap<u64, (Arc<dyn File>, FileFigures)>,
+    /// Summaries of their hints, by generation.
+    pub contents: BTreeMap<u64, Contents>,
     /// Generations of the files with records of ordered tables.
     pub ordered: BTreeSet<u64>,
     /// Hints that were rebuilt and are not yet written to disk.
@@ -214,7 +216,8 @@ fn load_tables(
     threads: usize,
     expiring: &mut impl Expiring,
 ) -> Result<Loaded> {
-    let mut loaded = Loaded::default();
+    let contents = listed.iter().map(|file| (file.generation, file.hint.contents())).collect();
+    let mut loaded = Loaded { contents, ..Loaded::default() };
     // The entries of dropped tables are read too, for the checksums and the statistics.
     let listed_tables = listed.iter().flat_map(|file| file.hint.tables());
     let all: BTreeSet<u32> = listed_tables.chain(tables.keys().copied()).collect();

@@ -9,6 +9,8 @@
 //!    tombstone, that record would become live again.
 //!  - A range delete counts as one delete per removed key. Its copy lists only the keys that still
 //!    need it.
+//!  - Only the hints of files with records of the tombstones' tables are read. If they are much larger than the
+//!    tombstones, the caller may let the merge carry these forward unchecked: a copy is always safe.
 //!
 //! Puts of ordered tables are written in sorted runs (see `run.rs`), usually to [sorted files](crate::sorted).
 
@@ -16,7 +18,7 @@ use crate::CaskIdent;
 use crate::data::{Frames, Walk, frames_of, small_walk_buffer};
 use crate::error::{CaskError, Result};
 use crate::hash::KeyHash;
-use crate::hints::{open_data, read_hint, rebuild_hint, remove_data};
+use crate::hints::{Contents, open_data, read_hint, rebuild_hint, remove_data};
 use crate::location::Location;
 use crate::moves::{Move, Moves};
 use crate::output::Output;
@@ -43,6 +45,29 @@ const TOMBSTONES_PER_STEP: usize = 4096;
 const RUN_BYTES_PER_STEP: usize = 1 << 20;
 /// Bytes that the records of one step add to the lists: 100,000 keys of range deletes fit in its input.
 const STEP_GROWTH: usize = 8 << 20;
+/// A merge that may carry tombstones forward reads up to this many entries of hints for each of them.
+pub const ENTRIES_PER_TOMBSTONE: u64 = 4;
+/// It reads up to this many entries however few the tombstones are.
+const ENTRIES_MIN: u64 = 1024;
+
+/// A data file outside a merge.
+#[derive(Debug, Clone)]
+pub struct Other {
+    /// The manifest entry of the file.
+    pub state: DataFileState,
+    /// Summary of its hint. Without one, the file may have records of any table.
+    pub contents: Option<Contents>,
+}
+
+impl Other {
+    fn may_have(&self, table: u32) -> bool {
+        self.contents.as_ref().is_none_or(|it| it.tables.binary_search(&table).is_ok())
+    }
+
+    fn entries(&self) -> u64 {
+        self.contents.as_ref().map_or(self.state.records, |it| it.entries)
+    }
+}
 
 /// An input file of a merge.
 #[derive(Debug, Clone)]
@@ -126,6 +151,8 @@ pub struct Merged {
     pub vanished: Vec<Vanished>,
     /// Number of deletes and expiries that were copied.
     pub tombstones_kept: u64,
+    /// The copied deletes and expiries were not checked against the hints of the other files.
+    pub is_carried: bool,
     /// Number of deletes and expiries that were dropped.
     pub tombstones_dropped: u64,
     /// Highest sequence of a dropped delete or expiry. Deletes up to this sequence may no longer be known.
@@ -167,7 +194,8 @@ pub struct Merge {
     env: Env,
     ident: CaskIdent,
     inputs: Vec<Input>,
-    others: Vec<DataFileState>,
+    others: Vec<Other>,
+    may_carry: bool,
     limits: Limits,
     stage: Stage,
     merged: Merged,
@@ -209,7 +237,7 @@ impl Merge {
         env: &Env,
         ident: &CaskIdent,
         inputs: Vec<Input>,
-        others: Vec<DataFileState>,
+        others: Vec<Other>,
         limits: Limits,
     ) -> Self {
         Self {
@@ -217,6 +245,7 @@ impl Merge {
             ident: ident.clone(),
             inputs,
             others,
+            may_carry: false,
             limits,
             stage: Stage::Reading { input: 0, walk: None },
             merged: Merged::default(),
@@ -238,6 +267,13 @@ impl Merge {
     #[must_use]
     pub const fn with_sorted_files(mut self, limits: SortedLimits) -> Self {
         self.sorted_limits = Some(limits);
+        self
+    }
+
+    /// With `may_carry`, copies tombstones unchecked if they are few beside the hints that could show them to be unneeded.
+    #[must_use]
+    pub const fn carrying(mut self, may_carry: bool) -> Self {
+        self.may_carry = may_carry;
         self
     }
 
@@ -368,10 +404,26 @@ impl Merge {
         self.tombstones.sort_unstable_by_key(|tombstone| {
             (tombstone.table, tombstone.hash, tombstone.sequence)
         });
-        let needed = vec![false; self.tombstones.len()];
         let newest = self.tombstones.iter().map(|tombstone| tombstone.sequence).max().unwrap_or(0);
-        self.others.retain(|other| other.sequence_min < newest);
-        self.judged(0, needed)
+        let by_table: Vec<&[Tombstone]> =
+            self.tombstones.chunk_by(|a, b| a.table == b.table).collect();
+        self.others.retain(|other| {
+            other.state.sequence_min < newest
+                && by_table.iter().any(|it| other.may_have(it[0].table))
+        });
+        let entries: u64 = self.others.iter().map(Other::entries).sum();
+        let worth = (self.tombstones.len() as u64 * ENTRIES_PER_TOMBSTONE).max(ENTRIES_MIN);
+        if !self.may_carry || entries <= worth {
+            return self.judged(0, vec![false; self.tombstones.len()]);
+        }
+        let mut needed = Vec::with_capacity(self.tombstones.len());
+        for tombstones in by_table {
+            let files = self.others.iter().filter(|other| other.may_have(tombstones[0].table));
+            let oldest = files.map(|other| other.state.sequence_min).min().unwrap_or(u64::MAX);
+            needed.extend(tombstones.iter().map(|tombstone| oldest < tombstone.sequence));
+        }
+        self.merged.is_carried = true;
+        self.judged(self.others.len(), needed)
     }
 
     /// Continues with the next file in `others`, or with writing when all tombstones are decided.
@@ -394,7 +446,7 @@ impl Merge {
 
     /// Marks the tombstones that a file outside the merge still needs.
     fn judge(&mut self, view: &dyn View, other: usize, needed: &mut [bool]) -> Result<()> {
-        let other = &self.others[other];
+        let other = &self.others[other].state;
         let listed = match self.listed(view, other) {
             Err(error) if error.is_out_of_resources() => return Err(error),
             listed => listed.inspect_err(|error| {
@@ -685,9 +737,10 @@ impl fmt::Debug for Merge {
 }
 
 fn lists_older(listed: &HintTables, tombstone: &Tombstone) -> bool {
-    let Some((_, entries)) = listed.iter().find(|(table, _)| *table == tombstone.table) else {
+    let Ok(at) = listed.binary_search_by_key(&tombstone.table, |(table, _)| *table) else {
         return false;
     };
+    let entries = &listed[at].1;
     let key = (tombstone.hash.stripe, tombstone.hash.stored);
     let first = entries.partition_point(|entry| (entry.stripe.get(), entry.stored.get()) < key);
     entries.get(first).is_some_and(|entry| {

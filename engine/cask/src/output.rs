@@ -3,7 +3,7 @@
 use crate::CaskIdent;
 use crate::error::Result;
 use crate::hint_builder::HintBuilder;
-use crate::hints::{open_data, write_hint};
+use crate::hints::{Contents, open_data, write_hint};
 use crate::load::FileFigures;
 use crate::writer::Frame;
 use slotcask_format::file_name::{MERGE_RESERVE, ShardFile, TEMPORARY};
@@ -22,6 +22,8 @@ pub struct Output {
     pub state: DataFileState,
     /// Statistics of the file.
     pub figures: FileFigures,
+    /// Summary of its hint.
+    pub contents: Contents,
     /// The file, open for reading.
     pub file: Arc<dyn File>,
 }
@@ -98,7 +100,7 @@ impl OutputFile {
             self.file.clone()
         });
         let figures = FileFigures::of(state.generation, &hint);
-        Ok(Output { frames: Vec::new(), state, figures, file })
+        Ok(Output { frames: Vec::new(), state, figures, contents: Contents::of(&hint), file })
     }
 }
 

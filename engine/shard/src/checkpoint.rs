@@ -55,18 +55,15 @@ impl Shard {
     /// Moves small tables to their own files once their slots exceed [`SMALL_MAX`] in total. The
     /// caller holds the upkeep lock.
     fn limit_small(&self) -> Result<()> {
-        let is_over = {
-            let mut guard = self.lock();
-            let mut bytes = 0;
-            for table in guard.state().tables.iter_mut().flatten() {
-                bytes += table.small_len();
-                if bytes > SMALL_MAX {
-                    table.outgrow();
-                }
+        let (mut bytes, mut outgrown) = (0, Vec::new());
+        for table in self.lock().state().tables.iter_mut().flatten() {
+            bytes += table.small_len();
+            if bytes > SMALL_MAX && table.is_small() {
+                table.outgrow();
+                outgrown.push(table.table());
             }
-            bytes > SMALL_MAX
-        };
-        if is_over { self.grow_tables(|_| true).map(drop) } else { Ok(()) }
+        }
+        self.grow_tables(&outgrown).map(drop)
     }
 
     /// Copies the slots of all small tables that have changed.
@@ -97,7 +94,7 @@ impl Shard {
     ) -> Result<()> {
         let started = self.env.clock.monotonic();
         self.shelf.cache.trim_pages();
-        let number = self.log.manifest_state().checkpoint + 1;
+        let number = self.log.status().checkpoint + 1;
         let (redo, position, mut checkpoints) = {
             let mut guard = self.lock();
             let redo = guard.next_sequence();

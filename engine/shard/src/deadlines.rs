@@ -12,7 +12,7 @@ use entries::Entries;
 use exact::ExactDeadlines;
 use slotcask_cask::{Expiring, KeyPlace, Keydir};
 use slotcask_format::{LeaseId, mutants};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Minimum length of an interval of expiry times, in milliseconds.
@@ -39,6 +39,10 @@ pub struct Deadlines<T> {
     /// Entries by the end of their interval, in milliseconds since 1970.
     intervals: BTreeMap<u64, Entries<T>>,
     count: usize,
+    /// Number of calls of [`Deadlines::add`] since the owner has reset it.
+    pub(crate) added: usize,
+    /// The time under which [`RecordDeadlines::queue`] has this list; `u64::MAX` if it is not queued.
+    queued_ms: u64,
     /// Approximate current time; 0 if unknown.
     now_ms: u64,
     /// Entries of values that are attached to leases. They stay in place while the other entries
@@ -64,11 +68,19 @@ impl<T> Default for Deadlines<T> {
 impl<T> Deadlines<T> {
     /// Creates an empty list. `now_ms` is the approximate current time.
     pub(crate) fn new(now_ms: u64) -> Self {
-        Self { intervals: BTreeMap::new(), count: 0, now_ms, leased: BTreeMap::new() }
+        Self {
+            intervals: BTreeMap::new(),
+            count: 0,
+            added: 0,
+            queued_ms: u64::MAX,
+            now_ms,
+            leased: BTreeMap::new(),
+        }
     }
 
     /// Adds a value with an expiry time.
     pub fn add(&mut self, deadline_ms: u64, at: T) {
+        self.added += 1;
         if let Some(lease) = LeaseId::of_deadline(deadline_ms) {
             return self.leased.entry(lease).or_default().push(at);
         }
@@ -206,6 +218,12 @@ impl<T> Deadlines<T> {
 #[derive(Debug, Default)]
 pub struct RecordDeadlines {
     pub(crate) tables: BTreeMap<u32, Deadlines<KeyPlace>>,
+    /// The tables with dated entries, each under a time before which none of them is due.
+    queue: BTreeSet<(u64, u32)>,
+    /// Each lease with the tables that may list records for it.
+    pub(crate) leased: BTreeSet<(LeaseId, u32)>,
+    /// Number of calls of [`RecordDeadlines::add`] since the owner has reset it.
+    pub(crate) added: usize,
     /// Approximate current time; 0 if unknown.
     now_ms: u64,
     /// While `now_ms` is unknown: the latest time that the shard has recorded.
@@ -224,23 +242,46 @@ impl RecordDeadlines {
 
     /// Adds a record with an expiry time.
     pub fn add(&mut self, table: u32, deadline_ms: u64, at: KeyPlace) {
+        self.added += 1;
         if let Some(exact) = &mut self.exact
             && LeaseId::of_deadline(deadline_ms).is_none()
         {
             return exact.add(table, deadline_ms, at);
         }
-        let now_ms = self.now_ms;
-        self.tables.entry(table).or_insert_with(|| Deadlines::new(now_ms)).add(deadline_ms, at);
+        let deadlines = self.tables.entry(table).or_default();
+        deadlines.now_ms = self.now_ms;
+        deadlines.add(deadline_ms, at);
+        if let Some(lease) = LeaseId::of_deadline(deadline_ms) {
+            self.leased.insert((lease, table));
+        } else if deadline_ms < deadlines.queued_ms {
+            deadlines.requeue(table, &mut self.queue);
+        }
     }
 
     /// Removes and returns up to `count` expired records of one table; `None` if there are none.
     pub(crate) fn take_due(&mut self, now_ms: u64, count: usize) -> Option<(u32, Vec<KeyPlace>)> {
         self.now_ms = now_ms;
-        let due = |(table, deadlines): (&u32, &mut Deadlines<KeyPlace>)| {
+        while let Some(&(_, table)) = self.queue.first().filter(|(first_ms, _)| *first_ms <= now_ms)
+        {
+            let deadlines = self.tables.get_mut(&table).expect("a queued table has a list");
             let due = deadlines.take_due(now_ms, count);
-            (!due.is_empty()).then_some((*table, due))
-        };
-        self.tables.iter_mut().find_map(due)
+            deadlines.requeue(table, &mut self.queue);
+            if !due.is_empty() {
+                return Some((table, due));
+            }
+        }
+        None
+    }
+
+    /// The tables that may list records for a lease.
+    pub(crate) fn tables_of(&self, lease: LeaseId) -> Vec<u32> {
+        self.leased.range((lease, 0)..=(lease, u32::MAX)).map(|(_, table)| *table).collect()
+    }
+
+    /// Forgets the records of a table that are listed for a lease.
+    pub(crate) fn release(&mut self, lease: LeaseId, table: u32) {
+        self.leased.remove(&(lease, table));
+        self.tables.get_mut(&table).into_iter().for_each(|it| drop(it.leased.remove(&lease)));
     }
 
     /// Expired records with their tables.
@@ -254,7 +295,9 @@ impl RecordDeadlines {
 
     /// Removes a table.
     pub(crate) fn forget(&mut self, table: u32) {
-        self.tables.remove(&table);
+        if let Some(deadlines) = self.tables.remove(&table) {
+            self.queue.remove(&(deadlines.queued_ms, table));
+        }
         self.exact.iter_mut().for_each(|exact| exact.forget(table));
     }
 
@@ -274,10 +317,7 @@ impl RecordDeadlines {
 
     /// Advances the approximate current time.
     pub(crate) fn advance(&mut self, now_ms: u64) {
-        if now_ms > self.now_ms {
-            self.now_ms = now_ms;
-            self.tables.values_mut().for_each(|deadlines| deadlines.now_ms = now_ms);
-        }
+        self.now_ms = self.now_ms.max(now_ms);
     }
 
     /// Keeps only the records that their keydirs point to, and those attached to leases.
@@ -287,6 +327,7 @@ impl RecordDeadlines {
             deadlines.retain(|place| keydir.get(place.hash()).is_some_and(|at| place.is_at(at)));
             deadlines.len() > 0 || !deadlines.leased.is_empty()
         });
+        self.queue.retain(|(_, table)| self.tables.contains_key(table));
         self.exact.iter_mut().for_each(|exact| exact.retain_live(keydirs));
         self.kept = self.len();
     }
@@ -295,6 +336,7 @@ impl RecordDeadlines {
     pub(crate) fn take_dated(&mut self, now_ms: u64) -> Self {
         let mut taken = Self::new(now_ms);
         (self.now_ms, self.kept) = (now_ms, 0);
+        self.queue.clear();
         for (table, deadlines) in &mut self.tables {
             let leased = std::mem::take(&mut deadlines.leased);
             let dated =
@@ -307,8 +349,9 @@ impl RecordDeadlines {
     /// Adds the records of another list.
     pub(crate) fn append(&mut self, other: Self) {
         for (table, deadlines) in other.tables {
-            let now_ms = self.now_ms;
-            self.tables.entry(table).or_insert_with(|| Deadlines::new(now_ms)).append(deadlines);
+            let here = self.tables.entry(table).or_default();
+            here.append(deadlines);
+            here.requeue(table, &mut self.queue);
         }
     }
 
@@ -343,7 +386,20 @@ impl Expiring for RecordDeadlines {
 
     fn clear(&mut self) {
         self.tables.clear();
+        self.queue.clear();
+        self.leased.clear();
         self.exact = self.exact.take().map(|_| ExactDeadlines::default());
+    }
+}
+
+impl Deadlines<KeyPlace> {
+    /// Queues `table`, whose list this is, under the end of its first interval.
+    fn requeue(&mut self, table: u32, queue: &mut BTreeSet<(u64, u32)>) {
+        let first_ms = self.intervals.first_key_value().map_or(u64::MAX, |(end, _)| *end);
+        if first_ms != self.queued_ms {
+            queue.remove(&(std::mem::replace(&mut self.queued_ms, first_ms), table));
+            queue.extend((first_ms != u64::MAX).then_some((first_ms, table)));
+        }
     }
 }
 
@@ -439,6 +495,25 @@ mod tests {
             }
         }
         deadlines.add(u64::MAX, 0);
+    }
+
+    #[test]
+    fn only_tables_with_due_records_are_visited() {
+        let hash = slotcask_cask::KeyHash { stripe: 1, stored: 2 };
+        let place = KeyPlace::new(hash, slotcask_cask::Location::new(1, 0, 64).unwrap());
+        let mut deadlines = RecordDeadlines::new(1);
+        (1..=100).for_each(|table| deadlines.add(table, 1 << 30, place));
+        deadlines.add(70, 5000, place);
+        deadlines.add(80, 5000, place);
+        deadlines.forget(80);
+        let taken = deadlines.take_dated(2);
+        deadlines.append(taken);
+        assert_eq!(deadlines.take_due(9000, 9), Some((70, vec![place])));
+        assert_eq!(deadlines.take_due(9000, 9), None);
+        // A visit tells a list the time.
+        assert_eq!(deadlines.tables.values().filter(|it| it.now_ms == 9000).count(), 1);
+        assert_eq!(std::iter::from_fn(|| deadlines.take_due(1 << 31, 9)).count(), 99);
+        assert!(deadlines.queue.is_empty());
     }
 
     #[test]

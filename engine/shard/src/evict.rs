@@ -12,6 +12,7 @@ use crate::apply::{WaitPolicy, WriteBlocked};
 use crate::error::Result;
 use crate::expiry::{EXPIRE_AT_ONCE, RemovalCause};
 use crate::shard::Shard;
+use crate::state::ShardState;
 use slotcask_cask::{Eviction, KeyHash, KeyPlace, Keydir, Location};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -62,24 +63,28 @@ impl Shard {
                 }
             }
         }
-        self.evict_soon();
+        self.lock().state().due.note_over(table);
+        self.expire_soon();
         true
     }
 
-    /// Wakes the thread of the shard to evict rows.
+    /// Wakes the thread of the shard to evict rows, after the limits of a table have changed.
     pub fn evict_soon(&self) {
-        self.expire_more.store(true, Ordering::Relaxed);
-        if self.options.background {
-            self.bell.ring();
-        }
+        self.limits_changed.store(true, Ordering::Release);
+        self.expire_soon();
     }
 
     /// Evicts rows from all tables that exceed their limits.
     pub(crate) fn evict_due(&self) -> Result<()> {
         let due: Vec<u32> = {
-            let guard = self.lock();
-            let casks = guard.state_ref().casks.iter().filter(|(_, keydir)| keydir.is_over());
-            casks.map(|(table, _)| *table).collect()
+            let mut guard = self.lock();
+            let ShardState { casks, due, epoch_open, .. } = guard.state();
+            let is_due = |keydir: &Arc<Keydir>| keydir.is_over() || keydir.group().is_some();
+            if *epoch_open && self.limits_changed.swap(false, Ordering::Acquire) {
+                due.over.extend(casks.iter().filter(|(_, it)| is_due(it)).map(|(table, _)| *table));
+            }
+            due.over.retain(|table| casks.get(table).is_some_and(is_due));
+            due.over.iter().copied().filter(|table| casks[table].is_over()).collect()
         };
         for table in due {
             let mut fill = Fill::Over;
@@ -95,7 +100,7 @@ impl Shard {
                 }
             }
             if fill == Fill::Over {
-                self.evict_soon();
+                self.expire_soon();
             }
         }
         Ok(())

@@ -43,6 +43,8 @@ pub(crate) const DUE: u64 = 0;
 const SLOTS_PER_HOLD: usize = 64;
 /// An opening checks the memory limits each time it has listed this many slots.
 const SLOTS_PER_CHECK: u32 = 1 << 16;
+/// Number of new entries after which the lists are checked for stale ones.
+const ADDED_PER_CHECK: usize = 4096;
 const WHAT: &str = "the expiry times of a table";
 
 /// Result of a round of expiry: the number of entries that were handled.
@@ -80,9 +82,7 @@ impl Shard {
         let now = self.timer.now_ms(&self.env);
         if self.follows.load(Ordering::Relaxed) && !mutants::active("copy_expires") {
             // On a follower, the leader's log removes expired keys. Only stale entries are cleaned up here.
-            self.forget_stale_slots();
-            self.forget_stale_records(now);
-            self.forget_stale_leased();
+            self.forget_stale(now);
             return Ok(self.remove_stale_keys(&mut upkeep.passes, false));
         }
         let mut casks = self.expire_casks(now)?;
@@ -101,16 +101,13 @@ impl Shard {
         if more_expire {
             self.expire_soon();
         }
-        self.forget_stale_slots();
-        self.forget_stale_records(now);
-        self.forget_stale_leased();
-        self.sweep_exact();
+        self.forget_stale(now);
         self.evict_due()?;
         Ok(self.remove_stale_keys(&mut upkeep.passes, more_expire) || casks + slots > 0)
     }
 
     /// Makes the next round of expiry follow at once.
-    fn expire_soon(&self) {
+    pub(crate) fn expire_soon(&self) {
         self.expire_more.store(true, Ordering::Relaxed);
         if self.options.background {
             self.bell.ring();
@@ -188,6 +185,24 @@ impl Shard {
         table.writer().key_of(at.slot, &mut key);
         let row = Row::slot(at, index_hash(self.hash_seed, &key), deadline_ms);
         guard.write(row, &Change::remove(&key, RecordKind::Expire)).map(drop)
+    }
+
+    /// Cleans up the lists that have doubled. Measuring them visits all tables and leases, so this waits for new entries.
+    fn forget_stale(&self, now: u64) {
+        {
+            let mut guard = self.lock();
+            let state = guard.state();
+            if state.expiry.added + state.slot_expiry.added < ADDED_PER_CHECK {
+                return;
+            }
+            (state.expiry.added, state.slot_expiry.added) = (0, 0);
+        }
+        self.forget_stale_slots();
+        self.forget_stale_records(now);
+        self.forget_stale_leased();
+        if !self.follows.load(Ordering::Relaxed) {
+            self.sweep_exact();
+        }
     }
 
     /// Removes stale entries (of overwritten, cleared or dropped values) from the expiry list of

@@ -1,6 +1,6 @@
 //! Counts the live and dead records of each file, under the shard lock.
 
-use slotcask_cask::{FileFigures, HintBuilder, Keydir, Listed, Location};
+use slotcask_cask::{Contents, FileFigures, HintBuilder, Keydir, Listed, Location, Other, Output};
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::mutants;
 use slotcask_format::record::RecordKind;
@@ -48,6 +48,11 @@ struct Counted {
     used: FileUse,
     /// Value of [`FileUsage::gone_bytes`] when the file's tombstones were last found to be needed.
     judged: u64,
+    /// Number of dead puts in all data files at that time. `None` if no merge has checked the tombstones since the
+    /// opening.
+    judged_beside: Option<u64>,
+    /// Summary of the hint of a data file.
+    contents: Option<Contents>,
     /// Total size of the puts of ordered tables that a sorted file could hold. Known once a segment has left the log.
     sortable: u64,
     /// A merge could not read the file.
@@ -64,9 +69,52 @@ pub struct FileUsage {
     files: BTreeMap<u64, Counted>,
     /// Total size of the records in all deleted files.
     gone_bytes: u64,
+    /// Total size of the records that have died since the opening, with those that it has replayed.
+    pub(crate) died_bytes: u64,
+    /// The part of them whose rows were removed, plus the removed rows of fixed tables.
+    pub(crate) removed_bytes: u64,
+}
+
+/// Estimates which tombstones of the data files are still needed.
+pub(crate) struct Needs<'a> {
+    usage: &'a FileUsage,
+    without_need: BTreeSet<u64>,
+    /// Size of all files.
+    size: u64,
+    dead_puts: u64,
+    removed_keys: u64,
+}
+
+impl Needs<'_> {
+    /// Returns how many of `bytes`, which a file spends on tombstones, count as needed.
+    pub(crate) fn part(&self, generation: u64, bytes: u64) -> u64 {
+        let Some(file) = self.usage.files.get(&generation) else { return 0 };
+        if self.usage.gone_bytes - file.judged >= self.size / 2
+            || self.without_need.contains(&generation)
+        {
+            return 0;
+        }
+        // Each needed tombstone has a dead put of its own. This bound needs no state from before the opening, so
+        // tombstones that were carried forward cannot pile up.
+        let is_checked = file.judged_beside.is_some_and(|before| before <= 2 * self.dead_puts);
+        if is_checked || file.contents.is_none() || self.removed_keys <= self.dead_puts {
+            return bytes;
+        }
+        (u128::from(bytes) * u128::from(self.dead_puts) / u128::from(self.removed_keys)) as u64
+    }
 }
 
 impl Counted {
+    fn puts(&self) -> u64 {
+        self.used.records - self.used.tombstones
+    }
+
+    /// Number of keys that the tombstones name.
+    fn removed_keys(&self) -> u64 {
+        let listed = self.contents.as_ref().map_or(0, |it| it.entries.saturating_sub(self.puts()));
+        listed.max(self.used.tombstones)
+    }
+
     #[inline]
     fn count(&mut self, kind: RecordKind, at: Location) {
         let (file, size) = (&mut self.used, at.size_max() as u64);
@@ -135,9 +183,16 @@ impl FileUsage {
 
     /// Counts a record as dead.
     pub(crate) fn dead(&mut self, at: Location) {
+        self.died_bytes += at.size_max() as u64;
         let file = &mut self.files.entry(at.generation()).or_default().used;
         file.live_bytes = file.live_bytes.saturating_sub(at.size_max() as u64);
         file.live_records = file.live_records.saturating_sub(1);
+    }
+
+    /// Counts a record as dead, because its row was removed.
+    pub(crate) fn removed(&mut self, at: Location) {
+        self.removed_bytes += at.size_max() as u64;
+        self.dead(at);
     }
 
     /// Counts a live record as moved to another file. The totals of the new file already include
@@ -154,7 +209,7 @@ impl FileUsage {
         let mut places = Vec::new();
         for stripe in keydir.stripes() {
             keydir.places_of(stripe, &mut places);
-            places.drain(..).for_each(|(at, _)| self.dead(at));
+            places.drain(..).for_each(|(at, _)| self.removed(at));
         }
         keydir.clear();
     }
@@ -171,10 +226,32 @@ impl FileUsage {
     }
 
     /// Adds a file of a bulk load, all of whose rows are live.
-    pub(crate) fn add_loaded(&mut self, generation: u64, figures: &FileFigures) {
-        let FileFigures { bytes, records, .. } = *figures;
+    pub(crate) fn add_loaded(&mut self, output: &Output) {
+        let FileFigures { bytes, records, .. } = output.figures;
         let live = FileUse { live_bytes: bytes, live_records: records, ..FileUse::default() };
-        self.set(generation, FileUse { bytes, records, ..live });
+        self.set(output.state.generation, FileUse { bytes, records, ..live });
+        self.set_contents(output.state.generation, output.contents.clone());
+    }
+
+    /// Records the summary of a file's hint.
+    pub(crate) fn set_contents(&mut self, generation: u64, contents: Contents) {
+        self.files.entry(generation).or_default().contents = Some(contents);
+    }
+
+    /// A data file, as a merge of other files must know it.
+    pub(crate) fn other(&self, state: &DataFileState) -> Other {
+        let contents = self.files.get(&state.generation).and_then(|file| file.contents.clone());
+        Other { state: *state, contents }
+    }
+
+    /// Number of keys that the tombstones of a file name.
+    pub(crate) fn removed_keys(&self, generation: u64) -> u64 {
+        self.files.get(&generation).map_or(0, Counted::removed_keys)
+    }
+
+    /// Number of files, with the segments of the log.
+    pub(crate) fn len(&self) -> usize {
+        self.files.len()
     }
 
     /// Records the total size of a file's puts that a sorted file could hold.
@@ -195,16 +272,36 @@ impl FileUsage {
         self.gone_bytes += gone.map_or(0, |file| file.used.bytes);
     }
 
-    /// Records that the tombstones in a file were just found to be needed.
-    pub(crate) fn judge(&mut self, generation: u64) {
-        if let Some(file) = self.files.get_mut(&generation) {
-            file.judged = self.gone_bytes;
+    /// Records that a merge has written these files. Unless it has carried their tombstones, it found them to be needed.
+    pub(crate) fn judge(&mut self, outputs: &[Output], is_carried: bool) {
+        if outputs.iter().all(|output| output.figures.tombstones == 0) {
+            return;
+        }
+        let beside = (!is_carried).then(|| self.dead_puts());
+        for output in outputs {
+            if let Some(file) = self.files.get_mut(&output.state.generation) {
+                (file.judged, file.judged_beside) = (self.gone_bytes, beside);
+            }
         }
     }
 
-    /// Returns how many bytes of records have left the disk since this file's tombstones were last found to be needed.
-    pub(crate) fn gone_since(&self, generation: u64) -> u64 {
-        self.gone_bytes - self.files.get(&generation).map_or(0, |file| file.judged)
+    fn data(&self) -> impl Iterator<Item = &Counted> {
+        self.files.values().filter(|file| file.contents.is_some())
+    }
+
+    fn dead_puts(&self) -> u64 {
+        self.data().map(|file| file.puts().saturating_sub(file.used.live_records)).sum()
+    }
+
+    /// Prepares the estimates for the data files `data`. `size` is the amount of data that tombstones may refer to.
+    pub(crate) fn needs(&self, data: &[DataFileState], size: u64) -> Needs<'_> {
+        Needs {
+            usage: self,
+            without_need: self.without_need(data),
+            size,
+            dead_puts: self.dead_puts(),
+            removed_keys: self.data().map(Counted::removed_keys).sum(),
+        }
     }
 
     /// Marks a file as unreadable, which excludes it from merges until the next opening.
@@ -219,7 +316,7 @@ impl FileUsage {
 
     /// Returns the data files whose tombstones are not needed, because no older file contains a
     /// put. This check works without any state from before the store was opened.
-    pub(crate) fn without_need(&self, data: &[DataFileState]) -> BTreeSet<u64> {
+    fn without_need(&self, data: &[DataFileState]) -> BTreeSet<u64> {
         let mut oldest_first: Vec<&DataFileState> = data.iter().collect();
         oldest_first.sort_unstable_by_key(|file| file.sequence_min);
         let has_deletes_only = |file: &&DataFileState| {
@@ -254,20 +351,12 @@ impl FileUsage {
 
     /// Returns the totals of all files. `data` lists the data files among them.
     pub(crate) fn bytes(&self, data: &[DataFileState]) -> CaskBytes {
-        let without_need = self.without_need(data);
-        let total: u64 = self.files.values().map(|file| file.used.bytes).sum();
+        let needs = self.needs(data, self.files.values().map(|file| file.used.bytes).sum());
         self.files.iter().fold(CaskBytes::default(), |sum, (generation, file)| {
             let left = file.used.bytes.saturating_sub(file.used.live_bytes);
             let pinned = match file.unreadable {
                 true => left,
-                // The same rule as in `FileUsage::worth`.
-                false
-                    if self.gone_since(*generation) < total / 2
-                        && !without_need.contains(generation) =>
-                {
-                    file.used.tombstone_bytes.min(left)
-                }
-                false => 0,
+                false => needs.part(*generation, file.used.tombstone_bytes.min(left)),
             };
             CaskBytes {
                 files: sum.files + 1,

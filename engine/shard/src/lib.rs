@@ -8,7 +8,7 @@
 
 // The layers, from the bottom up. A module imports only from its own layer and from lower ones.
 //
-// 1. Parts that know no shard: `error`, `timer`, `catalogue`, `deadlines`, `file_usage`, `versions`, `context`, `record_reader`.
+// 1. Parts that know no shard: `error`, `timer`, `catalogue`, `deadlines`, `due`, `file_usage`, `versions`, `context`, `record_reader`.
 // 2. `state`: the parts that the shard lock protects.
 // 3. `shard`, the handle, with `apply` (writes), `scan`, `expiry`, `merge` and `large`. The handle holds their private state.
 // 4. Other work on a running shard: `snapshot`, `checkpoint`, `evict`, `image`, `watches`, `upkeep`, `worker`.
@@ -28,6 +28,7 @@ mod clock_mark;
 mod context;
 mod damage;
 mod deadlines;
+mod due;
 mod error;
 mod evict;
 mod expiry;

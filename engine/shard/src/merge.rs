@@ -14,8 +14,9 @@
 //!    afterwards; a reader that has one open can finish.
 //!  - A segment leaves the log only after all of its flushes are written, including a final empty
 //!    one. A segment with readers is deleted instead of reused.
-//!  - A tombstone is needed while an older file may contain a put of its key. This is rechecked at
-//!    each opening, and after half of all data has been replaced.
+//!  - A tombstone is needed while an older file may contain a put of its key. Checking that reads the hints of
+//!    its table, so few tombstones are carried forward unchecked. They count as dead once half of all data has been
+//!    replaced, or as far as they outnumber the dead puts, and a merge that is chosen for them checks them.
 //!  - A segment's hint is built in memory while the segment is written (`file_usage`). If the hint would exceed 1/16 of
 //!    the size of the records, or if recovery has rewritten records in the segment, the hint is built later by reading
 //!    the segment.
@@ -23,17 +24,17 @@
 //!  - Writers are throttled in proportion to the merge backlog, which bounds disk usage.
 //!    `Options::merge_rate` turns this throttling off.
 
-mod choice;
+pub(crate) mod choice;
 pub(crate) mod job;
 mod leaving;
 pub(crate) mod loan;
 mod reclaim;
 mod removal;
-pub(crate) mod sorting;
+mod sorting;
 
 use crate::apply::{Change, Row};
 use crate::error::{Error, Result};
-use crate::file_usage::{FileUsage, FileUse};
+use crate::file_usage::FileUse;
 use crate::merge::job::{Due, MergeJob, MergeView, Stage};
 use crate::shard::{Shard, Upkeep};
 use crate::state::ShardState;
@@ -42,9 +43,9 @@ use loan::Copied;
 use parking_lot::MutexGuard;
 use slotcask_cask::{
     CacheKey, CaskIdent, Frame, HintBuilder, Input, KeyHash, KeyPlace, Keydir, Limits, Location,
-    Merge, Merged, MovesRead, SortedLimits, View,
+    Merge, Merged, MovesRead, Other, SortedLimits, View,
 };
-use slotcask_format::manifest::{DataFileState, DataOrigin, ManifestState};
+use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::mutants;
 use slotcask_format::record::{Record, RecordKind};
 use slotcask_format::sorted::ROWS_END_MAX;
@@ -249,7 +250,9 @@ impl Shard {
                 tombstone_bytes: figures.tombstone_bytes,
                 ..Default::default()
             };
-            self.lock().state().usage.set(state.generation, used);
+            let mut guard = self.lock();
+            guard.state().usage.set(state.generation, used);
+            guard.state().usage.set_contents(state.generation, output.contents.clone());
         }
     }
 
@@ -321,20 +324,10 @@ impl Shard {
         }
     }
 
-    /// Begins a merge if one is due. Returns whether it did.
-    pub(crate) fn begin_merge_if_due(&self, upkeep: &mut Upkeep) -> Result<bool> {
-        let data = self.log.data_files();
-        let mut chosen = self.choose(&data, upkeep.freeing.is_merging);
-        if chosen.is_empty() {
-            self.log.set_behind(0);
-            chosen = self.choose_unsorted(&data, &mut upkeep.quiet);
-        }
-        if chosen.is_empty() {
-            return Ok(false);
-        }
-        let manifest = self.log.manifest_state();
-        self.begin_merge(upkeep, &manifest, &chosen, Room::Free)?;
-        Ok(true)
+    /// Describes the files outside a merge.
+    fn others<'a>(&self, files: impl Iterator<Item = &'a DataFileState>) -> Vec<Other> {
+        let guard = self.lock();
+        files.map(|file| guard.state_ref().usage.other(file)).collect()
     }
 
     /// Excludes the input file that caused `error` from future merges, so that the other files can
@@ -386,9 +379,9 @@ impl Shard {
             }
             let rest = left.split_off(left.len().min(INPUTS_MAX));
             let chosen: BTreeSet<u64> = left.into_iter().collect();
-            let manifest = self.log.manifest_state();
-            let inputs = files_of(&manifest, &chosen);
-            match self.merge_files(upkeep, &manifest, &chosen, Room::Free) {
+            let data = self.log.data_files();
+            let inputs = files_of(&data, &chosen);
+            match self.merge_files(upkeep, &data, &chosen, Room::Free) {
                 Ok(Some(_)) => done = true,
                 // The store is being closed.
                 Ok(None) if self.stopping.load(Ordering::Relaxed) => return Ok(done),
@@ -433,8 +426,9 @@ impl Shard {
     /// Data files with dead records, and those that [`Shard::misshapen`] returns. Files with tombstones come last,
     /// because a merge must copy a tombstone while another file has a put of its key.
     fn wasteful(&self) -> Vec<u64> {
-        let manifest = self.log.manifest_state();
-        let unsorted = self.misshapen(&manifest.data);
+        let data = self.log.data_files();
+        let unsorted: BTreeSet<u64> =
+            self.misshapen(&data).iter().map(|file| file.generation).collect();
         let guard = self.lock();
         let ShardState { usage, expiry, casks, .. } = guard.state_ref();
         // Count expired values as dead. Expiry does not run before the first write after opening,
@@ -450,23 +444,24 @@ impl Shard {
             used.live_records < used.records
                 || used.records < file.records
                 || vanished.contains(&file.generation)
-                || unsorted.contains(file)
+                || unsorted.contains(&file.generation)
         };
-        let mut files: Vec<&DataFileState> = manifest.data.iter().filter(is_wasteful).collect();
+        let mut files: Vec<&DataFileState> = data.iter().filter(is_wasteful).collect();
         files.sort_by_key(|file| (usage.of(file.generation).tombstones > 0, file.sequence_max));
         files.iter().map(|file| file.generation).collect()
     }
 
-    /// Begins a merge of data files. The caller ensures that no other merge is running.
+    /// Begins a merge of data files. The caller ensures that no other merge is running. With `must_judge`, the merge
+    /// carries no tombstone forward unchecked.
     fn begin_merge(
         &self,
         upkeep: &mut Upkeep,
-        manifest: &ManifestState,
+        data: &[DataFileState],
         chosen: &BTreeSet<u64>,
-        room: Room,
+        (room, must_judge): (Room, bool),
     ) -> Result<()> {
-        let others = manifest.data.iter().filter(|file| !chosen.contains(&file.generation));
-        let (inputs, others) = (files_of(manifest, chosen), others.copied().collect());
+        let others = self.others(data.iter().filter(|file| !chosen.contains(&file.generation)));
+        let inputs = files_of(data, chosen);
         let files = self.log.files();
         let open = |file: &DataFileState| {
             let (generation, origin, end) = (file.generation, file.origin, file.end);
@@ -480,7 +475,8 @@ impl Shard {
             true => Limits { file_size: RESERVED_FILE_SIZE_MAX, in_reserve },
             false => self.limits(),
         };
-        let merge = Merge::new(&self.env, &self.cask_ident(), inputs_open, others, limits);
+        let merge = Merge::new(&self.env, &self.cask_ident(), inputs_open, others, limits)
+            .carrying(!must_judge);
         let merge = match in_reserve {
             false => merge.with_sorted_files(self.sorted_limits()),
             true if inputs.iter().any(|file| file.origin == DataOrigin::Sorted) => {
@@ -612,7 +608,7 @@ impl Shard {
                 self.remove_later(input);
             }
         }
-        judge(&mut self.lock().state().usage, &merged);
+        self.lock().state().usage.judge(&merged.outputs, merged.is_carried);
         self.count_held_files();
         self.note_merged(&merged);
         self.figures.lock().merges += 1;
@@ -629,11 +625,11 @@ impl Shard {
     fn merge_files(
         &self,
         upkeep: &mut MutexGuard<'_, Upkeep>,
-        manifest: &ManifestState,
+        data: &[DataFileState],
         chosen: &BTreeSet<u64>,
         room: Room,
     ) -> Result<Option<u64>> {
-        self.begin_merge(upkeep, manifest, chosen, room)?;
+        self.begin_merge(upkeep, data, chosen, (room, true))?;
         self.drive_merge(upkeep)
     }
 
@@ -723,13 +719,7 @@ impl Shard {
 }
 
 /// The data files with these generations.
-fn files_of(manifest: &ManifestState, chosen: &BTreeSet<u64>) -> Vec<DataFileState> {
+fn files_of(data: &[DataFileState], chosen: &BTreeSet<u64>) -> Vec<DataFileState> {
     let is_chosen = |file: &&DataFileState| chosen.contains(&file.generation);
-    manifest.data.iter().filter(is_chosen).copied().collect()
-}
-
-/// Marks the tombstones in the outputs as needed: the merge has just checked them against the
-/// remaining files.
-fn judge(usage: &mut FileUsage, merged: &Merged) {
-    merged.outputs.iter().for_each(|output| usage.judge(output.state.generation));
+    data.iter().filter(is_chosen).copied().collect()
 }

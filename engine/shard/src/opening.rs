@@ -135,6 +135,7 @@ pub fn serve_shard(
         awaits_leader: AtomicBool::new(false),
         follows: AtomicBool::new(false),
         is_followed: AtomicBool::new(false),
+        limits_changed: true.into(),
         expire_more: AtomicBool::new(false),
         closed: AtomicBool::new(false),
         stopping: AtomicBool::new(false),

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// Bytes to read while holding the upkeep lock, which delays checkpoints.
 const CHUNK: u64 = 1 << 20;
+/// Number of table ids to visit in that time. Most may have no pages to read.
+const TABLES_PER_CHUNK: u32 = 32;
 
 /// Result of a scrub, see `Store::scrub`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -85,17 +87,23 @@ impl Shard {
         bytes: u64,
     ) -> Result<(ScrubReport, bool)> {
         let mut report = ScrubReport::default();
+        let first = cursor.table;
         let ended = loop {
             // No checkpoint is running, because the upkeep lock is held.
-            let found = {
-                let mut guard = self.lock();
-                let tables = guard.state().tables.iter().flatten();
-                let mut left = tables.filter(|table| table.table() >= cursor.table);
-                left.find_map(|table| Some((table.table(), table.page_reader()?)))
-            };
-            let Some((table, reader)) = found else {
-                *cursor = ScrubCursor { credit: cursor.credit, ..ScrubCursor::default() };
-                break true;
+            let (table, reader) = {
+                let guard = self.lock();
+                let tables = guard.state_ref().tables.iter().skip(cursor.table as usize);
+                let mut left =
+                    tables.take((TABLES_PER_CHUNK - (cursor.table - first)) as usize).flatten();
+                match left.find_map(|table| Some((table.table(), table.page_reader()?))) {
+                    Some(found) => found,
+                    None => {
+                        let next = first + TABLES_PER_CHUNK;
+                        let ended = next as usize >= guard.state_ref().tables.len();
+                        (cursor.table, cursor.page) = (if ended { 0 } else { next }, 0);
+                        break ended;
+                    }
+                }
             };
             if table != cursor.table {
                 (cursor.table, cursor.page) = (table, 0);

@@ -100,6 +100,8 @@ pub struct Shard {
     pub is_followed: AtomicBool,
     /// The last round of upkeep left expired values for the next round.
     pub expire_more: AtomicBool,
+    /// Any cask table may exceed its limits, because these were set.
+    pub(crate) limits_changed: AtomicBool,
     /// The shard was closed. Its directory may belong to another process.
     pub closed: AtomicBool,
     /// The store is being closed. Long optional work is cancelled.
@@ -149,8 +151,8 @@ pub struct Upkeep {
     pub passes: Passes,
     /// The state of freeing space after expiry.
     pub freeing: Freeing,
-    /// How long the shard has had no writes.
-    pub quiet: crate::merge::sorting::Quiet,
+    /// The last choice of files to merge.
+    pub choice: crate::merge::choice::Choice,
 }
 
 /// A merge that failed or had no space.

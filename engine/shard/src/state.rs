@@ -2,6 +2,7 @@
 
 use crate::catalogue::{Catalogue, Tables};
 use crate::deadlines::{Deadlines, RecordDeadlines, SlotPlace};
+use crate::due::DueTables;
 use crate::error::Result;
 use crate::file_usage::FileUsage;
 use crate::large::LargeState;
@@ -34,9 +35,11 @@ pub struct ShardState {
     pub interrupted: u32,
     /// Number of new keys since the last check whether a table must grow.
     pub inserts: u32,
+    /// The tables that need upkeep.
+    pub due: DueTables,
     /// Write counters since the store was opened.
     pub counters: Counters,
-    /// Signs of expired rows that the opening found: expiry records in the log, and free slots with room for an expiry
+    /// Signs of expired rows that the opening found: expiries and drops in the log, and free slots with room for an expiry
     /// time.
     pub expired_found: u64,
     /// The result of the last check of the memory limits.
@@ -151,6 +154,7 @@ impl ShardState {
             self.tables.resize_with(at + 1, || None);
         }
         self.tables[at] = table.map(Box::new);
+        self.due.note_growing(id);
     }
 
     /// Applies a change of the catalogue, which is logged at `sequence` on this shard. `new` contains the slots or the
@@ -201,6 +205,7 @@ impl Tables for Changing<'_> {
 
     fn clear(&mut self, table: u32, sequence: u64) {
         self.state.past.iter_mut().for_each(|past| past.forget_table(table));
+        self.state.note_emptied(table);
         self.state.large.clear(table, sequence);
         if let Some(table) = self.state.table(table) {
             let rows = table.len();
@@ -220,6 +225,7 @@ impl Tables for Changing<'_> {
     }
 
     fn drop(&mut self, table: u32, sequence: u64) {
+        self.state.note_emptied(table);
         self.state.large.remove(table, sequence);
         self.state.past.iter_mut().for_each(|past| past.forget_table(table));
         self.state.set_table(table, None);

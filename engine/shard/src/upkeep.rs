@@ -1,5 +1,8 @@
 //! Upkeep: prepares segments, grows files, and takes checkpoints. Done by the shard's thread, and by writers that
 //! cannot continue otherwise.
+//!
+//! A round must not visit all tables or files. Writers list the tables that need upkeep ([`crate::due`]), and the data
+//! files are rated only after they have changed.
 
 use crate::error::{Error, Result};
 use crate::merge::Progress;
@@ -142,20 +145,23 @@ impl Shard {
     /// Grows the files of all tables that are short of space. The caller holds the upkeep lock. Returns whether any
     /// file has grown.
     fn grow_held(&self) -> Result<bool> {
-        self.lock().state().inserts = 0;
-        self.grow_tables(|_| true)
+        let growing = {
+            let mut guard = self.lock();
+            guard.state().inserts = 0;
+            guard.state().due.take_growing()
+        };
+        self.grow_tables(&growing)
     }
 
-    /// Grows the files of the selected tables. A failure for one table does not affect the others.
-    pub(crate) fn grow_tables(&self, which: impl Fn(u32) -> bool) -> Result<bool> {
-        let plans: Vec<_> = {
-            let guard = self.lock();
-            let tables = guard.state_ref().tables.iter().flatten();
-            let tables = tables.filter(|table| which(table.table()));
-            tables.filter_map(|table| Some((table.table(), table.grow_plan()?))).collect()
-        };
+    /// Grows the files of those of these tables that are short of space. A failure for one table does not affect the
+    /// others, and the next round tries again.
+    pub(crate) fn grow_tables(&self, tables: &[u32]) -> Result<bool> {
+        let plan = |id: &u32| Some((*id, self.lock().state_ref().table_ref(*id)?.grow_plan()?));
+        let plans: Vec<_> = tables.iter().filter_map(plan).collect();
         let (mut done, mut first) = (false, Ok(()));
         for (id, plan) in plans {
+            // The table may need another step.
+            self.lock().state().due.note_growing(id);
             match plan.execute().map_err(|error| Error::of_fixed(error, self.id(), "")) {
                 Ok(grown) => {
                     if let Some(table) = self.lock().state().table(id) {
@@ -196,7 +202,7 @@ impl Shard {
             self.timer.keep_mark(&self.env);
         }
         let tended = self.tend(&mut upkeep, idle)?;
-        let mut done = tended.done | self.merge_or_reclaim(&mut upkeep)?;
+        let mut done = tended.done | self.merge_or_reclaim(&mut upkeep, idle)?;
         done |= self.make_room_for_expiry(&mut upkeep)?;
         // Without a thread there may be no further round, so the merge is completed here.
         let is_left = |upkeep: &Upkeep| upkeep.merge.as_ref().is_some_and(|merge| !merge.driven);
@@ -208,7 +214,7 @@ impl Shard {
                     break;
                 }
                 let _ = self.tend(&mut upkeep, false);
-                done |= self.merge_or_reclaim(&mut upkeep)?;
+                done |= self.merge_or_reclaim(&mut upkeep, false)?;
             }
         }
         drop(upkeep);
@@ -234,7 +240,7 @@ impl Shard {
         }
         // While the log lacks space for segments, the reserve for merges must not grow.
         if idle && !self.log.is_refused() {
-            self.keep_reserve();
+            self.keep_reserve(upkeep);
         }
         // A failure here must not prevent the remaining work, especially flushes.
         let (mut done, mut first) = (false, Ok(()));
@@ -286,12 +292,14 @@ impl Shard {
         }
         if idle && expired.is_ok() {
             done |= matches!(expired, Ok(true));
-            expired = self.free_expired(upkeep);
+            expired = self.free_removed(upkeep);
         }
         if idle {
             self.shelf.cache.trim_pages();
             let mut guard = self.lock();
-            guard.state().tables.iter_mut().flatten().for_each(|table| table.trim_memory());
+            for table in guard.state().due.take_trimming() {
+                guard.state().table(table).into_iter().for_each(|table| table.trim_memory());
+            }
         }
         done |= idle && self.remove_left();
         if idle {
@@ -350,7 +358,7 @@ impl Shard {
     /// Advances the running merge by a step, or begins one that is due. On a full disk, merges the files that free the
     /// most space. A merge that had no space is retried after new writes, or after a growing delay. Any other failed
     /// merge is retried only after the delay.
-    fn merge_or_reclaim(&self, upkeep: &mut MutexGuard<'_, Upkeep>) -> Result<bool> {
+    fn merge_or_reclaim(&self, upkeep: &mut MutexGuard<'_, Upkeep>, idle: bool) -> Result<bool> {
         let (now, position) = (self.env.clock.monotonic(), self.lock().position());
         self.merge_at_us.store(0, Ordering::Relaxed);
         if upkeep.merge.is_none() {
@@ -366,7 +374,7 @@ impl Shard {
                 self.log.set_behind(0);
                 return Ok(false);
             }
-            if !self.begin_merge_if_due(upkeep)? {
+            if !self.begin_merge_if_due(upkeep, idle)? {
                 upkeep.merge_refused = None;
                 self.figures.lock().merge_refused = false;
                 return Ok(self.end_freeing(upkeep));

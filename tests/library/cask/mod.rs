@@ -1,9 +1,11 @@
 //! Cask tables and ordered tables: reads, scans, merges, space and caches.
 
 mod after_expiry;
+mod after_removals;
 mod basics;
 #[cfg(feature = "replication")]
 mod cache_limits;
+mod carried_deletes;
 mod cask_cache;
 mod cask_calls;
 mod cask_cut_short;

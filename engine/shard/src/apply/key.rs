@@ -176,6 +176,7 @@ impl ShardGuard<'_> {
     pub(super) fn reserve_slot(&mut self, id: u32) -> Result<u32, WriteBlocked> {
         let state = self.state();
         state.inserts += 1;
+        state.due.note_growing(id);
         let is_check_due = state.inserts == INSERTS_PER_CHECK;
         let table = state.table(id).expect("the table was there under this lock");
         let slot = table.reserve().map_err(|error| match error {
@@ -235,6 +236,7 @@ impl ShardGuard<'_> {
                 });
                 if change.kind == RecordKind::Put && keydir.is_over() {
                     self.over = Some(table);
+                    self.state().due.note_over(table);
                 }
             }
             Row::Large(table, part) if may_be(only, TableKind::Large) => {
@@ -297,6 +299,7 @@ impl ShardGuard<'_> {
         } else {
             let meta = SlotMeta { sequence, epoch, kind: SlotKind::Tombstone, deadline_ms };
             table.delete(hash, at.slot, meta, change.key);
+            state.note_removed_slots(at.table, 1);
         }
     }
 
@@ -340,7 +343,7 @@ impl ShardGuard<'_> {
         let old =
             keydir.ordered().map_or_else(|| keydir.remove(hash), |rows| rows.remove(hash, key));
         if let Some(old) = old {
-            state.usage.dead(old);
+            state.usage.removed(old);
         }
     }
 

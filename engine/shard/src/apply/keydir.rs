@@ -33,8 +33,10 @@ pub(crate) fn follow_key<'a>(
         (Some(rows), true) => rows.put(cache, hash, at, row()),
         (Some(rows), false) => rows.remove(hash, row().key),
     };
-    if let Some(old) = old {
-        usage.dead(old);
+    match old {
+        Some(old) if kind == RecordKind::Put => usage.dead(old),
+        Some(old) => usage.removed(old),
+        None => {}
     }
 }
 
@@ -50,12 +52,12 @@ pub(crate) fn follow_range_delete(
 ) {
     usage.count(RecordKind::RangeDelete, at);
     let Some(rows) = keydir.ordered() else {
-        return hashes.filter_map(|hash| keydir.remove(hash)).for_each(|old| usage.dead(old));
+        return hashes.filter_map(|hash| keydir.remove(hash)).for_each(|old| usage.removed(old));
     };
     let removal = match range.is_expiry(from) {
         true if is_evicted(extension) => Removal::Evicted,
         true => Removal::Expired,
         false => Removal::Range(from, range.end),
     };
-    rows.remove_hashes(hashes, removal, |old| usage.dead(old));
+    rows.remove_hashes(hashes, removal, |old| usage.removed(old));
 }

@@ -122,7 +122,7 @@ impl ShardGuard<'_> {
         shard.log.files().insert(generation, output.file.clone(), plan.sequence..=plan.sequence);
         let state = self.state();
         state.loaded.push((sequence, output.state));
-        state.usage.add_loaded(generation, &output.figures);
+        state.usage.add_loaded(output);
         state.counters.count(RecordKind::Put, puts.len());
         let mut groups = puts.chunks(GROUP).zip(places.chunks(GROUP)).peekable();
         while let Some((puts, places)) = groups.next() {

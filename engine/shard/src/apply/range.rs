@@ -298,6 +298,7 @@ impl ShardGuard<'_> {
         }
         let state = self.state();
         state.counters.count(RecordKind::Delete, found.len());
+        state.note_removed_slots(table.id, found.len() as u64);
         let slots = state.table(table.id).expect("the table was there under this lock");
         for (key, slot) in found.keys.iter().zip(&found.slots) {
             slots.delete(index_hash(seed, key), *slot, meta, key);
@@ -332,6 +333,9 @@ impl ShardGuard<'_> {
         state.counters.count(counted, hashes.len());
         let removed = hashes.iter().copied();
         follow_range_delete(keydir, &mut state.usage, (from, extension, &range), removed, at);
+        if keydir.ordered().is_some_and(|rows| rows.stale() > 0) {
+            state.due.stale.insert(table);
+        }
         let (kind, deadline_ms) = (RecordKind::RangeDelete, None);
         state.usage.list(&Listed { table, kind, sequence, epoch, hashes, deadline_ms, at });
         Ok(sequence)

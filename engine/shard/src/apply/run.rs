@@ -91,7 +91,7 @@ impl ShardGuard<'_> {
             answer.insert(read(row.key, value)).as_ref().ok()?;
             Some(self.log_cask((table.table, table.keydir, hash), &change, 0))
         });
-        old.into_iter().for_each(|old| self.state().usage.dead(old));
+        old.into_iter().for_each(|old| self.state().usage.removed(old));
         Ok(answer.transpose()?)
     }
 
@@ -142,6 +142,7 @@ impl ShardGuard<'_> {
         );
         if table.keydir.is_over() {
             self.over = Some(table.table);
+            self.state().due.note_over(table.table);
         }
     }
 
@@ -167,6 +168,6 @@ impl ShardGuard<'_> {
             },
             |at, old| dead[at] = Some(old),
         );
-        dead.into_iter().flatten().for_each(|old| self.state().usage.dead(old));
+        dead.into_iter().flatten().for_each(|old| self.state().usage.removed(old));
     }
 }

@@ -172,7 +172,7 @@ impl Shard {
     ) -> Result<()> {
         // While the disk has no room for a segment, leave freed space to segments instead of reserving it for merges.
         if !self.log.is_refused() {
-            self.keep_reserve();
+            self.keep_reserve(upkeep);
         }
         let mut refused = None;
         // Try twice, because another writer may take the segment that the checkpoint frees.
@@ -223,7 +223,7 @@ impl Shard {
         // A running merge may grow the table before it ends.
         let Some(_upkeep) = self.upkeep_unless(has_grown, deadline)? else { return Ok(()) };
         loop {
-            match self.grow_tables(|id| id == table) {
+            match self.grow_tables(&[table]) {
                 Err(error) if self.makes_room(&error) => {}
                 grown => return grown.map(drop),
             }

@@ -5,14 +5,14 @@
 
 use slotcask_cask::{KeyHash, KeyPlace, Keydir, Location};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 /// Later expiry times are listed under this one, which is in the year 2527.
 const DEADLINE_MAX_MS: u64 = (1 << 44) - 1;
 /// Bits of a stripe, and of the hash of a location.
 const PART_BITS: u32 = 10;
-/// Maximum number of stale entries to drop from a table while holding the shard lock.
+/// Maximum number of stale entries to drop while holding the shard lock.
 const STALE_PER_HOLD: usize = 8192;
 
 const _: () = assert!(slotcask_format::hint::HINT_STRIPES as u64 <= 1 << PART_BITS);
@@ -52,6 +52,10 @@ impl Entry {
 
 type Heap = BinaryHeap<Reverse<Entry>>;
 
+fn first_of(heap: &Heap) -> Option<u64> {
+    heap.peek().map(|first| first.0.deadline_ms())
+}
+
 /// Keeps only the entries of records that their keydirs point to.
 pub(crate) fn retain_live(tables: &mut BTreeMap<u32, Heap>, keydirs: &BTreeMap<u32, Arc<Keydir>>) {
     for (table, heap) in tables {
@@ -65,6 +69,8 @@ pub(crate) fn retain_live(tables: &mut BTreeMap<u32, Heap>, keydirs: &BTreeMap<u
 #[derive(Debug, Default)]
 pub(crate) struct ExactDeadlines {
     tables: BTreeMap<u32, Heap>,
+    /// The tables with entries, each under the expiry time of its first one.
+    firsts: BTreeSet<(u64, u32)>,
     /// Number of entries after the last sweep.
     kept: usize,
     /// While a sweep has taken the entries out: their earliest expiry time, and their number.
@@ -84,6 +90,11 @@ impl ExactDeadlines {
             // Grows by an eighth, because there may be millions of entries.
             heap.reserve_exact((heap.len() / 8).max(4));
         }
+        let first_ms = first_of(heap);
+        if first_ms.is_none_or(|first_ms| entry.deadline_ms() < first_ms) {
+            first_ms.into_iter().for_each(|first_ms| _ = self.firsts.remove(&(first_ms, table)));
+            self.firsts.insert((entry.deadline_ms(), table));
+        }
         heap.push(Reverse(entry));
     }
 
@@ -92,11 +103,37 @@ impl ExactDeadlines {
     }
 
     pub(crate) fn forget(&mut self, table: u32) {
-        self.tables.remove(&table);
+        if let Some(first_ms) = self.tables.remove(&table).as_ref().and_then(first_of) {
+            self.firsts.remove(&(first_ms, table));
+        }
     }
 
     pub(crate) fn retain_live(&mut self, keydirs: &BTreeMap<u32, Arc<Keydir>>) {
         retain_live(&mut self.tables, keydirs);
+        self.list_firsts();
+    }
+
+    fn list_firsts(&mut self) {
+        self.tables.retain(|_, heap| !heap.is_empty());
+        let first = |(table, heap): (&u32, &Heap)| Some((first_of(heap)?, *table));
+        self.firsts = self.tables.iter().filter_map(first).collect();
+    }
+
+    /// Lets `pop` take entries from the heap of a table.
+    fn pop_with<T>(&mut self, table: u32, pop: impl FnOnce(&mut Heap) -> T) -> Option<T> {
+        let heap = self.tables.get_mut(&table)?;
+        let (before, popped) = (first_of(heap), pop(heap));
+        let after = first_of(heap);
+        if after != before {
+            before.into_iter().for_each(|first_ms| _ = self.firsts.remove(&(first_ms, table)));
+            self.firsts.extend(after.map(|first_ms| (first_ms, table)));
+        }
+        if heap.is_empty() {
+            self.tables.remove(&table);
+        } else if heap.len() < heap.capacity() / 4 {
+            heap.shrink_to(heap.len() * 2);
+        }
+        Some(popped)
     }
 
     /// Number of entries, including stale ones.
@@ -114,25 +151,23 @@ impl ExactDeadlines {
     }
 
     fn first_ms(&self) -> Option<u64> {
-        let firsts = self.tables.values().filter_map(|heap| Some(heap.peek()?.0.deadline_ms()));
+        let firsts = self.firsts.first().map(|(first_ms, _)| *first_ms).into_iter();
         firsts.chain(self.swept.map(|(first_ms, _)| first_ms)).chain(self.lent_ms).min()
     }
 
     /// Drops the stale entries at the front, and returns a lower bound on all expiry times.
     pub(crate) fn next_ms(&mut self, keydirs: &BTreeMap<u32, Arc<Keydir>>) -> Option<u64> {
-        self.tables.retain(|table, heap| {
-            let Some(keydir) = keydirs.get(table) else { return false };
-            for _ in 0..STALE_PER_HOLD {
-                if heap.peek().is_none_or(|first| first.0.location(keydir).is_some()) {
-                    break;
-                }
-                heap.pop();
+        for _ in 0..STALE_PER_HOLD {
+            let Some(&(_, table)) = self.firsts.first() else { break };
+            let is_stale = |first: &Reverse<Entry>| {
+                keydirs.get(&table).is_none_or(|it| first.0.location(it).is_none())
+            };
+            let pop_stale =
+                |heap: &mut Heap| heap.peek().is_some_and(is_stale) && heap.pop().is_some();
+            if self.pop_with(table, pop_stale) != Some(true) {
+                break;
             }
-            if heap.len() < heap.capacity() / 4 {
-                heap.shrink_to(heap.len() * 2);
-            }
-            !heap.is_empty()
-        });
+        }
         self.first_ms()
     }
 
@@ -143,16 +178,19 @@ impl ExactDeadlines {
         keydir: &Keydir,
         now_ms: u64,
     ) -> Option<(Entry, Location)> {
-        let heap = self.tables.get_mut(&table)?;
-        for _ in 0..STALE_PER_HOLD {
-            let Reverse(entry) = *heap.peek().filter(|first| first.0.deadline_ms() <= now_ms)?;
-            heap.pop();
-            if let Some(at) = entry.location(keydir) {
-                self.lent_ms.get_or_insert(entry.deadline_ms());
-                return Some((entry, at));
+        let (entry, at) = self.pop_with(table, |heap| {
+            for _ in 0..STALE_PER_HOLD {
+                let Reverse(entry) =
+                    *heap.peek().filter(|first| first.0.deadline_ms() <= now_ms)?;
+                heap.pop();
+                if let Some(at) = entry.location(keydir) {
+                    return Some((entry, at));
+                }
             }
-        }
-        None
+            None
+        })??;
+        self.lent_ms.get_or_insert(entry.deadline_ms());
+        Some((entry, at))
     }
 
     /// Lists popped entries again.
@@ -168,12 +206,15 @@ impl ExactDeadlines {
             return None;
         }
         self.swept = self.first_ms().map(|first_ms| (first_ms, self.len()));
+        self.firsts.clear();
         Some(std::mem::take(&mut self.tables))
     }
 
     /// Joins the entries that a sweep has kept with those that were added meanwhile.
     pub(crate) fn end_sweep(&mut self, kept: BTreeMap<u32, Heap>) {
-        for (table, added) in std::mem::replace(&mut self.tables, kept) {
+        let added = std::mem::replace(&mut self.tables, kept);
+        self.list_firsts();
+        for (table, added) in added {
             added.into_iter().for_each(|entry| self.push(table, entry.0));
         }
         self.swept = None;

@@ -27,6 +27,7 @@ impl Shard {
         let Some(keydir) = self.lock().state_ref().casks.get(&table).cloned() else { return };
         keydir.join(group);
         members.tables.insert(table);
+        self.lock().state().due.note_over(table);
         self.recount(group, &members, Eviction::default());
     }
 

@@ -50,10 +50,9 @@ impl Shard {
         {
             let mut guard = self.lock();
             let state = guard.state();
-            for (table, deadlines) in &state.expiry.tables {
-                let (Some(keydir), Some(places)) =
-                    (state.casks.get(table), deadlines.leased.get(&lease))
-                else {
+            for table in &state.expiry.tables_of(lease) {
+                let places = state.expiry.tables.get(table).and_then(|it| it.leased.get(&lease));
+                let (Some(keydir), Some(places)) = (state.casks.get(table), places) else {
                     continue;
                 };
                 let mut hashes: Vec<KeyHash> = places.iter().map(|place| place.hash()).collect();
@@ -88,14 +87,17 @@ impl Shard {
     }
 
     /// Returns the row that stores the lease itself on this shard.
-    pub(super) fn lease_row(&self, state: &ShardState, lease: LeaseId) -> Option<Found> {
-        let mut tables = state.catalogue.tables.iter();
+    pub(super) fn lease_row(&self, state: &mut ShardState, lease: LeaseId) -> Option<Found> {
+        let ShardState { catalogue, casks, due, .. } = state;
         let key = lease.row_key().to_vec();
         let hash = KeyHash::of(self.hash_seed, &key);
-        let (table, keydir) = tables.find_map(|(table, entry)| {
-            let keydir = state.casks.get(table).filter(|_| entry.schema.has_leases())?;
-            Some((*table, keydir.clone()))
-        })?;
+        if due.lease_table.is_none_or(|table| !casks.contains_key(&table)) {
+            let mut ids =
+                catalogue.tables.iter().filter(|(_, it)| it.schema.has_leases()).map(|(id, _)| *id);
+            due.lease_table = ids.find(|id| casks.contains_key(id));
+        }
+        let table = due.lease_table?;
+        let keydir = casks.get(&table)?.clone();
         let at = keydir.get(hash)?;
         Some(Found { keydir, hash, at, key: LeasedKey { table, key } })
     }
@@ -109,7 +111,7 @@ impl Shard {
             if state.leased_len() < stale_from(state.leased_kept) {
                 return;
             }
-            let of_casks = state.expiry.tables.values().flat_map(|table| table.leased.keys());
+            let of_casks = state.expiry.leased.iter().map(|(lease, _)| lease);
             let leases: BTreeSet<LeaseId> =
                 of_casks.chain(state.slot_expiry.leased.keys()).copied().collect();
             leases
@@ -122,16 +124,23 @@ impl Shard {
             let slots: Vec<SlotPlace> =
                 state.leased_slots(lease).into_iter().map(|(at, _)| at).collect();
             keep(&mut state.slot_expiry.leased, lease, slots);
-            for (table, deadlines) in &mut state.expiry.tables {
-                let keydir = state.casks.get(table);
-                let mut places = deadlines.leased.get(&lease).cloned().unwrap_or_default();
+            for table in state.expiry.tables_of(lease) {
+                let (keydir, deadlines) =
+                    (state.casks.get(&table), state.expiry.tables.get(&table));
+                let mut places =
+                    deadlines.and_then(|it| it.leased.get(&lease)).cloned().unwrap_or_default();
                 places.retain(|place| {
                     let at = keydir.and_then(|keydir| keydir.get(place.hash()));
                     at.is_some_and(|at| place.is_at(at))
                 });
                 places.sort_unstable();
                 places.dedup();
-                keep(&mut deadlines.leased, lease, places);
+                match state.expiry.tables.get_mut(&table) {
+                    Some(deadlines) if !places.is_empty() => {
+                        keep(&mut deadlines.leased, lease, places)
+                    }
+                    _ => state.expiry.release(lease, table),
+                }
             }
         }
         let mut guard = self.lock();

@@ -93,7 +93,11 @@ impl Shard {
         }
         let state = guard.state();
         state.slot_expiry.leased.remove(&lease);
-        state.expiry.tables.values_mut().for_each(|table| drop(table.leased.remove(&lease)));
+        state
+            .expiry
+            .tables_of(lease)
+            .into_iter()
+            .for_each(|table| state.expiry.release(lease, table));
         Ok(Removed::All(sequence))
     }
 

@@ -1,17 +1,22 @@
-//! Frees the memory and disk space of expired rows.
+//! Frees the memory and disk space of removed rows: expired, deleted and cleared ones, and those of dropped tables.
 //!
-//! Checkpoints and merges are driven by writes, so a store that has become quiet would keep the records of its expired
+//! Checkpoints and merges are driven by writes, so a store that has become quiet would keep the records of its removed
 //! rows for good. Such a store empties its log, merges its data files, and truncates the other files. A busy store
 //! is left to the ordinary checkpoints, because it would soon need the space again.
 //!
 //! Watchers and followers read the log. A shard that has any closes its segment first, and takes the checkpoint a minute
 //! later. Only closed segments leave the log, so the records of that minute stay.
 
+use crate::apply::ShardGuard;
 use crate::error::Result;
 use crate::shard::{Shard, Upkeep};
 use crate::state::ShardState;
 use parking_lot::MutexGuard;
+use slotcask_fixed::FixedTable;
 use slotcask_format::BLOCK_SIZE;
+use slotcask_format::record::record_size;
+use slotcask_format::schema::DdlAction;
+use slotcask_format::slot::SlotLayout;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -29,20 +34,60 @@ const WORTH_PART: u64 = 8;
 const NEEDED_TENTHS: u64 = 13;
 /// Bytes of heap that an expired row leaves free: its entry in the list of expiry times.
 const ENTRY_SIZE: u64 = 16;
+/// Fewer bytes of deleted and cleared rows do not empty the log. A store that only overwrites rows keeps its log for
+/// watchers and followers that resume.
+const REMOVED_MIN: u64 = 1 << 20;
+/// An estimate visits all tables and files. The next one waits for this many bytes of changes for each of them, or for
+/// [`REMOVED_MIN`].
+const CHANGED_PER_VISIT: u64 = 4096;
+/// Keydirs are visited once a row has expired for this many of them.
+const KEYDIRS_PER_ROW: u64 = 16;
 
-/// The state of freeing space after expiry.
+/// Counts the removed rows since the opening, with those that it has found.
+#[derive(Debug, Clone, Copy, Default)]
+struct Removed {
+    expired: u64,
+    bytes: u64,
+}
+
+impl Removed {
+    const fn is_beyond(self, before: Self) -> bool {
+        self.expired > before.expired || self.bytes >= before.bytes + REMOVED_MIN
+    }
+}
+
+/// An estimate of the space that can be freed.
+#[derive(Debug, Clone, Copy)]
+struct Estimate {
+    /// Bytes of the log, the data files and the slot files that live rows do not need.
+    unneeded: u64,
+    /// Bytes that a checkpoint and merges may write to free them.
+    rewritten: u64,
+    /// The estimate holds until one of these changes, or until [`changed_bytes`] exceeds `changed_max`.
+    files_version: u64,
+    has_snapshots: bool,
+    changed_max: u64,
+}
+
+/// The state of freeing space after removals.
 #[derive(Debug, Default)]
 pub struct Freeing {
     /// Start of the current interval, and the log position at that time.
     since: Duration,
     position: u64,
-    /// Number of expired rows when memory was last freed, and when disk space was.
+    /// The removals from before the opening were counted.
+    has_begun: bool,
+    /// Number of expired rows when memory was last freed.
     expired_for_memory: u64,
-    expired_for_disk: u64,
+    /// The removals when disk space was last freed.
+    freed: Removed,
+    /// Snapshots have kept the free slots at that time.
+    has_kept_slots: bool,
+    estimate: Option<Estimate>,
     /// Unneeded bytes that were left the last time.
     left: u64,
-    /// While readers of the log get their time: when the segment was closed, and the number of expired rows then.
-    closed: Option<(Duration, u64)>,
+    /// While readers of the log get their time: when the segment was closed, and the removals then.
+    closed: Option<(Duration, Removed)>,
     /// The log was emptied. Merges now run even if they free less than half a segment.
     pub(crate) is_merging: bool,
     /// The log refused the removal of expired rows in this round.
@@ -70,44 +115,58 @@ impl Shard {
         }
     }
 
-    /// Frees the space of expired rows, if that is due. Returns whether it did anything. The caller holds the upkeep
+    /// Frees the space of removed rows, if that is due. Returns whether it did anything. The caller holds the upkeep
     /// lock.
-    pub(crate) fn free_expired(&self, upkeep: &mut Upkeep) -> Result<bool> {
+    pub(crate) fn free_removed(&self, upkeep: &mut Upkeep) -> Result<bool> {
         let now = self.env.clock.monotonic();
+        if !std::mem::replace(&mut upkeep.freeing.has_begun, true) {
+            // Watchers and followers get an interval to arrive.
+            upkeep.freeing.since = now;
+            self.count_found();
+        }
         if now < upkeep.freeing.since + INTERVAL {
             return Ok(false);
         }
-        let (position, expired) = self.position_and_expired();
+        let (position, removed) = self.position_and_removed();
         let freeing = &mut upkeep.freeing;
         let seconds = (now - std::mem::replace(&mut freeing.since, now)).as_secs();
         let written = position.saturating_sub(std::mem::replace(&mut freeing.position, position));
-        if expired > freeing.expired_for_memory {
+        let expired = removed.expired - freeing.expired_for_memory;
+        if expired > self.lock().state_ref().casks.len() as u64 / KEYDIRS_PER_ROW {
             self.shrink_keydirs();
-            slotcask_io::give_back((expired - freeing.expired_for_memory) * ENTRY_SIZE);
-            freeing.expired_for_memory = expired;
+            slotcask_io::give_back(expired * ENTRY_SIZE);
+            freeing.expired_for_memory = removed.expired;
         }
-        if expired == freeing.expired_for_disk || upkeep.merge.is_some() || !self.may_empty_log() {
+        let has_slots = freeing.has_kept_slots && !self.lock().state_ref().has_snapshots();
+        if !(removed.is_beyond(freeing.freed) || has_slots)
+            || upkeep.merge.is_some()
+            || !self.may_empty_log()
+        {
             return Ok(false);
         }
-        let (unneeded, rewritten) = self.unneeded_bytes();
+        let estimate = freeing.estimate.filter(|it| self.still_holds(it));
+        let Estimate { unneeded, rewritten, .. } =
+            *freeing.estimate.insert(estimate.unwrap_or_else(|| self.estimate()));
         freeing.left = freeing.left.min(unneeded);
         let least = UNNEEDED_MIN.max(rewritten / WORTH_PART).max(written / seconds * QUIET_PART);
         let is_due = unneeded >= least + 2 * freeing.left;
         if freeing.closed.is_none() && is_due {
-            // An opening has begun a segment of its own, which stays empty until the first write.
+            // Before the first write, the segment has at most the flush that the opening has repeated.
             let mut guard = self.lock();
-            let is_closed = !guard.state_ref().epoch_open || guard.rotate();
-            freeing.closed = is_closed.then_some((now, expired));
+            let is_closed = guard.rotate() || !guard.state_ref().epoch_open;
+            freeing.closed = is_closed.then_some((now, removed));
         }
         let delay = if self.has_log_readers() { READERS_DELAY } else { Duration::ZERO };
         let closed = freeing.closed.take_if(|(since, _)| now >= *since + delay);
-        let Some((_, expired)) = closed.filter(|_| is_due) else { return Ok(false) };
-        (freeing.expired_for_disk, freeing.is_merging) = (expired, true);
+        let Some((_, removed)) = closed.filter(|_| is_due) else { return Ok(false) };
+        (freeing.freed, freeing.is_merging) = (removed, true);
+        freeing.has_kept_slots = self.lock().state_ref().keeps_free_slots();
+        self.shrink_keydirs();
         self.checkpoint_or_wait(upkeep, &mut || self.between())?;
         Ok(true)
     }
 
-    /// Shrinks the slot files and the files of the log, if [`Shard::free_expired`] has emptied the log. Called when no merge is due.
+    /// Shrinks the slot files and the files of the log, if [`Shard::free_removed`] has emptied the log. Called when no merge is due.
     pub(crate) fn end_freeing(&self, upkeep: &mut Upkeep) -> bool {
         if !std::mem::take(&mut upkeep.freeing.is_merging) {
             return false;
@@ -126,19 +185,35 @@ impl Shard {
             tracing::warn!(shard = self.number, %error, "could not release unused space of a slot file");
         }
         self.shrink();
-        let (position, expired) = self.position_and_expired();
-        // Rows that expired while the readers had their time are still in the log, and the next turn frees them.
-        let has_more = self.has_log_readers() && expired > upkeep.freeing.expired_for_disk;
-        upkeep.freeing.left = if has_more { 0 } else { self.unneeded_bytes().0 };
-        upkeep.freeing.position = position;
+        let (position, removed) = self.position_and_removed();
+        // Rows that were removed while the readers had their time are still in the log, and the next turn frees them.
+        let has_more = self.has_log_readers() && removed.is_beyond(upkeep.freeing.freed);
+        upkeep.freeing.left = if has_more { 0 } else { self.estimate().unneeded };
+        (upkeep.freeing.position, upkeep.freeing.estimate) = (position, None);
         true
     }
 
-    /// Returns the position of the log, and the number of rows that have expired.
-    fn position_and_expired(&self) -> (u64, u64) {
+    /// Returns the position of the log, and the removals so far.
+    fn position_and_removed(&self) -> (u64, Removed) {
         let guard = self.lock();
         let state = guard.state_ref();
-        (guard.position(), state.counters.expired + state.expired_found)
+        let expired = state.counters.expired + state.expired_found;
+        (guard.position(), Removed { expired, bytes: state.usage.removed_bytes })
+    }
+
+    /// Counts the removals from before the opening that the replay of the log does not show.
+    fn count_found(&self) {
+        let mut guard = self.lock();
+        let floor = guard.segments().next().map_or(u64::MAX, |(_, first)| first.max(1));
+        let state = guard.state();
+        let was_cleared = state.catalogue.tables.values().any(|it| it.clear_sequence >= floor);
+        // An opening without cask tables does not read the whole log, so it may have missed the last drop.
+        let was_dropped =
+            state.catalogue.ddl.as_ref().is_some_and(|ddl| ddl.action == DdlAction::Drop)
+                && state.casks.is_empty()
+                && state.tables.iter().flatten().all(|table| table.is_small());
+        state.usage.removed_bytes +=
+            state.unneeded_slot_bytes() + u64::from(was_cleared || was_dropped) * REMOVED_MIN;
     }
 
     /// True if watchers or followers may read the log.
@@ -148,7 +223,7 @@ impl Shard {
 
     /// Drops the free slots at the end of each fixed table, when a checkpoint begins. Snapshots and copies need them.
     pub(crate) fn drop_free_slots(&self, state: &mut ShardState) {
-        if !self.is_copied() && !state.past.as_ref().is_some_and(|past| past.has_views()) {
+        if !self.is_copied() && !state.has_snapshots() {
             state.tables.iter_mut().flatten().for_each(|table| table.drop_free_end());
         }
     }
@@ -166,9 +241,15 @@ impl Shard {
         !self.awaits_leader.load(Ordering::Acquire) && !self.is_copied() && !self.log.is_refused()
     }
 
-    /// Estimates the bytes of the log, the data files and the slot files that live rows do not need, and the bytes that a checkpoint
-    /// and merges may write to free them.
-    fn unneeded_bytes(&self) -> (u64, u64) {
+    fn still_holds(&self, estimate: &Estimate) -> bool {
+        let (files_version, guard) = (self.files_version(), self.lock());
+        (files_version, guard.state_ref().has_snapshots())
+            == (estimate.files_version, estimate.has_snapshots)
+            && changed_bytes(&guard) <= estimate.changed_max
+    }
+
+    fn estimate(&self) -> Estimate {
+        let files_version = self.files_version();
         let log = self.log.status();
         let data: u64 = self.log.data_files().iter().map(|file| file.end).sum();
         let kept = log.history_bytes / self.log.config().segment_size;
@@ -177,7 +258,66 @@ impl Shard {
         let state = guard.state_ref();
         let live: u64 = state.usage.all().map(|(_, file)| file.live_bytes).sum();
         let pages: u64 = state.tables.iter().flatten().map(|table| table.dirty_pages()).sum();
-        let slots: u64 = state.tables.iter().flatten().map(|table| table.droppable_bytes()).sum();
-        (size.saturating_sub(live * NEEDED_TENTHS / 10) + slots, live + pages * BLOCK_SIZE as u64)
+        let visits = (state.tables.len() + state.usage.len()) as u64;
+        Estimate {
+            unneeded: size.saturating_sub(live * NEEDED_TENTHS / 10) + state.unneeded_slot_bytes(),
+            rewritten: live + pages * BLOCK_SIZE as u64,
+            files_version,
+            has_snapshots: state.has_snapshots(),
+            changed_max: changed_bytes(&guard) + (visits * CHANGED_PER_VISIT).min(REMOVED_MIN),
+        }
+    }
+}
+
+/// A number that grows with the log, and with the removed rows.
+fn changed_bytes(guard: &ShardGuard<'_>) -> u64 {
+    guard.position() + guard.state_ref().usage.removed_bytes
+}
+
+impl ShardState {
+    /// Counts removed rows of a fixed table by the size of their records.
+    #[inline]
+    pub(crate) fn note_removed_slots(&mut self, table: u32, rows: u64) {
+        let Some(schema) = self.table_ref(table).map(FixedTable::schema) else { return };
+        let size = record_size(0, schema.key_len as usize, schema.value_len as usize);
+        self.usage.removed_bytes += rows * size as u64;
+    }
+
+    /// Counts the rows of a fixed or large table that is about to be cleared or dropped.
+    pub(crate) fn note_emptied(&mut self, table: u32) {
+        let slots = self.table_ref(table).map_or(0, |it| it.len() + it.room().free_slots);
+        self.note_removed_slots(table, slots);
+        if let Some(part) = self.large.parts.get(&table) {
+            let (active, frozen) = part.unspilled_bytes();
+            self.usage.removed_bytes += active + frozen + part.layers().bytes();
+        }
+    }
+
+    fn has_snapshots(&self) -> bool {
+        self.past.as_ref().is_some_and(|past| past.has_views())
+    }
+
+    /// True if only snapshots keep a table from dropping free slots.
+    fn keeps_free_slots(&self) -> bool {
+        self.has_snapshots() && self.tables.iter().flatten().any(|it| it.droppable_bytes() > 0)
+    }
+
+    /// Bytes of the slot files that a checkpoint and [`Shard::end_freeing`] can free.
+    fn unneeded_slot_bytes(&self) -> u64 {
+        let may_drop = !self.has_snapshots();
+        let unneeded = |table: &FixedTable| {
+            let room = table.room();
+            // A table that has only grown uses a quarter of its pages at least.
+            let unused = match room.used_pages < room.allocated_pages / 8 {
+                true => {
+                    u64::from(room.allocated_pages - room.used_pages)
+                        * SlotLayout::of(table.schema()).page_size as u64
+                }
+                false => 0,
+            };
+            (if unused > REMOVED_MIN { unused } else { 0 })
+                + if may_drop { table.droppable_bytes() } else { 0 }
+        };
+        self.tables.iter().flatten().map(|table| unneeded(table)).sum()
     }
 }

@@ -5,6 +5,7 @@
 //! take about 1 % of a core at most, besides the removals themselves.
 
 use crate::shard::Shard;
+use crate::state::ShardState;
 use slotcask_cask::Keydir;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,12 +44,15 @@ impl Shard {
     /// removed keys or is still running. The caller holds the upkeep lock.
     pub(super) fn remove_stale_keys(&self, passes: &mut Passes, more_expire: bool) -> bool {
         let tables: Vec<(u32, Arc<Keydir>)> = {
-            let guard = self.lock();
-            let casks = &guard.state_ref().casks;
-            passes.retain(|table, _| casks.contains_key(table));
-            let has_stale = |keydir: &Keydir| keydir.ordered().is_some_and(|rows| rows.stale() > 0);
-            let stale = casks.iter().filter(|(_, keydir)| has_stale(keydir));
-            stale.map(|(table, keydir)| (*table, keydir.clone())).collect()
+            let mut guard = self.lock();
+            let ShardState { casks, due, .. } = guard.state();
+            let has_stale =
+                |keydir: &Arc<Keydir>| keydir.ordered().is_some_and(|rows| rows.stale() > 0);
+            due.stale.retain(|table| casks.get(table).is_some_and(has_stale));
+            if passes.len() > 2 * casks.len() {
+                passes.retain(|table, _| casks.contains_key(table));
+            }
+            due.stale.iter().map(|table| (*table, casks[table].clone())).collect()
         };
         let mut done = false;
         for (table, keydir) in tables {

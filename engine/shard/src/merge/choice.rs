@@ -1,8 +1,12 @@
 //! Decides which data files to merge, when to merge them, and how far merges are behind.
 
+use crate::error::Result;
 use crate::file_usage::{FileUsage, FileUse};
-use crate::merge::sorting::SORTED_FILE_SIZE_MAX;
-use crate::shard::Shard;
+use crate::merge::Room;
+use crate::merge::sorting::{Quiet, SORTED_FILE_SIZE_MAX};
+use crate::shard::{Shard, Upkeep};
+use slotcask_cask::ENTRIES_PER_TOMBSTONE;
+use slotcask_format::hint::HintEntry;
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use std::collections::BTreeSet;
 
@@ -23,6 +27,30 @@ pub(super) const INPUTS_MAX: usize = 16;
 /// A file is small if it is below 1/`SMALL_FILES` of a segment. Small files are merged once there
 /// are `SMALL_FILES` of them.
 const SMALL_FILES: usize = 8;
+/// A merge that must read hints takes further files of tombstones along, up to this many files and segments in all.
+const ALONG_FILES_MAX: usize = 64;
+const ALONG_SEGMENTS_MAX: u64 = 8;
+/// A choice visits all data files. The next one waits until this many bytes have died for each file.
+const DIED_PER_FILE: u64 = 256;
+
+/// What the rounds of upkeep remember about the data files, so that they need not visit them.
+#[derive(Debug, Default)]
+pub struct Choice {
+    /// The last choice, if it selected no file.
+    in_vain: Option<InVain>,
+    quiet: Quiet,
+    /// A value of [`Shard::files_version`], and the size of the largest data file at that time.
+    pub(super) largest: Option<(u64, u64)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct InVain {
+    files_version: u64,
+    /// Value of [`FileUsage::died_bytes`] beyond which another choice is due.
+    died_max: u64,
+    /// Some files are sorted once the shard is quiet and the disk has room.
+    has_unsorted: bool,
+}
 
 /// The size of data files on disk, split into the bytes that a merge would free (`gain`) and the
 /// bytes that are still needed.
@@ -32,14 +60,14 @@ struct Worth {
     needed: u64,
     /// Needed bytes, excluding tombstones.
     live: u64,
+    /// The part of `gain` that a merge frees only if it checks the tombstones against hints.
+    tombstones: u64,
 }
 
 impl Worth {
-    /// Computes the split for one file. Its tombstones count as needed until half of the data that
-    /// they may refer to has been deleted.
-    fn of(state: &DataFileState, used: &FileUse, deletes_are_needed: bool) -> Self {
+    /// Computes the split for one file. `kept` bytes of its tombstones count as needed.
+    fn of(state: &DataFileState, used: &FileUse, kept: u64) -> Self {
         let size = state.end;
-        let kept = if deletes_are_needed { used.tombstone_bytes } else { 0 };
         let needed = (used.live_bytes + kept).min(used.bytes);
         let gain = match state.origin {
             // This includes the padding of small flushes.
@@ -58,7 +86,8 @@ impl Worth {
             }
         };
         let needed = size - gain;
-        Self { gain, needed, live: used.live_bytes.min(needed) }
+        let tombstones = (used.tombstone_bytes - kept).min(gain);
+        Self { gain, needed, live: used.live_bytes.min(needed), tombstones }
     }
 
     fn size(self) -> u64 {
@@ -77,12 +106,17 @@ impl FileUsage {
     /// Returns the split for all data files together, and for each file that can be merged.
     fn worth(&self, data: &[DataFileState]) -> (Worth, Vec<(DataFileState, Worth)>) {
         let mut all = Worth::default();
-        let total: u64 = data.iter().map(|file| file.end).sum();
-        let without_need = self.without_need(data);
+        let needs = self.needs(data, data.iter().map(|file| file.end).sum());
         let each = data.iter().filter(|file| !self.is_unreadable(file.generation)).map(|file| {
-            let needed = self.gone_since(file.generation) < total / 2
-                && !without_need.contains(&file.generation);
-            let worth = Worth::of(file, &self.of(file.generation), needed);
+            let used = self.of(file.generation);
+            let mut worth =
+                Worth::of(file, &used, needs.part(file.generation, used.tombstone_bytes));
+            // The keys of a range delete take more space in the hint than in its record.
+            let keys = self.removed_keys(file.generation) - used.tombstones;
+            let listed = keys * HintEntry::SIZE as u64;
+            let unneeded = listed - needs.part(file.generation, listed);
+            worth.gain += unneeded;
+            worth.tombstones += unneeded;
             all.gain += worth.gain;
             all.needed += worth.needed;
             all.live += worth.live;
@@ -94,9 +128,49 @@ impl FileUsage {
 }
 
 impl Shard {
-    /// Selects the files for the next merge. Returns an empty set if none is due. With `is_thorough`, a merge is
-    /// due even if it frees less than half a segment.
-    pub(super) fn choose(&self, data: &[DataFileState], is_thorough: bool) -> BTreeSet<u64> {
+    /// A number that changes whenever the list of data files does.
+    pub(crate) fn files_version(&self) -> u64 {
+        let figures = self.figures.lock();
+        figures.checkpoints + figures.merges
+    }
+
+    /// Begins a merge if one is due. Returns whether it did. Visits the data files only if their list has changed, or in
+    /// an `idle` round after records have died.
+    pub(crate) fn begin_merge_if_due(&self, upkeep: &mut Upkeep, idle: bool) -> Result<bool> {
+        let (last, died) = {
+            let guard = self.lock();
+            (guard.last_sequence(), guard.state_ref().usage.died_bytes)
+        };
+        let is_quiet = upkeep.choice.quiet.note(self.env.clock.monotonic(), last);
+        let (files_version, is_thorough) = (self.files_version(), upkeep.freeing.is_merging);
+        let still_holds = |last: InVain| {
+            let may_sort = || last.has_unsorted && is_quiet && self.has_room_to_sort();
+            last.files_version == files_version && !(idle && (died > last.died_max || may_sort()))
+        };
+        if !is_thorough && upkeep.choice.in_vain.is_some_and(still_holds) {
+            return Ok(false);
+        }
+        upkeep.choice.in_vain = None;
+        let data = self.log.data_files();
+        let (mut chosen, must_judge) = self.choose(&data, is_thorough);
+        if chosen.is_empty() {
+            self.log.set_behind(0);
+            chosen = self.choose_unsorted(&data);
+            let has_unsorted = !chosen.is_empty();
+            if !(has_unsorted && is_quiet && self.has_room_to_sort()) {
+                let died_max = died + data.len() as u64 * DIED_PER_FILE;
+                upkeep.choice.in_vain = Some(InVain { files_version, died_max, has_unsorted });
+                return Ok(false);
+            }
+        }
+        self.begin_merge(upkeep, &data, &chosen, (Room::Free, must_judge))?;
+        Ok(true)
+    }
+
+    /// Selects the files for the next merge; none if it is not due. With `is_thorough`, a merge is due even if it frees
+    /// less than half a segment. Also returns whether the merge must check its tombstones, because they are most of its
+    /// gain.
+    fn choose(&self, data: &[DataFileState], is_thorough: bool) -> (BTreeSet<u64>, bool) {
         let segment_size = self.log.config().segment_size;
         let (all, mut files) = self.lock().state_ref().usage.worth(data);
         let mut chosen = BTreeSet::new();
@@ -106,6 +180,7 @@ impl Shard {
             (worth.needed * 1000 / worth.size().max(1), file.sequence_min)
         });
         let mut due = all.gain.saturating_sub(all.left(0));
+        let (mut gain, mut tombstones) = (0, 0);
         if all.gain
             > all.left(if is_thorough { segment_size / THOROUGH_PART } else { segment_size })
         {
@@ -115,7 +190,12 @@ impl Shard {
                 }
                 chosen.insert(file.generation);
                 due = due.saturating_sub(worth.gain);
+                (gain, tombstones) = (gain + worth.gain, tombstones + worth.tombstones);
             }
+        }
+        let must_judge = 2 * tombstones > gain;
+        if must_judge {
+            self.take_along(&files, &mut chosen);
         }
         let small_size = segment_size / SMALL_FILES as u64;
         let small: Vec<u64> = files
@@ -129,7 +209,29 @@ impl Shard {
         if small.len() >= SMALL_FILES {
             chosen.extend(small.into_iter().take(INPUTS_MAX));
         }
-        chosen
+        (chosen, must_judge)
+    }
+
+    /// Adds files that are mostly unneeded tombstones, until these are worth the reading of all hints.
+    fn take_along(&self, files: &[(DataFileState, Worth)], chosen: &mut BTreeSet<u64>) {
+        let mut room = self.log.config().segment_size * ALONG_SEGMENTS_MAX;
+        let mut lacking =
+            files.iter().map(|(file, _)| file.records).sum::<u64>() / ENTRIES_PER_TOMBSTONE;
+        let guard = self.lock();
+        // The chosen files come first.
+        for (file, worth) in files {
+            if !chosen.contains(&file.generation) {
+                if lacking == 0 || chosen.len() >= ALONG_FILES_MAX {
+                    break;
+                }
+                if 2 * worth.tombstones < worth.size() || worth.size() > room {
+                    continue;
+                }
+                chosen.insert(file.generation);
+            }
+            room = room.saturating_sub(worth.size());
+            lacking = lacking.saturating_sub(guard.state_ref().usage.removed_keys(file.generation));
+        }
     }
 
     /// Throttles writers in proportion to the merge backlog, which bounds disk usage. No-op if a

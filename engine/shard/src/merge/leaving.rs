@@ -1,9 +1,9 @@
 //! Segments that leave the log at a checkpoint: they become data files, or their records are copied.
 
 use crate::error::{Error, Result};
-use crate::merge::{DepartingSegments, ShardView, judge};
+use crate::merge::{DepartingSegments, ShardView};
 use crate::shard::{Shard, Upkeep};
-use slotcask_cask::{FileFigures, Input, Merge, Merged, MovesRead, View};
+use slotcask_cask::{Contents, FileFigures, Input, Merge, Merged, MovesRead, Other, View};
 use slotcask_format::manifest::{DataFileState, DataOrigin, ManifestState};
 use slotcask_format::mutants;
 use slotcask_format::record::Record;
@@ -59,7 +59,7 @@ impl Shard {
         // The inputs of a running merge count among the files that may need tombstones. They exist
         // until that merge commits, and the records that it has copied may be dead by then.
         let data = self.log.data_files();
-        let others = data.iter().filter(|file| !is_merged(file)).chain(made).copied().collect();
+        let others = self.others(data.iter().filter(|file| !is_merged(file)).chain(made));
         let (inputs, checksums): (Vec<Input>, Vec<Option<u64>>) = inputs.into_iter().unzip();
         match self.evacuate(&inputs, others, between) {
             Ok(Some(merged)) => {
@@ -115,6 +115,8 @@ impl Shard {
         let ordered = hint.iter().filter(|(table, _)| view.is_ordered(*table));
         let sortable = ordered.map(|(_, entries)| FileFigures::sortable(entries)).sum();
         self.lock().state().usage.set_sortable(input.generation, sortable);
+        let contents = Contents::of(&hint);
+        self.lock().state().usage.set_contents(input.generation, contents);
         if let Err(error) = slotcask_cask::write_hint(&self.env, &ident, &state, &hint) {
             // The next opening rebuilds the hint.
             tracing::warn!(%error, "could not write a hint; the next opening rebuilds it");
@@ -126,12 +128,13 @@ impl Shard {
     fn evacuate(
         &self,
         inputs: &[Input],
-        others: Vec<DataFileState>,
+        others: Vec<Other>,
         between: &mut dyn FnMut(),
     ) -> Result<Option<Merged>> {
         let (ident, inputs) = (self.cask_ident(), inputs.to_vec());
         let mut merge = Merge::new(&self.env, &ident, inputs, others, self.limits())
-            .with_sorted_files(self.sorted_limits());
+            .with_sorted_files(self.sorted_limits())
+            .carrying(!self.log.is_refused());
         let seen = self.see();
         let view = ShardView { shard: self, seen: &seen };
         while merge.step(&view).map_err(|error| Error::of_cask(error, self.id()))? {
@@ -174,7 +177,7 @@ impl Shard {
         guard.state().loaded.retain(|(_, file)| !leaving.data.contains(file));
         let usage = &mut guard.state().usage;
         leaving.gone.iter().for_each(|generation| usage.forget(*generation));
-        judge(usage, &leaving.merged);
+        usage.judge(&leaving.merged.outputs, leaving.merged.is_carried);
     }
 
     /// Cleans up after a failed checkpoint: deletes the files written for segments that now stay in

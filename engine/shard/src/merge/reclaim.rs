@@ -76,6 +76,15 @@ impl Shard {
 
     /// Bytes that must be reserved, so that any data file can be merged.
     fn reserve_wanted(&self) -> u64 {
+        self.reserve_wanted_beside(self.largest_file())
+    }
+
+    fn largest_file(&self) -> u64 {
+        self.log.data_files().iter().map(|file| file.end).max().unwrap_or(0)
+    }
+
+    /// Like [`Shard::reserve_wanted`], if the largest data file in the manifest has this size.
+    fn reserve_wanted_beside(&self, largest: u64) -> u64 {
         let loaded = {
             let guard = self.lock();
             if guard.state_ref().casks.is_empty() {
@@ -83,7 +92,6 @@ impl Shard {
             }
             guard.state_ref().loaded.iter().map(|(_, file)| file.end).max().unwrap_or(0)
         };
-        let largest = self.log.data_files().iter().map(|file| file.end).max().unwrap_or(0);
         largest.max(loaded).max(self.log.step())
     }
 
@@ -100,15 +108,19 @@ impl Shard {
     }
 
     /// Grows the reserve for merges on a full disk as far as free space allows. The reserve
-    /// includes space for the first segment that deletes need. The caller holds the upkeep lock.
-    pub(crate) fn keep_reserve(&self) {
-        self.keep_reserve_within(4);
+    /// includes space for the first segment that deletes need.
+    pub(crate) fn keep_reserve(&self, upkeep: &mut Upkeep) {
+        let version = self.files_version();
+        let known = upkeep.choice.largest.filter(|(at, _)| *at == version);
+        let largest = known.map_or_else(|| self.largest_file(), |(_, size)| size);
+        upkeep.choice.largest = Some((version, largest));
+        self.keep_reserve_within(largest, 4);
     }
 
     /// Like [`Shard::keep_reserve`], and trims the reserve if it exceeds the required size by more
     /// than 1/`part`.
-    fn keep_reserve_within(&self, part: u64) {
-        let wanted = match self.reserve_wanted() {
+    fn keep_reserve_within(&self, largest: u64, part: u64) {
+        let wanted = match self.reserve_wanted_beside(largest) {
             0 => 0,
             bytes => bytes + self.reserve_ahead(),
         };
@@ -137,7 +149,7 @@ impl Shard {
         if let Err(error) = self.log.shrink() {
             tracing::warn!(shard = self.number, %error, "could not release unused space of the log");
         }
-        self.keep_reserve_within(SHRUNK_PART);
+        self.keep_reserve_within(self.largest_file(), SHRUNK_PART);
     }
 
     /// Additional reserved bytes for deletes, which need a log segment before they free any space. That segment, a new
@@ -255,8 +267,8 @@ impl Shard {
         }
         let part = if urgent { GAIN_PART_URGENT } else { GAIN_PART };
         let gain_min = self.log.step() / part + OVERHEAD / 2;
-        let manifest = self.log.manifest_state();
-        let mut candidates = self.candidates(&manifest.data);
+        let data = self.log.data_files();
+        let mut candidates = self.candidates(&data);
         candidates.sort_by_key(|file| std::cmp::Reverse(file.gain));
         // Ordinary puts must not use the space reserved for deletes.
         let wanted = self.reserve_wanted() + if urgent { 0 } else { self.reserve_ahead() };
@@ -288,8 +300,8 @@ impl Shard {
             }
             // A failed attempt may have released the reserve.
             let to = if self.reserve_bytes() > 0 { Room::Reserve } else { Room::None };
-            let files = super::files_of(&manifest, &chosen);
-            match self.merge_files(upkeep, &manifest, &chosen, to) {
+            let files = super::files_of(&data, &chosen);
+            match self.merge_files(upkeep, &data, &chosen, to) {
                 // The other files may free enough space without the unreadable file.
                 Err(error) if self.leave_out(&files, &error) => {
                     upkeep.reclaimed_position = None;

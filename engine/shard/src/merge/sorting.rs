@@ -29,7 +29,16 @@ const SEGMENTS_FREE: u64 = 32;
 
 /// The last sequence of the log, and the time since which it is the last.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Quiet(Option<(u64, Duration)>);
+pub(super) struct Quiet(Option<(u64, Duration)>);
+
+impl Quiet {
+    /// Notes the last sequence at `now`. Returns whether the shard has been quiet for long enough to sort.
+    pub(super) fn note(&mut self, now: Duration, last: u64) -> bool {
+        let since = self.0.filter(|(before, _)| *before == last).map_or(now, |(_, since)| since);
+        self.0 = Some((last, since));
+        now >= since + QUIET_MIN
+    }
+}
 
 impl Shard {
     /// Bytes of the shortest run that begins a sorted file. No run is that long in a shard that does not sort.
@@ -49,43 +58,33 @@ impl Shard {
         SortedLimits { file_size: size.min(SORTED_FILE_SIZE_MAX), run_min: self.run_min() }
     }
 
-    /// The former segments that mostly hold rows of ordered tables. Empty while disk space is short.
+    /// The former segments that mostly hold rows of ordered tables.
     fn unsorted(&self, data: &[DataFileState]) -> Vec<DataFileState> {
-        let unsorted: Vec<DataFileState> = {
-            let (guard, size_min) = (self.lock(), self.run_min() as u64);
-            let usage = &guard.state_ref().usage;
-            data.iter().filter(|file| usage.is_unsorted(file, size_min)).copied().collect()
-        };
-        if unsorted.is_empty() || self.has_room_to_sort() { unsorted } else { Vec::new() }
+        let (guard, size_min) = (self.lock(), self.run_min() as u64);
+        let usage = &guard.state_ref().usage;
+        data.iter().filter(|file| usage.is_unsorted(file, size_min)).copied().collect()
     }
 
     /// The unsorted files, and the loaded files that are much larger than those of a merge. The reserve for merges must
-    /// be as large as the largest file, which counts in a small store.
+    /// be as large as the largest file, which counts in a small store. Empty while disk space is short.
     pub(super) fn misshapen(&self, data: &[DataFileState]) -> Vec<DataFileState> {
         let size_max = 2 * self.sorted_limits().file_size + ROW_BLOCK_LEN_MAX as u64;
         let large = data.iter().filter(|it| it.origin == DataOrigin::Sorted && it.end > size_max);
         let mut files = self.unsorted(data);
-        files.extend(large.filter(|_| self.has_room_to_sort()));
-        files
+        files.extend(large);
+        if files.is_empty() || self.has_room_to_sort() { files } else { Vec::new() }
     }
 
-    fn has_room_to_sort(&self) -> bool {
+    pub(super) fn has_room_to_sort(&self) -> bool {
         let free = self.env.disk.free_bytes(&self.log.ident().dir);
         let needed = self.log.config().segment_size * SEGMENTS_FREE;
         !self.log.is_refused() && free.is_none_or(|free| free >= needed)
     }
 
-    /// Selects the files to sort next. Returns an empty set if no sorting is due.
-    pub(super) fn choose_unsorted(
-        &self,
-        data: &[DataFileState],
-        quiet: &mut Quiet,
-    ) -> BTreeSet<u64> {
-        let (now, last) = (self.env.clock.monotonic(), self.lock().last_sequence());
-        let since = quiet.0.filter(|(before, _)| *before == last).map_or(now, |(_, since)| since);
-        quiet.0 = Some((last, since));
+    /// Selects the files to sort once the shard is quiet and the disk has room.
+    pub(super) fn choose_unsorted(&self, data: &[DataFileState]) -> BTreeSet<u64> {
         let size: u64 = data.iter().map(|file| file.end).sum();
-        if now < since + QUIET_MIN || size <= self.shelf.cache.limit() {
+        if size <= self.shelf.cache.limit() {
             return BTreeSet::new();
         }
         self.unsorted(data).iter().take(INPUTS_MAX).map(|file| file.generation).collect()

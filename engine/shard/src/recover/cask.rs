@@ -123,6 +123,9 @@ impl CaskRedo {
             );
             redo.usage.set_sortable(generation, found.sortable_bytes);
         }
+        for (generation, contents) in loaded.contents {
+            redo.usage.set_contents(generation, contents);
+        }
         Ok(redo)
     }
 
@@ -179,6 +182,8 @@ impl CaskRedo {
             let has_more = reader.next(put).map_err(of_cask)?;
             size = if has_more { size.max(1) } else { 0 };
         }
+        let rows = std::iter::once((record.table, state.records as usize));
+        self.usage.set_contents(state.generation, slotcask_cask::Contents::of_counts(rows));
         self.loaded.push((record.sequence, state));
         self.files.push((state, file));
         Ok(())

@@ -48,7 +48,7 @@ pub struct Redo<'a> {
     loadings: BTreeMap<u32, Loading>,
     catalogue: Catalogue,
     pub(super) void_records: u64,
-    /// Number of expiry records in the log.
+    /// Number of records in the log that expire rows or drop a table.
     expired: u64,
 }
 
@@ -258,7 +258,7 @@ impl LogVisitor for Redo<'_> {
     }
 
     fn record_at(&mut self, record: &Record<'_>, generation: u64, offset: u64) -> Result<()> {
-        self.expired += u64::from(is_expiry(record));
+        self.expired += u64::from(is_expiry(record) || record.kind == RecordKind::DropTable);
         let is_load = record.kind == RecordKind::Load;
         if is_load {
             self.cask.last_load = record.sequence;

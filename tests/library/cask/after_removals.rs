@@ -1,0 +1,133 @@
+//! An idle store frees the disk space of deleted and cleared rows, and of dropped tables, also after a reopening.
+
+use crate::common::{ROOT, crash, tiny};
+use slotcask::{CaskOptions, Durability, Store, TableOptions};
+use slotcask_io::sim::{SimClock, env_of};
+use slotcask_io::{Env, SimDisk, SimOptions};
+use std::sync::Arc;
+use std::time::Duration;
+
+const ROWS: u32 = 800;
+const VALUE: [u8; 4000] = [1; 4000];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Removal {
+    Deletes,
+    Range,
+    Clear,
+    Drop,
+}
+
+struct World {
+    disk: SimDisk,
+    clock: Arc<SimClock>,
+}
+
+impl World {
+    fn new() -> Self {
+        Self { disk: SimDisk::new(SimOptions::default()), clock: Arc::new(SimClock::new()) }
+    }
+
+    fn open(&self) -> Store {
+        let env = Env { clock: self.clock.clone(), ..env_of(1, &self.disk) };
+        let options = tiny(1).segment_size(4 << 20).log_size(32 << 20).value_cache(0);
+        options.durability(Durability::Buffered).open_in(env, ROOT).unwrap()
+    }
+
+    /// Lets five seconds pass, and returns the size of all files.
+    fn wait(&self, store: &Store) -> u64 {
+        for _ in 0..5 {
+            self.clock.advance(Duration::from_secs(1));
+            while store.poll().unwrap() {}
+        }
+        self.disk.files().into_iter().map(|(_, size)| size).sum()
+    }
+}
+
+/// Fills the table `t`, and removes its rows. The rows have `left` the log before, or are still in it.
+macro_rules! fill_and_remove {
+    ($store:expr, $table:expr, $left:expr, $removal:expr) => {{
+        let table = $table.unwrap();
+        (0..ROWS).for_each(|key| table.put(key.to_be_bytes(), VALUE).unwrap());
+        if $left {
+            $store.rotate().unwrap();
+            $store.checkpoint().unwrap();
+        }
+        match $removal {
+            Removal::Deletes => {
+                (0..ROWS).for_each(|key| _ = table.delete(key.to_be_bytes()).unwrap())
+            }
+            Removal::Range => _ = table.delete_range([0; 4]..[1; 4]).unwrap(),
+            Removal::Clear => $store.clear_table("t").unwrap(),
+            Removal::Drop => $store.drop_table("t").unwrap(),
+        }
+        $store.sync().unwrap();
+    }};
+}
+
+fn space_returns(is_fixed: bool) {
+    let mut failed = Vec::new();
+    for removal in [Removal::Deletes, Removal::Range, Removal::Clear, Removal::Drop] {
+        let ordered = matches!(removal, Removal::Range | Removal::Drop);
+        for (end, left) in
+            ["stay", "close", "crash"].into_iter().flat_map(|end| [(end, false), (end, true)])
+        {
+            let mut world = World::new();
+            let mut store = world.open();
+            if is_fixed {
+                let options = TableOptions::fixed(4, VALUE.len()).ordered(ordered);
+                fill_and_remove!(store, store.create_table("t", &options), left, removal);
+            } else {
+                let options = CaskOptions::new().ordered(ordered);
+                fill_and_remove!(store, store.create_cask("t", &options), left, removal);
+            }
+            if end == "close" {
+                store.close().unwrap();
+            }
+            if end != "stay" {
+                world.disk = crash(&world.disk);
+                store = world.open();
+            }
+            let size = world.wait(&store);
+            if size > 2 << 20 {
+                failed.push((removal, end, left, size));
+            }
+            world.disk = crash(&world.disk);
+            assert!(world.open().tables().unwrap().iter().all(|table| table.len == 0));
+        }
+    }
+    assert_eq!(failed, []);
+}
+
+#[test]
+fn space_returns_from_cask_tables() {
+    space_returns(false);
+}
+
+#[test]
+fn space_returns_from_fixed_tables() {
+    space_returns(true);
+}
+
+#[test]
+fn slots_return_after_the_last_snapshot() {
+    let world = World::new();
+    let store = world.open();
+    let options = TableOptions::fixed(4, VALUE.len());
+    fill_and_remove!(store, store.create_table("t", &options), true, Removal::Deletes);
+    let snapshot = store.snapshot().unwrap();
+    assert!(world.wait(&store) > 3 << 20);
+    drop(snapshot);
+    assert!(world.wait(&store) < 2 << 20, "{:?}", world.disk.files());
+}
+
+#[test]
+fn overwrites_and_few_deletes_leave_the_log_to_its_readers() {
+    let world = World::new();
+    let store = world.open();
+    let table = store.cask("t").unwrap();
+    (0..ROWS).for_each(|key| table.put((key % 20).to_be_bytes(), VALUE).unwrap());
+    table.delete([0; 4]).unwrap();
+    world.wait(&store);
+    assert_eq!(store.stats().unwrap().shards[0].checkpoints, 0);
+}
