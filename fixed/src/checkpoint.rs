@@ -18,7 +18,7 @@ use slotcask_format::manifest::TableCheckpoint;
 use slotcask_format::mutants;
 use slotcask_format::slot::{seal_slot, slot_seed};
 use slotcask_format::{BLOCK_SIZE, Seed};
-use slotcask_io::{AlignedBuf, Write};
+use slotcask_io::{AlignedBuf, File, Write};
 use std::sync::Arc;
 
 /// Maximum length of a single write in bytes.
@@ -40,8 +40,9 @@ const BRIDGE_MAX: u32 = 4;
 pub struct Checkpoint {
     parts: Parts,
     place: Arc<Place>,
-    files: Arc<Files>,
-    area: Option<Arc<Area>>,
+    is_protected: bool,
+    /// Open from the first batch to the end.
+    open: Option<Arc<(Files, Option<Area>)>>,
     slot_seed: Seed,
     map_seed: Seed,
     number: u64,
@@ -77,8 +78,8 @@ pub struct Parts {
     map: Option<PageMap>,
     buf: Option<AlignedBuf>,
     life: u64,
-    /// Some pages are written but not synced.
-    unsynced: bool,
+    /// The slot file, while pages are written but not synced.
+    unsynced: Option<Arc<dyn File>>,
 }
 
 /// A checkpoint whose pages and page map are durable. Commit it with a manifest record, then pass
@@ -120,7 +121,7 @@ impl FixedTable {
     /// reading.
     pub fn checkpoint_begin(&mut self, number: u64) -> Checkpoint {
         let map = self.map.take().expect("one checkpoint of a table at a time");
-        let files = self.files.as_ref().expect("a table opened for reading has no checkpoints");
+        assert!(self.has_files, "a table opened for reading has no checkpoints");
         let dirty = std::mem::replace(&mut self.dirty, std::mem::take(&mut self.spare));
         let page_size = self.place.layout.page_size;
         let pages_max = (self.options.batch_bytes / page_size).max(1);
@@ -134,8 +135,8 @@ impl FixedTable {
         let pages = self.used_pages();
         Checkpoint {
             place: Arc::clone(&self.place),
-            files: Arc::clone(files),
-            area: self.area.clone(),
+            is_protected: self.options.torn_page_protection,
+            open: None,
             slot_seed: slot_seed(ident.store, ident.shard, self.place.table),
             map_seed: seed_of(&self.place),
             number,
@@ -160,7 +161,7 @@ impl FixedTable {
                 map: Some(map),
                 buf: Some(buf),
                 life: self.life,
-                unsynced: self.unsynced,
+                unsynced: self.unsynced.take(),
             },
         }
     }
@@ -177,7 +178,6 @@ impl FixedTable {
         self.committed_life = parts.life;
         self.checkpoints += 1;
         self.is_shortened = false;
-        self.unsynced = false;
         self.take_back(map, parts.dirty, parts.buf);
     }
 
@@ -327,23 +327,35 @@ impl Checkpoint {
         self.highest.max(self.clear_sequence)
     }
 
-    /// Allocates the disk space that [`Checkpoint::write_batch`] and the map need. Call it without the lock.
+    /// The table's files and the double-write area.
+    fn open(&mut self) -> Result<Arc<(Files, Option<Area>)>> {
+        if let Some(open) = &self.open {
+            return Ok(Arc::clone(open));
+        }
+        let files = Files::reopen(&self.place, self.parts.unsynced.clone())?;
+        let area = self.is_protected.then(|| Area::open(&self.place)).transpose()?;
+        Ok(Arc::clone(self.open.insert(Arc::new((files, area)))))
+    }
+
+    /// Acquires the descriptors and the disk space that [`Checkpoint::write_batch`] and the map need. Call it without
+    /// the lock.
     ///
     /// # Errors
-    /// [`crate::FixedError::Io`] when there is no space. Nothing was written. Pass the checkpoint to
+    /// [`crate::FixedError::Io`] when they are lacking. Nothing was written. Pass the checkpoint to
     /// [`FixedTable::checkpoint_failed`]; a later checkpoint can retry.
     ///
     /// # Panics
     /// Panics if the batch is not sealed.
-    pub fn claim_batch(&self) -> Result<()> {
+    pub fn claim_batch(&mut self) -> Result<()> {
         assert!(self.sealed || self.batch.is_empty(), "a batch is sealed before it is written");
+        let (files, _) = &*self.open()?;
         if self.batches == 0 {
-            self.files.map.claim(0, self.files.map.size()?)?;
+            files.map.claim(0, files.map.size()?)?;
         }
         let bytes = self.batch.len() * self.place.layout.page_size;
         let images = &self.parts.buf.as_ref().expect("the buffer is here until the end")[..bytes];
         for write in coalesce(&self.place, &self.batch, images) {
-            self.files.slots.claim(write.offset, write.data.len() as u64)?;
+            files.slots.claim(write.offset, write.data.len() as u64)?;
         }
         Ok(())
     }
@@ -361,14 +373,15 @@ impl Checkpoint {
             return Ok(0);
         }
         assert!(self.sealed, "a batch is sealed before it is written");
+        let (files, area) = &*self.open()?;
         let page_size = self.place.layout.page_size;
         let bytes = self.batch.len() * page_size;
         let images = &self.parts.buf.as_ref().expect("the buffer is here until the end")[..bytes];
-        if let Some(area) = self.area.as_ref().filter(|_| !mutants::active("skip_double_write")) {
+        if let Some(area) = area.as_ref().filter(|_| !mutants::active("skip_double_write")) {
             // Sync the previous batch in the slot file before overwriting its copy in the double-write area.
-            if self.parts.unsynced {
-                self.files.slots.sync()?;
-                self.parts.unsynced = false;
+            if self.parts.unsynced.is_some() {
+                files.slots.sync()?;
+                self.parts.unsynced = None;
             }
             area.write(
                 self.place.table,
@@ -378,8 +391,8 @@ impl Checkpoint {
                 images,
             )?;
         }
-        self.files.slots.write_many(&coalesce(&self.place, &self.batch, images))?;
-        self.parts.unsynced = true;
+        files.slots.write_many(&coalesce(&self.place, &self.batch, images))?;
+        self.parts.unsynced = Some(Arc::clone(&files.slots));
         self.batches += 1;
         self.done += self.batch.len() as u64;
         self.bytes_written += bytes as u64;
@@ -400,16 +413,17 @@ impl Checkpoint {
     /// Panics if some pages have not been copied or written.
     pub fn finish(&mut self) -> Result<Finished> {
         assert!(self.next.is_none() && self.batch.is_empty(), "pages are left to write");
-        if self.parts.unsynced && !mutants::active("checkpoint_without_page_sync") {
-            self.files.slots.sync()?;
-            self.parts.unsynced = false;
+        let (files, _) = &*self.open()?;
+        if self.parts.unsynced.is_some() && !mutants::active("checkpoint_without_page_sync") {
+            files.slots.sync()?;
         }
+        (self.parts.unsynced, self.open) = (None, None);
         // If the table was cleared since the checkpoint began, redo replays the clear, and no older page is needed.
         let pages = if self.cleared { 0 } else { self.pages };
         let map = self.parts.map.as_mut().expect("a checkpoint finishes once");
-        let written = map.write(&self.place, &*self.files.map, self.number, pages)?;
+        let written = map.write(&self.place, &*files.map, self.number, pages)?;
         if written > 0 {
-            self.files.map.sync()?;
+            files.map.sync()?;
         }
         let checkpoint = TableCheckpoint { pages, map_root: map.root(&self.place, pages) };
         Ok(Finished {

@@ -25,7 +25,7 @@ use crate::error::{Corruption, FixedError, Result};
 use crate::files::Place;
 use crate::options::{FixedOptions, ShardIdent};
 use slotcask_format::double_write::{
-    DoubleWrite, decode, double_write_seed, encode_index, index_size,
+    DoubleWrite, DoubleWriteHeader, decode, double_write_seed, encode_index, index_size,
 };
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::manifest::TableState;
@@ -35,6 +35,7 @@ use slotcask_format::{BLOCK_SIZE, Reason, Seed};
 use slotcask_io::{AlignedBuf, Env, File, IoErrorKind, OpenMode, Write};
 use std::path::Path;
 use std::sync::Arc;
+use zerocopy::FromBytes;
 
 /// Maximum area size to read in bytes; far larger than any batch.
 const AREA_LEN_MAX: u64 = 1 << 30;
@@ -47,18 +48,13 @@ pub(crate) struct Area {
 }
 
 impl Area {
-    /// Creates or opens the area if the options request protection. Allocates space for one batch, so that a checkpoint
-    /// cannot run out of space for the area.
-    pub(crate) fn prepare(
-        env: &Env,
-        dir: &Path,
-        ident: ShardIdent,
-        layout: &SlotLayout,
-        options: &FixedOptions,
-    ) -> Result<Option<Arc<Self>>> {
+    /// Creates the area if the options request protection. Allocates space for one batch, so that a checkpoint cannot
+    /// run out of space for the area.
+    pub(crate) fn prepare(place: &Place, options: &FixedOptions) -> Result<()> {
         if !options.torn_page_protection {
-            return Ok(None);
+            return Ok(());
         }
+        let (env, dir, layout) = (&place.env, place.dir(), &place.layout);
         let path = dir.join(ShardFile::DoubleWrite.name());
         let (file, made) = match env.disk.open(&path, OpenMode::ReadWrite) {
             Ok(file) => (file, false),
@@ -73,8 +69,14 @@ impl Area {
             file.sync()?;
             env.disk.sync_dir(dir)?;
         }
-        let seed = double_write_seed(ident.store, ident.shard);
-        Ok(Some(Arc::new(Self { file, seed })))
+        Ok(())
+    }
+
+    /// Opens the area that [`Area::prepare`] has made.
+    pub(crate) fn open(place: &Place) -> Result<Self> {
+        let path = place.dir().join(ShardFile::DoubleWrite.name());
+        let file = place.env.disk.open(&path, OpenMode::ReadWrite)?;
+        Ok(Self { file, seed: double_write_seed(place.ident.store, place.ident.shard) })
     }
 
     /// Writes and syncs a batch. The pages of the previous batch must be durable in place.
@@ -119,14 +121,14 @@ pub fn restore_double_write(
     tables: &[TableState],
 ) -> Result<Restored> {
     let mut restored = Restored::default();
-    let Some((area, bytes)) = read_area(env, dir, OpenMode::ReadWrite)? else {
+    let Some((area, bytes)) = read_area(env, dir, OpenMode::ReadWrite, None)? else {
         return Ok(restored);
     };
     if let Some(batch) = decode_area(dir, ident, &bytes)? {
         restored.pages_found = batch.pages.len() as u32;
         if let Some(state) = tables.iter().find(|state| state.table == batch.table) {
-            let place = Place::new(dir, ident, state.table, SlotLayout::of(&state.schema));
-            restored.pages_restored = restore(env, &place, &batch)?;
+            let place = Place::new(env, dir, ident, state.table, SlotLayout::of(&state.schema));
+            restored.pages_restored = restore(&place, &batch)?;
         }
     }
     if bytes[..bytes.len().min(BLOCK_SIZE)].iter().any(|byte| *byte != 0) {
@@ -136,8 +138,8 @@ pub fn restore_double_write(
     Ok(restored)
 }
 
-fn restore(env: &Env, place: &Place, batch: &DoubleWrite<'_>) -> Result<u32> {
-    let file = match env.disk.open(&place.slots_path, OpenMode::ReadWrite) {
+fn restore(place: &Place, batch: &DoubleWrite<'_>) -> Result<u32> {
+    let file = match place.env.disk.open(&place.slots_path, OpenMode::ReadWrite) {
         Ok(file) => file,
         // Loading reports the missing file.
         Err(error) if error.kind == IoErrorKind::NotFound => return Ok(0),
@@ -197,8 +199,9 @@ pub(crate) struct Overlay {
 
 impl Overlay {
     /// Reads the pages of one table from the area.
-    pub(crate) fn read(env: &Env, dir: &Path, place: &Place) -> Result<Self> {
-        let Some((_, bytes)) = read_area(env, dir, OpenMode::Read)? else {
+    pub(crate) fn read(place: &Place) -> Result<Self> {
+        let (env, dir) = (&place.env, place.dir());
+        let Some((_, bytes)) = read_area(env, dir, OpenMode::Read, Some(place.table))? else {
             return Ok(Self::default());
         };
         let mut pages = Vec::new();
@@ -237,7 +240,13 @@ impl Overlay {
     }
 }
 
-fn read_area(env: &Env, dir: &Path, mode: OpenMode) -> Result<Option<(Arc<dyn File>, AlignedBuf)>> {
+/// Reads the area; `None` if it is missing, or if its batch belongs to another table than `table`.
+fn read_area(
+    env: &Env,
+    dir: &Path,
+    mode: OpenMode,
+    table: Option<u32>,
+) -> Result<Option<(Arc<dyn File>, AlignedBuf)>> {
     let path = dir.join(ShardFile::DoubleWrite.name());
     let file = match env.disk.open(&path, mode) {
         Ok(file) => file,
@@ -250,6 +259,11 @@ fn read_area(env: &Env, dir: &Path, mode: OpenMode) -> Result<Option<(Arc<dyn Fi
     }
     let mut bytes = AlignedBuf::zeroed(BLOCK_SIZE);
     file.read_at(0, &mut bytes)?;
+    if let (Some(table), Ok((header, _))) = (table, DoubleWriteHeader::read_from_prefix(&bytes))
+        && header.table.get() != table
+    {
+        return Ok(None);
+    }
     // Usually the area was erased, and its first block is enough to know that.
     if bytes.iter().any(|byte| *byte != 0) && blocks > 1 {
         bytes = AlignedBuf::zeroed(blocks as usize * BLOCK_SIZE);

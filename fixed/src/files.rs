@@ -1,4 +1,7 @@
 //! The two files of a table on a shard, the slot file and the page map: names, headers and sizes.
+//!
+//! A table keeps no file open, so a store can have more tables than descriptors. Each job opens the
+//! files, and syncs its writes through the same descriptor: a later one might not report their loss.
 
 use crate::error::{Corruption, FixedError, Result};
 use crate::options::ShardIdent;
@@ -17,6 +20,7 @@ use zerocopy::IntoBytes;
 /// The identity and file paths of a table on a shard. Also builds its corruption errors.
 #[derive(Debug)]
 pub(crate) struct Place {
+    pub(crate) env: Env,
     pub(crate) ident: ShardIdent,
     pub(crate) table: u32,
     pub(crate) layout: SlotLayout,
@@ -25,10 +29,25 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    pub(crate) fn new(dir: &Path, ident: ShardIdent, table: u32, layout: SlotLayout) -> Self {
+    pub(crate) fn new(
+        env: &Env,
+        dir: &Path,
+        ident: ShardIdent,
+        table: u32,
+        layout: SlotLayout,
+    ) -> Self {
         let slots_path = dir.join(ShardFile::Slots(table).name());
         let map_path = dir.join(ShardFile::Map(table).name());
-        Self { ident, table, layout, slots_path, map_path }
+        Self { env: env.clone(), ident, table, layout, slots_path, map_path }
+    }
+
+    /// Directory of the shard.
+    pub(crate) fn dir(&self) -> &Path {
+        self.slots_path.parent().unwrap_or(Path::new(""))
+    }
+
+    pub(crate) fn open_slots(&self, mode: OpenMode) -> Result<Arc<dyn File>> {
+        Ok(self.env.disk.open(&self.slots_path, mode)?)
     }
 
     /// Offset of a page in the slot file.
@@ -89,7 +108,8 @@ pub(crate) struct Files {
 impl Files {
     /// Creates both files with their headers, and syncs them. Existing files are deleted first:
     /// they are left from a crash before the table's creation was committed.
-    pub(crate) fn create(env: &Env, place: &Place) -> Result<Self> {
+    pub(crate) fn create(place: &Place) -> Result<Self> {
+        let env = &place.env;
         let make = |path: &Path, magic: u32| -> Result<Arc<dyn File>> {
             remove_if_there(&*env.disk, path)?;
             let file = env.disk.open(path, OpenMode::Create)?;
@@ -109,11 +129,11 @@ impl Files {
     }
 
     /// Opens both files and checks that they belong to this table. Also returns the number of damaged header copies.
-    pub(crate) fn open(env: &Env, place: &Place, writable: bool) -> Result<(Self, u32)> {
+    pub(crate) fn open(place: &Place, writable: bool) -> Result<(Self, u32)> {
         let mode = if writable { OpenMode::ReadWrite } else { OpenMode::Read };
         let mut damaged = 0;
         let mut open = |path: &Path, magic: u32| -> Result<Arc<dyn File>> {
-            let file = match env.disk.open(path, mode) {
+            let file = match place.env.disk.open(path, mode) {
                 Ok(file) => file,
                 Err(error) if error.kind == IoErrorKind::NotFound => {
                     let reason = "the file is missing".to_owned();
@@ -129,6 +149,14 @@ impl Files {
             map: open(&place.map_path, MAP_FILE_MAGIC)?,
         };
         Ok((files, damaged))
+    }
+
+    /// Opens the files of a loaded table for writing. `slots` is the slot file, if it is open.
+    pub(crate) fn reopen(place: &Place, slots: Option<Arc<dyn File>>) -> Result<Self> {
+        Ok(Self {
+            slots: slots.map_or_else(|| place.open_slots(OpenMode::ReadWrite), Ok)?,
+            map: place.env.disk.open(&place.map_path, OpenMode::ReadWrite)?,
+        })
     }
 
     /// Allocates space for `pages` pages in both files and syncs their sizes, so that no used page

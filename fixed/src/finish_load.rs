@@ -32,10 +32,10 @@ impl Loading {
         valid: &dyn Fn(u32, u64) -> bool,
         hash: impl Fn(&[u8]) -> u64 + Sync,
     ) -> Result<(FixedTable, LoadReport)> {
-        let (env, writable) = (self.env.clone(), self.writable);
+        let writable = self.writable;
         let (mut table, report) = self.finish_reading(log_end, valid, hash)?;
         if writable {
-            table.begin_writing(&env)?;
+            table.begin_writing()?;
         }
         Ok((table, report))
     }
@@ -197,10 +197,6 @@ impl Loading {
         let layout = self.place.layout;
         let high_water = self.seen.high_water;
         let used_pages = high_water.div_ceil(layout.slots_per_page as u32);
-        let mut allocated_pages = 0;
-        if let Some(files) = &self.files {
-            allocated_pages = files.pages_allocated(&self.place)?;
-        }
         // These pages have never been written: redo extended the table, or the table was cleared.
         for page in self.written_pages..used_pages {
             self.dirty.insert(page);
@@ -218,11 +214,10 @@ impl Loading {
             dirty.insert(page);
         }
         self.budget.take_used(high_water);
-        let Self { place, files, schema, options, budget, writer, map, writable, .. } = self;
+        let Self { place, schema, options, budget, writer, map, writable, .. } = self;
         let table = FixedTable {
-            files: files.filter(|_| writable).map(Arc::new),
+            has_files: writable && self.allocated_pages.is_some(),
             small: None,
-            area: None,
             schema,
             options,
             budget,
@@ -230,7 +225,7 @@ impl Loading {
             free,
             high_water,
             granted: high_water,
-            allocated_pages,
+            allocated_pages: self.allocated_pages.unwrap_or(0),
             dirty,
             spare: PageSet::default(),
             map: Some(map),
@@ -239,7 +234,7 @@ impl Loading {
             committed_life: 0,
             clear_sequence: self.clear_sequence,
             checkpoints: 0,
-            unsynced: false,
+            unsynced: None,
             is_shortened: false,
             order,
             place: Arc::new(place),

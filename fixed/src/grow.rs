@@ -1,29 +1,21 @@
 //! Grows the files of a table without holding the shard lock.
 
+use crate::double_write::Area;
 use crate::error::Result;
 use crate::files::{Files, Place};
 use crate::options::FixedOptions;
-use crate::small::{Made, Small};
 use slotcask_index::SlotReader;
-use slotcask_io::Env;
 use std::fmt;
 use std::sync::Arc;
 
 /// Minimum size of the first growth step in bytes.
 pub(crate) const FIRST_BYTES: u64 = 64 << 10;
 
-/// The files that a plan grows.
-pub(crate) enum Source {
-    /// The table's existing files.
-    Files(Arc<Files>),
-    /// The table is small and has no files yet, so the plan creates them.
-    None(Env, FixedOptions),
-}
-
 /// The planned size of a table's files. Created under the shard lock, executed without it.
 pub struct GrowPlan {
     pub(crate) place: Arc<Place>,
-    pub(crate) source: Source,
+    /// The options of a small table, whose files the plan creates.
+    pub(crate) creates: Option<FixedOptions>,
     pub(crate) reader: Arc<SlotReader>,
     pub(crate) pages: u32,
 }
@@ -33,8 +25,8 @@ pub struct GrowPlan {
 #[must_use = "the table does not use the room before it is told"]
 pub struct Grown {
     pub(crate) pages: u32,
-    /// The files, if they were created.
-    pub(crate) made: Option<Made>,
+    /// The files were created.
+    pub(crate) is_new: bool,
 }
 
 impl fmt::Debug for GrowPlan {
@@ -56,18 +48,18 @@ impl GrowPlan {
     /// # Errors
     /// [`crate::FixedError::Io`] when there is no space. Nothing has changed then, and the plan can be executed again.
     pub fn execute(&self) -> Result<Grown> {
-        let made = match &self.source {
-            Source::Files(files) => {
-                files.allocate(&self.place, self.pages)?;
-                None
-            }
-            Source::None(env, options) => {
-                let made = Small::make_files(env, &self.place, options)?;
-                made.0.allocate(&self.place, self.pages)?;
-                Some(made)
+        let place = &self.place;
+        let files = match &self.creates {
+            None => Files::reopen(place, None)?,
+            Some(options) => {
+                Area::prepare(place, options)?;
+                let files = Files::create(place)?;
+                place.env.disk.sync_dir(place.dir())?;
+                files
             }
         };
+        files.allocate(place, self.pages)?;
         self.reader.populate_ahead();
-        Ok(Grown { pages: self.pages, made })
+        Ok(Grown { pages: self.pages, is_new: self.creates.is_some() })
     }
 }

@@ -19,7 +19,7 @@ use slotcask_index::{SlotWriter, adopt_slot};
 use slotcask_io::{Env, side_by_side};
 use std::fmt;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Bytes to read at once: large enough for the device, small enough to be verified in the CPU cache.
 const READ_LEN: usize = 1 << 20;
@@ -54,10 +54,9 @@ pub struct LoadReport {
 /// A table that is being loaded. Call [`Loading::open`] or [`Loading::create_missing`], then [`Loading::apply`] and
 /// [`Loading::clear`] in order of sequence, then [`Loading::finish`] or [`Loading::check`].
 pub struct Loading {
-    pub(crate) env: Env,
-    pub(crate) dir: PathBuf,
     pub(crate) place: Place,
-    pub(crate) files: Option<Files>,
+    /// Number of pages that the files have room for; `None` without files.
+    pub(crate) allocated_pages: Option<u32>,
     pub(crate) writable: bool,
     pub(crate) schema: TableSchema,
     pub(crate) options: FixedOptions,
@@ -136,7 +135,7 @@ impl Loading {
             loading.read_small(slots)?;
             return Ok(loading);
         }
-        let (files, headers_damaged) = Files::open(env, &loading.place, writable)?;
+        let (files, headers_damaged) = Files::open(&loading.place, writable)?;
         loading.report.headers_damaged = headers_damaged;
         loading.map = PageMap::load(
             &loading.place,
@@ -146,7 +145,7 @@ impl Loading {
             &mut loading.findings,
         )?;
         loading.read_pages(&files, state.checkpoint.pages)?;
-        loading.files = Some(files);
+        loading.allocated_pages = Some(files.pages_allocated(&loading.place)?);
         Ok(loading)
     }
 
@@ -194,10 +193,8 @@ impl Loading {
     ) -> Result<Self> {
         let layout = SlotLayout::of(schema);
         Ok(Self {
-            env: env.clone(),
-            dir: dir.to_owned(),
-            place: Place::new(dir, ident, table, layout),
-            files: None,
+            place: Place::new(env, dir, ident, table, layout),
+            allocated_pages: None,
             writable,
             schema: schema.clone(),
             options,
@@ -246,7 +243,7 @@ impl Loading {
         let overlay = if !self.options.torn_page_protection {
             Overlay::default()
         } else {
-            Overlay::read(&self.env, &self.dir, &self.place)?
+            Overlay::read(&self.place)?
         };
         let verify = Verify::new(&self.place, &self.map, self.clear_sequence);
         let run_len = (READ_LEN / layout.page_size).max(1) * layout.page_size;

@@ -2,11 +2,11 @@
 //! rewrites a damaged page from memory.
 
 use crate::error::Result;
-use crate::files::{Files, Place};
+use crate::files::Place;
 use crate::map::seed_of;
 use crate::table::FixedTable;
-use slotcask_io::AlignedBuf;
-use std::sync::Arc;
+use slotcask_io::{AlignedBuf, File, OpenMode};
+use std::sync::{Arc, OnceLock};
 
 /// Result of comparing a page with the page map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum Verdict {
 /// Reads the pages of a table without the shard lock.
 #[derive(Debug, Clone)]
 pub struct PageReader {
-    files: Arc<Files>,
+    slots: OnceLock<Arc<dyn File>>,
     place: Arc<Place>,
     checkpoints: u64,
     life: u64,
@@ -38,12 +38,24 @@ impl PageReader {
         AlignedBuf::zeroed(self.place.layout.page_size)
     }
 
+    /// Opens the slot file, as the first read would. It stays open as long as the reader.
+    ///
+    /// # Errors
+    /// [`crate::FixedError::Io`], which says nothing about the pages.
+    pub fn open(&self) -> Result<&dyn File> {
+        if let Some(slots) = self.slots.get() {
+            return Ok(&**slots);
+        }
+        let slots = self.place.open_slots(OpenMode::Read)?;
+        Ok(&**self.slots.get_or_init(|| slots))
+    }
+
     /// Reads a page from the slot file into `buf`, which must be one page long.
     ///
     /// # Errors
     /// [`crate::FixedError::Io`]. Treat a page that cannot be read like a damaged one.
     pub fn read(&self, page: u32, buf: &mut AlignedBuf) -> Result<()> {
-        self.files.slots.read_at(self.place.page_offset(page), buf)?;
+        self.open()?.read_at(self.place.page_offset(page), buf)?;
         Ok(())
     }
 }
@@ -53,9 +65,9 @@ impl FixedTable {
     /// small or read-only tables. Requires the lock.
     #[must_use]
     pub fn page_reader(&self) -> Option<PageReader> {
-        let map = self.map.as_ref()?;
+        let map = self.map.as_ref().filter(|_| self.has_files)?;
         Some(PageReader {
-            files: Arc::clone(self.files.as_ref()?),
+            slots: OnceLock::new(),
             place: Arc::clone(&self.place),
             checkpoints: self.checkpoints,
             life: self.life,

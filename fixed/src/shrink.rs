@@ -5,10 +5,11 @@
 //! Until then the pages stay on the disk, where recovery may still need them.
 
 use crate::error::Result;
-use crate::files::Files;
+use crate::files::Place;
 use crate::page_set::PageSet;
 use crate::table::FixedTable;
 use slotcask_format::slot::SlotKind;
+use slotcask_io::OpenMode;
 use std::sync::Arc;
 
 /// Fewer bytes than this are not dropped.
@@ -18,7 +19,7 @@ const DROPPED_MIN: usize = 1 << 20;
 #[derive(Debug)]
 #[must_use = "the file keeps its size until the plan is executed"]
 pub struct ShrinkPlan {
-    files: Arc<Files>,
+    place: Arc<Place>,
     size: u64,
 }
 
@@ -28,7 +29,7 @@ impl ShrinkPlan {
     /// # Errors
     /// [`crate::FixedError::Io`]. The table remains usable.
     pub fn execute(self) -> Result<()> {
-        Ok(self.files.slots.truncate(self.size)?)
+        Ok(self.place.open_slots(OpenMode::ReadWrite)?.truncate(self.size)?)
     }
 }
 
@@ -39,7 +40,7 @@ impl FixedTable {
         let slot_size = self.place.layout.slot_size;
         let least = DROPPED_MIN.div_ceil(slot_size) + self.place.layout.slots_per_page;
         let is_free = |slot| self.writer.meta(slot).kind != SlotKind::Live;
-        let has_free_end = self.files.is_some()
+        let has_free_end = self.has_files
             && self.free.len() >= least.max(self.high_water as usize / 4)
             && (self.high_water - least as u32..self.high_water).rev().all(is_free);
         if has_free_end { (self.free.len() * slot_size) as u64 } else { 0 }
@@ -75,8 +76,13 @@ impl FixedTable {
         let step = (self.options.growth.min_bytes as usize).max(DROPPED_MIN);
         let is_oversized =
             unused > pages as usize / 4 && unused * self.place.layout.page_size > step;
-        let files = self.files.clone().filter(|_| is_committed && is_oversized)?;
+        if !(self.has_files && is_committed && is_oversized) {
+            return None;
+        }
         self.allocated_pages = pages.max(self.map.as_ref()?.len());
-        Some(ShrinkPlan { files, size: self.place.page_offset(self.allocated_pages) })
+        Some(ShrinkPlan {
+            place: Arc::clone(&self.place),
+            size: self.place.page_offset(self.allocated_pages),
+        })
     }
 }

@@ -1,21 +1,14 @@
-//! Small tables. A table has no files until its slots exceed [`FixedOptions::small_bytes`]. Until
+//! Small tables. A table has no files until its slots exceed [`crate::FixedOptions::small_bytes`]. Until
 //! then, each checkpoint stores the slots in its manifest record, so that thousands of tables with
 //! a few rows need no files or syncs of their own.
 
-use crate::double_write::Area;
-use crate::error::Result;
-use crate::files::{Files, Place};
-use crate::options::FixedOptions;
 use crate::table::FixedTable;
 use slotcask_format::slot::{seal_slot, slot_seed};
-use slotcask_io::Env;
-use std::fmt;
-use std::path::Path;
 use std::sync::Arc;
 
 /// State of a table without files.
+#[derive(Debug, Default)]
 pub(crate) struct Small {
-    env: Env,
     /// A new key had no room, so the table needs files.
     pub(crate) is_full: bool,
 }
@@ -30,34 +23,6 @@ pub struct SmallSlots {
     /// The log must be durable through this sequence before the slots are committed.
     pub highest: u64,
     life: u64,
-}
-
-/// The newly created files of a table, and its double-write area.
-pub(crate) type Made = (Arc<Files>, Option<Arc<Area>>);
-
-impl Small {
-    pub(crate) fn new(env: &Env) -> Self {
-        Self { env: env.clone(), is_full: false }
-    }
-
-    /// Creates the files of the table. Their names are durable afterwards.
-    pub(crate) fn make_files(env: &Env, place: &Place, options: &FixedOptions) -> Result<Made> {
-        let dir = place.slots_path.parent().unwrap_or(Path::new(""));
-        let area = Area::prepare(env, dir, place.ident, &place.layout, options)?;
-        let files = Files::create(env, place)?;
-        env.disk.sync_dir(dir)?;
-        Ok((Arc::new(files), area))
-    }
-
-    pub(crate) fn env(&self) -> &Env {
-        &self.env
-    }
-}
-
-impl fmt::Debug for Small {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Small").field("is_full", &self.is_full).finish_non_exhaustive()
-    }
 }
 
 impl FixedTable {
@@ -122,8 +87,8 @@ impl FixedTable {
 
     /// Takes over the files that were created for a small table. They are empty, so all pages are
     /// marked dirty.
-    pub(crate) fn take_files(&mut self, (files, area): Made) {
-        (self.files, self.area, self.small) = (Some(files), area, None);
+    pub(crate) fn take_files(&mut self) {
+        (self.has_files, self.small) = (true, None);
         self.mark_all_dirty();
     }
 }

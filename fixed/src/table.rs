@@ -12,7 +12,7 @@ use crate::budget::SlotBudget;
 use crate::double_write::Area;
 use crate::error::{FixedError, Result};
 use crate::files::{Files, Place};
-use crate::grow::{FIRST_BYTES, GrowPlan, Grown, Source};
+use crate::grow::{FIRST_BYTES, GrowPlan, Grown};
 use crate::map::PageMap;
 use crate::options::{FixedOptions, ShardIdent};
 use crate::page_set::PageSet;
@@ -21,7 +21,7 @@ use slotcask_format::manifest::TableCheckpoint;
 use slotcask_format::schema::TableSchema;
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_index::{SlotMeta, SlotReader, SlotWriter, TableOptions, slot_table};
-use slotcask_io::{AlignedBuf, Env};
+use slotcask_io::{AlignedBuf, Env, File};
 use slotcask_ordered::Order;
 use std::collections::VecDeque;
 use std::fmt;
@@ -42,10 +42,9 @@ pub struct Room {
 /// A table on one shard, protected by the shard lock. Readers use [`FixedTable::reader`] without the lock.
 pub struct FixedTable {
     pub(crate) place: Arc<Place>,
-    /// `None` for a small table, and for a table that was opened read-only.
-    pub(crate) files: Option<Arc<Files>>,
+    /// False for a small table, and for a table that was opened read-only.
+    pub(crate) has_files: bool,
     pub(crate) small: Option<Small>,
-    pub(crate) area: Option<Arc<Area>>,
     pub(crate) schema: TableSchema,
     pub(crate) options: FixedOptions,
     pub(crate) budget: SlotBudget,
@@ -70,8 +69,8 @@ pub struct FixedTable {
     pub(crate) clear_sequence: u64,
     /// Number of committed checkpoints since the opening.
     pub(crate) checkpoints: u64,
-    /// A failed checkpoint left pages that are written but not synced.
-    pub(crate) unsynced: bool,
+    /// The slot file, if a failed checkpoint has written pages through it without a sync.
+    pub(crate) unsynced: Option<Arc<dyn File>>,
     /// Pages were dropped from the end, and no checkpoint has committed that yet.
     pub(crate) is_shortened: bool,
     /// The sorted keys of an ordered table.
@@ -123,19 +122,16 @@ impl FixedTable {
     ) -> Result<Self> {
         let layout = SlotLayout::of(schema);
         let writer = memory(schema, layout, &options)?;
-        let place = Place::new(dir, ident, table, layout);
-        let (mut small, mut files, mut area) = (None, None, None);
-        if options.small_bytes > 0 {
-            small = Some(Small::new(env));
-        } else {
-            area = Area::prepare(env, dir, ident, &layout, &options)?;
-            files = Some(Arc::new(Files::create(env, &place)?));
+        let place = Place::new(env, dir, ident, table, layout);
+        let small = (options.small_bytes > 0).then(Small::default);
+        if small.is_none() {
+            Area::prepare(&place, &options)?;
+            Files::create(&place)?;
         }
         Ok(Self {
             place: Arc::new(place),
-            files,
+            has_files: small.is_none(),
             small,
-            area,
             schema: schema.clone(),
             options,
             budget,
@@ -152,38 +148,32 @@ impl FixedTable {
             committed_life: 0,
             clear_sequence: 0,
             checkpoints: 0,
-            unsynced: false,
+            unsynced: None,
             is_shortened: false,
             order: order(schema),
         })
     }
 
-    /// Prepares a loaded table for writing: creates missing files, allocates space for slots that redo added, and opens
+    /// Prepares a loaded table for writing: creates missing files, allocates space for slots that redo added, and prepares
     /// the double-write area. The caller syncs the directory.
     ///
     /// # Errors
     /// [`FixedError::Io`] if the files cannot be created or grown.
-    pub fn begin_writing(&mut self, env: &Env) -> Result<()> {
-        let files = match self.files.take() {
-            Some(files) => files,
-            None if self.fits_small(self.high_water) => {
-                self.small = Some(Small::new(env));
+    pub fn begin_writing(&mut self) -> Result<()> {
+        if !self.has_files {
+            if self.fits_small(self.high_water) {
+                self.small = Some(Small::default());
                 return Ok(());
             }
-            None => {
-                self.mark_all_dirty();
-                Arc::new(Files::create(env, &self.place)?)
-            }
-        };
+            Files::create(&self.place)?;
+            self.take_files();
+        }
         let used_pages = self.used_pages();
         if self.allocated_pages < used_pages {
-            files.allocate(&self.place, used_pages)?;
+            Files::reopen(&self.place, None)?.allocate(&self.place, used_pages)?;
             self.allocated_pages = used_pages;
         }
-        self.files = Some(files);
-        let dir = self.place.slots_path.parent().unwrap_or(Path::new(""));
-        self.area = Area::prepare(env, dir, self.place.ident, &self.place.layout, &self.options)?;
-        Ok(())
+        Area::prepare(&self.place, &self.options)
     }
 
     /// Returns the reader for lock-free access.
@@ -389,11 +379,9 @@ impl FixedTable {
     /// key.
     #[must_use]
     pub fn grow_plan(&self) -> Option<GrowPlan> {
-        let source = match (&self.files, &self.small) {
-            (Some(files), _) => Source::Files(Arc::clone(files)),
-            (None, Some(small)) if small.is_full => Source::None(small.env().clone(), self.options),
-            _ => return None,
-        };
+        if !self.has_files && !self.small.as_ref().is_some_and(|small| small.is_full) {
+            return None;
+        }
         let layout = &self.place.layout;
         let pages_max = self.schema.slot_count_max.div_ceil(layout.slots_per_page as u32);
         if self.allocated_pages >= pages_max {
@@ -412,7 +400,8 @@ impl FixedTable {
             return None;
         }
         let pages = (u64::from(self.allocated_pages) + step).min(u64::from(pages_max)) as u32;
-        Some(GrowPlan { place: Arc::clone(&self.place), source, reader: self.reader(), pages })
+        let creates = self.is_small().then_some(self.options);
+        Some(GrowPlan { place: Arc::clone(&self.place), creates, reader: self.reader(), pages })
     }
 
     /// Releases memory that was prefaulted for new keys, if no new key has arrived since the last
@@ -423,8 +412,8 @@ impl FixedTable {
 
     /// Makes the space of an executed plan available.
     pub fn grown(&mut self, grown: Grown) {
-        if let Some(made) = grown.made {
-            self.take_files(made);
+        if grown.is_new {
+            self.take_files();
         }
         self.allocated_pages = self.allocated_pages.max(grown.pages);
     }

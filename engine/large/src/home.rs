@@ -7,7 +7,7 @@ use slotcask_format::{BLOCK_SIZE, StoreId};
 use slotcask_io::{Env, FreeMemory};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// Under a memory limit, a thread starts only if this many bytes are free. The allocator may
 /// reserve 128 MiB for it.
@@ -96,6 +96,8 @@ pub struct Home {
     pub settings: Settings,
     /// Counters since the opening.
     pub counters: Counters,
+    /// A memtable was frozen. The shard's thread resets this before it looks for frozen memtables.
+    pub has_frozen: AtomicBool,
     pub(crate) memory: Memory,
     pub(crate) blocks: Blocks,
 }
@@ -108,7 +110,8 @@ impl Home {
         let part_of_free = |part| FreeMemory::now().map_or(u64::MAX, |free| free.bytes / part);
         let memory = Memory::new(settings.memory, part_of_free(INDEXES_PART), settings.shards);
         let blocks = Blocks::new(settings.cache.min(part_of_free(BLOCKS_PART * settings.shards)));
-        Arc::new(Self { settings, counters: Counters::default(), memory, blocks })
+        let (counters, has_frozen) = Default::default();
+        Arc::new(Self { settings, counters, has_frozen, memory, blocks })
     }
 
     /// Path of a layer file.

@@ -10,12 +10,13 @@
 //! | `writer`, `file`, `verify` | write, read and check one file |
 //! | `memtable`, `layers`, `part` | the rows of a table |
 //! | `cursor` | reads all of them in key order |
-//! | `output`, `merge`, `policy` | spills, bulk loads and merges |
+//! | `output`, `merge`, `policy`, `dead` | spills, bulk loads and merges, and when they are due |
 
 #![forbid(unsafe_code)]
 
 mod blocks;
 mod cursor;
+mod dead;
 mod errand;
 mod error;
 mod file;
@@ -31,6 +32,7 @@ mod verify;
 mod writer;
 
 pub use cursor::Cursor;
+pub use dead::Dead;
 pub use error::{LargeError, Result};
 pub use file::LayerFile;
 pub use home::{Counters, Home, Settings, Sizes};

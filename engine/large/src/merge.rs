@@ -48,6 +48,14 @@ pub struct Step {
     bound: Option<Vec<u8>>,
 }
 
+impl Step {
+    /// Returns whether the merge ends with this step.
+    #[must_use]
+    pub const fn is_last(&self) -> bool {
+        self.bound.is_none()
+    }
+}
+
 impl Job {
     const fn inputs(&self) -> Range<usize> {
         self.layers.start + self.is_begun as usize..self.layers.end

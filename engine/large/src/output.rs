@@ -1,6 +1,7 @@
 //! Writes the files of a new layer: from the frozen memtables of a table, or from sorted rows.
 
 use crate::cursor::{Cursor, Origin};
+use crate::dead::Survey;
 use crate::error::{LargeError, Result};
 use crate::home::Home;
 use crate::layers::{Layer, Layers, Piece, containing};
@@ -17,7 +18,7 @@ const ROWS_PER_CALL: usize = 4096;
 /// A file ends after this many rows were read for it, however few it has taken.
 const VISITS_MAX: usize = 8 << 20;
 /// Number of keys of a memtable that a spill looks up in the layers.
-const SAMPLE: usize = 16;
+pub(crate) const SAMPLE: usize = 16;
 
 /// Writes the first rows of `span`, which the cursor reads, and their range marks to one file.
 /// Returns the file unless it would be empty, and the first key that it has left.
@@ -95,7 +96,16 @@ impl Spill {
             pieces.extend(piece);
             start = bound;
         }
-        let hidden = |memtable: &Arc<Memtable>| overwritten_bytes(layers, memtable);
+        let hidden = |memtable: &Arc<Memtable>| {
+            let rows = memtable.rows.read();
+            let (sample, (puts, deletes)) = (rows.sample(SAMPLE), rows.counts);
+            drop(rows);
+            // That sample misses a few deletes among many puts, although their rows may be large.
+            let removed = (1..puts)
+                .contains(&deletes)
+                .then(|| Survey::of((part, layers), memtable, now_ms).hidden);
+            hidden_bytes((part, layers), sample).max(removed.unwrap_or(0))
+        };
         let hides = version.frozen.iter().map(hidden).sum::<u64>() + marked_bytes(layers, &marks);
         Ok(Some(Self {
             pieces,
@@ -131,28 +141,35 @@ fn discard(pieces: &[Piece]) {
     pieces.iter().for_each(|piece| piece.file.discard());
 }
 
-fn is_covered(marks: &[KeySpan], piece: &Piece) -> bool {
+pub(crate) fn is_covered(marks: &[KeySpan], piece: &Piece) -> bool {
     containing(marks, |mark| mark, &piece.state.span.start)
         .is_some_and(|mark| mark.covers(&piece.state.span))
 }
 
-/// Estimates the bytes of `layers` that the rows of a memtable replace, from a sample of its keys.
-fn overwritten_bytes(layers: &Layers, memtable: &Memtable) -> u64 {
-    let (keys, sample) = memtable.rows.read().sample(SAMPLE);
-    // A damaged block must not stop the spill.
-    let size = |key: &Vec<u8>| {
-        layers.get(key, |row| row.value.map_or(0, |value| key.len() + value.len())).unwrap_or(0)
-            as u64
-    };
-    let plain = sample.iter().map(size).sum::<u64>() * keys / sample.len().max(1) as u64;
-    // Files may hold rows in fewer bytes.
+/// Estimates the bytes that a number of keys have in `layers`, from a sample of them.
+pub(crate) fn hidden_bytes(
+    (part, layers): (&Part, &Layers),
+    (keys, sample): (u64, Vec<Vec<u8>>),
+) -> u64 {
+    let (mut key_bytes, mut value_bytes) = (0, 0);
+    for key in &sample {
+        // A damaged block must not stop the spill.
+        if let Ok(Some(len)) = layers.get(key, |row| row.value.map(<[u8]>::len)) {
+            key_bytes += key.len() as u64;
+            value_bytes += len as u64;
+        }
+    }
+    let of_all = |bytes: u64| bytes * keys / sample.len().max(1) as u64;
+    // Files may hold keys in fewer bytes, and values too if they are compressed.
     let rows: u64 =
         layers.pieces().map(|piece| u64::from(piece.state.rows - piece.state.deletes)).sum();
-    plain.min(2 * keys * layers.bytes().div_ceil(rows.max(1)))
+    let usual = 2 * keys * layers.bytes().div_ceil(rows.max(1));
+    let certain = if part.compresses { 0 } else { of_all(value_bytes).min(layers.bytes()) };
+    of_all(key_bytes + value_bytes).min(usual.max(certain))
 }
 
 /// Estimates the bytes of `layers` under range marks, apart from the files that go at once.
-fn marked_bytes(layers: &Layers, marks: &[KeySpan]) -> u64 {
+pub(crate) fn marked_bytes(layers: &Layers, marks: &[KeySpan]) -> u64 {
     let mut bytes = 0;
     for (mark, layer) in
         marks.iter().flat_map(|mark| layers.filled().map(move |layer| (mark, layer)))

@@ -18,7 +18,7 @@ const MARKS_MAX: u64 = 2048;
 /// The memtables and layers of one moment. A reader takes them together, so no spill hides a row.
 #[derive(Debug)]
 pub(crate) struct Version {
-    active: Arc<Memtable>,
+    pub active: Arc<Memtable>,
     /// The memtables that wait for a spill, newest first.
     pub frozen: Vec<Arc<Memtable>>,
     pub layers: Arc<Layers>,
@@ -189,6 +189,7 @@ impl Part {
                 (Memtable::after(old.active.rows.read().last), Arc::clone(&old.layers));
             *self.version.write() =
                 Arc::new(Version { active, frozen: old.memtables().cloned().collect(), layers });
+            self.home.has_frozen.store(true, std::sync::atomic::Ordering::Release);
         }
     }
 

@@ -51,15 +51,31 @@ impl Layers {
         })
     }
 
+    /// The next time at which expired rows may make a merge due.
+    #[must_use]
+    pub fn next_expiry_ms(&self, now_ms: u64) -> Option<u64> {
+        self.pieces().map(|piece| piece.state.half_expired_ms).filter(|at| *at > now_ms).min()
+    }
+
+    /// Estimates the bytes of the rows that are hidden or expired.
+    pub(crate) fn dead_bytes(&self, now_ms: u64) -> u64 {
+        let hidden = self.list.iter().skip(1).map(|layer| layer.hides);
+        let expired = self.list.iter().map(|layer| layer.expired_bytes(now_ms));
+        hidden.chain(expired).fold(0, u64::saturating_add)
+    }
+
+    /// Returns whether `dead` bytes are worth a merge of all layers.
+    pub(crate) fn is_worth_freeing(&self, dead: u64) -> bool {
+        self.list.first().is_some_and(|oldest| dead > oldest.bytes / BASE_PART)
+    }
+
     fn is_all_due(&self, sizes: &Sizes, urge: Urge, now_ms: u64) -> bool {
         let Some((oldest, newer)) = self.list.split_first() else { return false };
-        let hidden = newer.iter().map(|layer| layer.hides);
-        let expired = self.list.iter().map(|layer| layer.expired_bytes(now_ms));
-        let dead = hidden.chain(expired).fold(0, u64::saturating_add);
+        let dead = self.dead_bytes(now_ms);
         let added: u64 = newer.iter().map(|layer| layer.bytes).sum();
         // Each checkpoint adds a layer, however small. A few of them cost less than a merge.
         let added = if added < sizes.memtable && newer.len() < TIER - 1 { 0 } else { added };
-        let is_worth = dead > oldest.bytes / BASE_PART || added >= oldest.bytes.max(1);
+        let is_worth = self.is_worth_freeing(dead) || added >= oldest.bytes.max(1);
         match urge {
             Urge::Usual => is_worth && self.filled().count() < OVERCROWDED,
             Urge::Space => is_worth || dead > 0,

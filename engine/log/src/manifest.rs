@@ -28,6 +28,8 @@ pub(crate) struct Manifest {
     offset: u64,
     size: u64,
     size_min: u64,
+    /// Size of the last record.
+    pub record_size: u64,
     pub sequence: u64,
     previous: u64,
 }
@@ -318,6 +320,7 @@ impl Manifest {
             offset: len as u64,
             size,
             size_min,
+            record_size: record.len() as u64,
             sequence,
             previous: checksum,
         })
@@ -356,7 +359,8 @@ impl Manifest {
             encode_record(self.seed, self.offset, sequence, self.previous, &state.encode());
         self.file.write_at(self.offset, &AlignedBuf::copy_of(&bytes))?;
         self.file.sync()?;
-        self.offset += bytes.len() as u64;
+        self.record_size = bytes.len() as u64;
+        self.offset += self.record_size;
         self.sequence = sequence;
         self.previous = checksum;
         Ok(())

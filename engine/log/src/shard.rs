@@ -423,6 +423,12 @@ impl<S> ShardLog<S> {
         self.maintenance.lock().state.clone()
     }
 
+    /// Bytes of the last manifest record. Each record holds the whole state.
+    #[must_use]
+    pub fn manifest_record_size(&self) -> u64 {
+        self.maintenance.lock().manifest.record_size
+    }
+
     /// Returns the data files in the manifest. Much cheaper than copying the whole state if the
     /// store has many tables.
     #[must_use]

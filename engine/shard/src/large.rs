@@ -6,6 +6,9 @@
 //! | `commit` | lists new layers in the manifest, and deletes replaced files |
 //! | `spill` | turns memtables into layers |
 //! | `merge` | runs the merges of all tables, a step at a time |
+//! | `steps` | commits the steps of small tables together |
+//! | `dead` | spills memtables that hold back dead rows |
+//! | `agenda` | tables by the time at which they need attention |
 //! | `pace` | lets merges give way to readers |
 //! | `space` | the reserve for a full disk |
 //! | `load` | bulk loads |
@@ -13,7 +16,9 @@
 //! | `redo` | the tables at an opening |
 
 mod admit;
+mod agenda;
 mod commit;
+mod dead;
 mod image;
 mod load;
 mod merge;
@@ -21,6 +26,7 @@ mod pace;
 mod redo;
 mod space;
 mod spill;
+mod steps;
 
 pub use admit::Lack;
 pub(crate) use image::LargeImage;
@@ -31,9 +37,10 @@ pub use redo::{row_of, span_of};
 use crate::helper::Helper;
 use crate::stats::ShardStats;
 use parking_lot::Mutex;
+use slotcask_format::BLOCK_SIZE;
 use slotcask_format::schema::TableSchema;
 use slotcask_large::{Home, LayerFile, Layers, Part};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -47,14 +54,25 @@ pub struct LargeState {
     /// Sequence of the last clear or drop, if the manifest still lists what that has removed.
     pub(crate) unlisted: Option<u64>,
     /// The table of the last unlogged row, or 0.
-    pub(crate) unlogged: u32,
+    unlogged: u32,
+    /// Bytes that earlier tables with unlogged rows have left in memtables.
+    unlogged_bytes: u64,
+    pub(crate) removals: dead::Removals,
 }
 
 impl LargeState {
+    /// Adds a new table. Its part of the reserve counts as growth, so that not each creation causes a
+    /// check of all tables.
+    pub(crate) fn add(&mut self, table: u32, part: Arc<Part>) {
+        self.parts.insert(table, part);
+        self.room = self.room.saturating_sub(8 * BLOCK_SIZE as u64);
+    }
+
     pub(crate) fn clear(&mut self, table: u32, sequence: u64) {
         if let Some(part) = self.parts.get(&table) {
             part.clear(sequence);
             self.unlisted = Some(sequence);
+            self.removals.note_range(table);
         }
     }
 
@@ -62,6 +80,23 @@ impl LargeState {
         self.parts.get(&table).into_iter().for_each(|part| part.note_dropped());
         self.clear(table, sequence);
         self.parts.remove(&table);
+    }
+
+    /// Notes the table of an unlogged row. No checkpoint comes to spill the earlier tables of an
+    /// image, so this freezes them once they are worth a commit. Returns whether it has.
+    pub(crate) fn turn_to_unlogged(&mut self, table: u32) -> bool {
+        let before = std::mem::replace(&mut self.unlogged, table);
+        let Some(part) = (before != table).then(|| self.parts.get(&before)).flatten() else {
+            return false;
+        };
+        // The smallest memtable takes two blocks.
+        self.unlogged_bytes += part.unspilled_bytes().0 + 2 * BLOCK_SIZE as u64;
+        let is_due = self.unlogged_bytes >= part.home.settings.sizes.memtable / 4;
+        if is_due {
+            self.parts.values().for_each(|part| part.freeze());
+            (self.unlogged_bytes, self.room) = (0, 0);
+        }
+        is_due
     }
 
     /// Bytes of all memtables.
@@ -92,6 +127,11 @@ pub struct LargeWork {
     pub home: Arc<Home>,
     /// Locked during a step of a merge.
     merges: Mutex<merge::Merges>,
+    /// The tables with new layers, until `merges` takes them over.
+    spilled: Mutex<BTreeSet<u32>>,
+    dead: Mutex<dead::DeadRows>,
+    /// Rows have left files or memtables, so the reserve may be too large.
+    has_shrunk: AtomicBool,
     /// Locked during a commit.
     listing: Mutex<commit::Listing>,
     /// Locked while the reserve changes.
@@ -108,6 +148,9 @@ pub struct LargeWork {
     is_stuck: AtomicBool,
     /// When the shard's thread tries again after a failed spill.
     spill_retry: Mutex<merge::Retry>,
+    /// The state of the shard when its thread last tended the reserve.
+    tended: Mutex<Option<spill::Tended>>,
+    commit_count: AtomicU64,
     spill_count: AtomicU64,
     merge_count: AtomicU64,
     pace: pace::Pace,
@@ -128,6 +171,9 @@ impl LargeWork {
                 !state.parts.is_empty() || state.unlisted.is_some() || reserved > 0,
             ),
             merges: Mutex::default(),
+            spilled: Mutex::new(state.parts.keys().copied().collect()),
+            dead: Mutex::new(dead::DeadRows::new(state)),
+            has_shrunk: AtomicBool::new(true),
             listing: Mutex::new(commit::Listing { listed, ..Default::default() }),
             reserving: Mutex::default(),
             reserved: AtomicU64::new(reserved),
@@ -135,6 +181,8 @@ impl LargeWork {
             is_merging: AtomicBool::new(false),
             is_stuck: AtomicBool::new(false),
             spill_retry: Mutex::default(),
+            tended: Mutex::default(),
+            commit_count: AtomicU64::new(0),
             spill_count: AtomicU64::new(0),
             merge_count: AtomicU64::new(0),
             pace: pace::Pace::default(),

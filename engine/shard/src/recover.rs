@@ -223,7 +223,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
             report.pages_restored = u64::from(restored.pages_restored);
         }
         for table in state.tables.iter_mut().flatten() {
-            table.begin_writing(&context.env).map_err(of_fixed)?;
+            table.begin_writing().map_err(of_fixed)?;
         }
     }
     let readers =

@@ -4,7 +4,7 @@
 //! The shard's thread checks some pages whenever it has no other work, at `Options::scrub_rate` over all shards. A
 //! damaged page causes an immediate checkpoint. `Store::scrub` checks all pages.
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::shard::{ScrubCursor, Shard, Upkeep};
 use slotcask_fixed::Verdict;
 use std::time::Duration;
@@ -119,6 +119,7 @@ impl Shard {
             if !fits(report.bytes) {
                 break false;
             }
+            reader.open().map_err(|error| Error::of_fixed(error, self.id(), ""))?;
             while cursor.page < reader.pages && fits(report.bytes) {
                 let page = cursor.page;
                 cursor.page += 1;

@@ -195,10 +195,7 @@ impl Tables for Changing<'_> {
             }
             NewTable::Fixed(slots) => self.state.set_table(table, Some(*slots)),
             NewTable::Cask(keydir) => drop(self.state.casks.insert(table, keydir)),
-            NewTable::Large(part) => {
-                self.state.large.parts.insert(table, part);
-                self.state.large.room = 0;
-            }
+            NewTable::Large(part) => self.state.large.add(table, part),
         }
         Ok(())
     }

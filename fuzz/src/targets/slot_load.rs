@@ -149,7 +149,7 @@ pub fn load(data: &[u8]) -> Option<FixedTable> {
     let (mut table, again) = loaded.ok()?;
     assert_eq!(report, again);
     assert_eq!(table.len(), report.keys);
-    table.begin_writing(&env_of(2, &disk)).expect("a simulated disk has room");
+    table.begin_writing().expect("a simulated disk has room");
     Some(table)
 }
 

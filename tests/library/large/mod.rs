@@ -3,10 +3,12 @@
 mod calls;
 #[cfg(feature = "replication")]
 mod copies;
+mod dead_rows;
 mod faults;
 mod loads;
 mod model;
 mod threads;
+mod upkeep_costs;
 
 use slotcask::{LargeTable, ShardStats, Store};
 

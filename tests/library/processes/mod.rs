@@ -5,4 +5,5 @@ mod forked_child;
 mod lock_processes;
 mod memory_limits;
 mod moved_directory;
+mod table_per_tenant;
 mod want_of_descriptors;

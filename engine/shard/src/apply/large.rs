@@ -47,6 +47,9 @@ impl ShardGuard<'_> {
         let sequence = self.log_change((table, LARGE_SLOT), change, flags);
         self.written = self.written.max(if is_put { Written::FixedPut } else { Written::Removal });
         let (value, expires_ms) = (is_put.then_some(change.value), change.expires_ms.unwrap_or(0));
+        if !is_put || expires_ms != 0 {
+            self.state().large.removals.note_row(table);
+        }
         self.note_grown(part.write(&Row { key: change.key, value, expires_ms }, sequence));
     }
 
@@ -87,6 +90,7 @@ impl ShardGuard<'_> {
         self.written = self.written.max(Written::Removal);
         let state = self.state();
         state.counters.count(RecordKind::Delete, 1);
+        state.large.removals.note_range(table.id);
         state.past.iter_mut().for_each(|past| past.read_sets.forget_table(table.id));
         let frees_files = part.covers_file(&span);
         self.note_grown(part.mark(span, sequence));
@@ -104,11 +108,7 @@ impl ShardGuard<'_> {
     /// Returns [`WriteBlocked`] if the write must wait or is refused. Nothing has changed in that case.
     pub fn put_unlogged(&mut self, table: &LargeShared, row: &Row<'_>) -> Result<(), WriteBlocked> {
         let part = self.find_large(table)?;
-        let large = &mut self.state().large;
-        if large.unlogged != table.id {
-            // No checkpoint comes to spill the previous table of an image.
-            large.parts.get(&large.unlogged).into_iter().for_each(|part| part.freeze());
-            (large.unlogged, large.room) = (table.id, 0);
+        if self.state().large.turn_to_unlogged(table.id) {
             self.shard.bell.ring();
         }
         self.admit_large(true)?;

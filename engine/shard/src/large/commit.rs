@@ -9,9 +9,13 @@ use slotcask_format::mutants;
 use slotcask_large::{LayerFile, Layers, Part, Piece};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Maximum bytes of a manifest's state that list layers.
 const LISTED_MAX: usize = MANIFEST_STATE_LEN_MAX / 2;
+
+/// Work that can wait shares a commit until it has this many times the size of the manifest record.
+const WORK_PER_RECORD: u64 = 4;
 
 /// The layer files of a shard.
 #[derive(Debug, Default)]
@@ -67,6 +71,11 @@ impl Shard {
                 .for_each(|file| file.discard());
         }
         committed
+    }
+
+    /// Bytes of work that are worth a commit.
+    pub(super) fn bytes_per_commit(&self) -> u64 {
+        WORK_PER_RECORD * self.log.manifest_record_size()
     }
 
     /// Commits the clears and drops of large tables that only the log has, which frees their files.
@@ -142,11 +151,16 @@ impl Shard {
                 .collect()
         };
         drop(replaced);
+        self.large.spilled.lock().extend(edits.iter().map(|edit| edit.table));
         let pieces = tables.iter().flat_map(|(.., layers)| layers.pieces());
         let listed = pieces.map(|piece| (piece.file.generation, Arc::clone(&piece.file))).collect();
         let Listing { listed: current, listed_len, retired } = listing;
         let before = std::mem::replace(current, listed);
         retired.extend(before.into_values().filter(|file| !current.contains_key(&file.generation)));
+        if unlisted.is_some() || !retired.is_empty() {
+            self.large.has_shrunk.store(true, Relaxed);
+        }
+        self.large.commit_count.fetch_add(1, Relaxed);
         *listed_len = len;
         Ok(true)
     }

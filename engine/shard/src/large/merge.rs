@@ -4,12 +4,12 @@
 //! before. The newest merge is the shortest and gets most steps, so that a long one does not let
 //! layers pile up.
 
-use super::commit::Edit;
-use super::space::Borrower;
+use super::agenda::Agenda;
+use super::steps::Steps;
 use crate::error::{Error, Result};
 use crate::shard::Shard;
-use slotcask_large::{Job, LargeError, Part, Urge};
-use std::collections::BTreeMap;
+use slotcask_large::{Job, Part, Urge};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::time::Duration;
@@ -47,7 +47,12 @@ struct Running {
 /// The running merges of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Merges {
+    /// The tables that have merges, or may need one. The others are not visited.
     tables: BTreeMap<u32, Running>,
+    /// When rows expire in the other tables.
+    expiries: Agenda,
+    /// The disk was short at the last look.
+    is_short: bool,
     /// The table of the last step.
     last: u32,
 }
@@ -65,8 +70,32 @@ impl Running {
     }
 }
 
+impl Merges {
+    /// Chooses the merge for the next step of a table. Forgets a table that has no merges.
+    fn choose(
+        &mut self,
+        (table, part): (u32, Option<&Part>),
+        urge: Urge,
+        times: (Duration, u64),
+    ) -> Option<usize> {
+        let running = self.tables.entry(table).or_default();
+        let at = part.and_then(|part| running.choose(part, urge, times));
+        if part.is_none() || running.jobs.is_empty() {
+            self.tables.remove(&table);
+            self.expiries.set(table, part.and_then(|part| part.layers().next_expiry_ms(times.1)));
+        }
+        at
+    }
+
+    /// The tables in the order of their turns.
+    fn turns(&self) -> Vec<u32> {
+        let later = self.tables.range(self.last + 1..);
+        later.chain(self.tables.range(..=self.last)).map(|(table, _)| *table).collect()
+    }
+}
+
 impl Shard {
-    fn may_merge_large(&self) -> bool {
+    pub(super) fn may_merge_large(&self) -> bool {
         let is_held = [&self.stopping, &self.closed, &self.awaits_leader]
             .iter()
             .any(|flag| flag.load(Acquire));
@@ -78,77 +107,67 @@ impl Shard {
         if is_short { Urge::Space } else { Urge::Usual }
     }
 
+    /// Adds the tables for which a merge may have become due.
+    fn find_merges(&self, merges: &mut Merges, urge: Urge) {
+        let mut tables = std::mem::take(&mut *self.large.spilled.lock());
+        let now_ms = self.timer.now_ms(&self.env);
+        tables.extend(std::iter::from_fn(|| merges.expiries.pop(now_ms)));
+        if !std::mem::replace(&mut merges.is_short, urge == Urge::Space) && merges.is_short {
+            tables.extend(self.lock().state_ref().large.parts.keys());
+        }
+        tables.into_iter().for_each(|table| _ = merges.tables.entry(table).or_default());
+    }
+
     /// Does one step of a merge of a table. Returns false if none is due. `now` decides which failed
     /// merges are tried again.
     fn step_table(
         &self,
-        running: &mut Running,
-        (table, part): (u32, &Part),
+        (merges, steps): (&mut Merges, &mut Steps),
+        (table, part): (u32, Option<Arc<Part>>),
         (urge, now): (Urge, Duration),
     ) -> Result<bool> {
         let now_ms = self.timer.now_ms(&self.env);
-        let Some(at) = running.choose(part, urge, (now, now_ms)) else { return Ok(false) };
+        let at = merges.choose((table, part.as_deref()), urge, (now, now_ms));
+        let (Some(at), Some(part)) = (at, part) else { return Ok(false) };
+        let running = merges.tables.entry(table).or_default();
         running.steps += 1;
         let (job, retry) = &mut running.jobs[at];
-        let before = job.layers.len();
-        let stepped = self.step_job(job, (table, part), now_ms);
-        self.remove_retired(false);
-        match stepped {
-            Ok(()) => *retry = Retry::default(),
-            Err(error) => {
-                retry.fail(self.env.clock.monotonic());
-                return Err(error);
+        let stepped = self.add_step(steps, (table, &part), (at, job), now_ms);
+        stepped.inspect_err(|_| retry.fail(self.env.clock.monotonic())).map(|()| true)
+    }
+
+    /// Commits steps, and advances their merges.
+    fn end_steps(&self, merges: &mut Merges, steps: Steps) -> Result<()> {
+        let committed = self.commit_pending(&steps.pending);
+        for pending in steps.pending {
+            let jobs = &mut merges.tables.entry(pending.table).or_default().jobs;
+            let (job, retry) = &mut jobs[pending.at];
+            let before = job.layers.len();
+            match committed {
+                Ok(true) => job.advance(&pending.step),
+                Ok(false) => continue,
+                Err(_) => {
+                    retry.fail(self.env.clock.monotonic());
+                    continue;
+                }
+            }
+            *retry = Retry::default();
+            let (after, is_done) = (job.layers.len(), job.is_done());
+            for (newer, _) in &mut jobs[pending.at + 1..] {
+                newer.layers =
+                    newer.layers.start + after - before..newer.layers.end + after - before;
+            }
+            if is_done {
+                jobs.remove(pending.at);
+                self.large.merge_count.fetch_add(1, Relaxed);
             }
         }
-        let (after, is_done) = (job.layers.len(), job.is_done());
-        for (newer, _) in &mut running.jobs[at + 1..] {
-            newer.layers = newer.layers.start + after - before..newer.layers.end + after - before;
-        }
-        if is_done {
-            running.jobs.remove(at);
-            self.large.merge_count.fetch_add(1, Relaxed);
-        }
-        Ok(true)
+        self.remove_retired(false);
+        self.note_stuck(merges);
+        committed.map(drop)
     }
 
-    fn step_job(&self, job: &mut Job, (table, part): (u32, &Part), now_ms: u64) -> Result<()> {
-        let layers = part.layers();
-        if layers.era != job.era {
-            return Ok(());
-        }
-        let leaves = self.reserve_needed(&self.lock().state_ref().large).spills;
-        let goes_on = &mut || self.may_merge_large() && part.layers().era == job.era;
-        let step =
-            match job.step((part, &layers), now_ms, &mut Borrower { shard: self, leaves, goes_on })
-            {
-                // The store is being closed, or a clear or a range mark has removed inputs.
-                Err(LargeError::Cancelled | LargeError::Revoked) => return Ok(()),
-                Err(error) => {
-                    if let LargeError::Corrupt { path, .. } = &error {
-                        job.end_at_damage(&layers, path);
-                    }
-                    return Err(Error::of_large(error, self.id()));
-                }
-                Ok(step) => step,
-            };
-        let (era, written, layers) =
-            (job.era, step.written.as_slice(), Box::new(|layers: &_| job.after(&step, layers)));
-        let is_committed = self.commit_layers(&[Edit {
-            table,
-            part,
-            era,
-            written,
-            memtables: 0,
-            now_ms,
-            layers,
-        }])?;
-        if is_committed {
-            job.advance(&step);
-        }
-        Ok(())
-    }
-
-    /// Does one step of a merge; the tables take turns. Returns false if none is due.
+    /// Does the steps of one commit; the tables take turns. Returns false if none is due.
     fn step_large(&self, urge: Urge, now: Duration) -> Result<bool> {
         // A close waits for the step.
         let _directory = self.loading.read();
@@ -165,20 +184,21 @@ impl Shard {
         if !self.may_merge_large() {
             return Ok(false);
         }
-        let mut parts = self.large_parts();
-        parts.retain(|(_, part)| part.layers().filled().count() >= layers);
-        parts.sort_by_key(|(id, _)| *id <= merges.last);
-        let mut stepped = Ok(false);
-        for (id, part) in &parts {
-            merges.last = *id;
-            stepped =
-                self.step_table(merges.tables.entry(*id).or_default(), (*id, part), (urge, now));
-            if !matches!(stepped, Ok(false)) {
+        self.find_merges(merges, urge);
+        let (mut steps, mut stepped) = (Steps::default(), Ok(false));
+        for table in merges.turns() {
+            let part = self.large_part(table);
+            if part.as_ref().is_some_and(|part| part.layers().filled().count() < layers) {
+                continue;
+            }
+            merges.last = table;
+            let step = self.step_table((merges, &mut steps), (table, part), (urge, now));
+            stepped = stepped.and_then(|earlier| Ok(earlier | step?));
+            if stepped.is_err() || steps.is_full {
                 break;
             }
         }
-        self.note_stuck(merges);
-        stepped
+        self.end_steps(merges, steps).and(stepped)
     }
 
     fn log_failed_merge(&self, error: &Error) {
@@ -216,11 +236,8 @@ impl Shard {
         false
     }
 
-    /// Forgets the merges of dropped tables, and notes whether others run or have failed.
-    fn note_stuck(&self, merges: &mut Merges) {
-        let guard = self.lock();
-        merges.tables.retain(|table, _| guard.state_ref().large.parts.contains_key(table));
-        drop(guard);
+    /// Notes whether merges run or have failed.
+    fn note_stuck(&self, merges: &Merges) {
         let mut jobs = merges.tables.values().flat_map(|running| &running.jobs);
         self.large.is_merging.store(jobs.clone().next().is_some(), Relaxed);
         self.large.is_stuck.store(jobs.any(|(_, retry)| !retry.delay.is_zero()), Relaxed);
@@ -256,11 +273,12 @@ impl Shard {
         }
         let Some(mut merges) = self.large.merges.try_lock() else { return false };
         let times = (self.env.clock.monotonic(), self.timer.now_ms(&self.env));
-        let is_due = |(id, part): (u32, Arc<Part>)| {
-            merges.tables.entry(id).or_default().choose(&part, self.urge(), times).is_some()
-        };
-        let has_work = self.large_parts().into_iter().any(is_due);
-        self.note_stuck(&mut merges);
+        let urge = self.urge();
+        self.find_merges(&mut merges, urge);
+        let has_work = merges.turns().into_iter().any(|table| {
+            merges.choose((table, self.large_part(table).as_deref()), urge, times).is_some()
+        });
+        self.note_stuck(&merges);
         drop(merges);
         if has_work && self.large.merger.start() {
             self.large.merger.bell.ring();
@@ -284,9 +302,34 @@ impl Shard {
             return Ok(false);
         }
         let (mut done, mut first) = (false, Ok(()));
-        for (id, part) in self.large_parts() {
-            match self.merge_thoroughly(id, &part) {
-                Ok(merged) => done |= merged,
+        let mut left = self
+            .large_parts()
+            .into_iter()
+            .map(|(table, _)| (table, false))
+            .collect::<VecDeque<_>>();
+        while !left.is_empty() {
+            let _directory = self.loading.read();
+            let merges = &mut *self.large.merges.lock();
+            if !self.may_merge_large() {
+                first =
+                    first.and(self.log.poison_cause().map_or(Ok(()), |it| Err(self.poisoned(&it))));
+                break;
+            }
+            let (mut steps, mut stepped) = (Steps::default(), Vec::new());
+            while !steps.is_full
+                && let Some((table, is_begun)) = left.pop_front()
+            {
+                match self.step_thoroughly((merges, &mut steps), table, is_begun) {
+                    Ok(true) => stepped.push(table),
+                    Ok(false) => {}
+                    Err(error) => first = first.and(Err(error)),
+                }
+            }
+            done |= !stepped.is_empty();
+            match self.end_steps(merges, steps) {
+                Ok(()) => {
+                    stepped.into_iter().rev().for_each(|table| left.push_front((table, true)))
+                }
                 Err(error) => first = first.and(Err(error)),
             }
         }
@@ -299,30 +342,27 @@ impl Shard {
         first.map(|()| done)
     }
 
-    fn merge_thoroughly(&self, id: u32, part: &Arc<Part>) -> Result<bool> {
-        let (mut done, mut is_begun) = (false, false);
-        loop {
-            let _directory = self.loading.read();
-            let merges = &mut *self.large.merges.lock();
-            let running = merges.tables.entry(id).or_default();
-            if !self.may_merge_large() {
-                return self
-                    .log
-                    .poison_cause()
-                    .map_or(Ok(done), |cause| Err(self.poisoned(&cause)));
-            }
-            let (layers, now_ms) = (part.layers(), self.timer.now_ms(&self.env));
-            running.jobs.retain(|(job, _)| job.era == layers.era);
-            if !std::mem::replace(&mut is_begun, true) {
-                // Each step has left the table whole, so the running merges need not end first.
-                let all = layers.due(0, (&part.home.settings.sizes, Urge::Thorough), now_ms);
-                running.jobs = all.map(|job| (job, Retry::default())).into_iter().collect();
-            }
-            if !running.jobs.first().is_some_and(|(job, _)| job.is_thorough) {
-                return Ok(done);
-            }
-            done |= self.step_table(running, (id, part), (Urge::Usual, Duration::MAX))?;
+    /// Does a step of the merge of all layers of a table. Returns false if that has ended.
+    fn step_thoroughly(
+        &self,
+        (merges, steps): (&mut Merges, &mut Steps),
+        table: u32,
+        is_begun: bool,
+    ) -> Result<bool> {
+        let Some(part) = self.large_part(table) else { return Ok(false) };
+        let running = merges.tables.entry(table).or_default();
+        let (layers, now_ms) = (part.layers(), self.timer.now_ms(&self.env));
+        running.jobs.retain(|(job, _)| job.era == layers.era);
+        if !is_begun {
+            // Each step has left the table whole, so the running merges need not end first.
+            let all = layers.due(0, (&part.home.settings.sizes, Urge::Thorough), now_ms);
+            running.jobs = all.map(|job| (job, Retry::default())).into_iter().collect();
         }
+        if !running.jobs.first().is_some_and(|(job, _)| job.is_thorough) {
+            return Ok(false);
+        }
+        drop(layers);
+        self.step_table((merges, steps), (table, Some(part)), (Urge::Usual, Duration::MAX))
     }
 
     /// Returns whether the shard's thread may try a spill. Writers that need one do not ask.

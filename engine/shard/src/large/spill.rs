@@ -18,6 +18,17 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed};
 /// need not read them.
 const REREAD_MAX: u64 = 4 << 20;
 
+/// The shard's thread tends the reserve after this many bytes of log for each table.
+const LOGGED_PER_TABLE: u64 = 32;
+
+/// The inputs of the reserve's size.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Tended {
+    position: u64,
+    /// The number of commits, the bytes of the reserve, and whether the log is refused space.
+    state: (u64, u64, bool),
+}
+
 impl Shard {
     pub(super) fn large_parts(&self) -> Vec<(u32, Arc<Part>)> {
         self.lock()
@@ -27,6 +38,10 @@ impl Shard {
             .iter()
             .map(|(id, part)| (*id, Arc::clone(part)))
             .collect()
+    }
+
+    pub(super) fn large_part(&self, table: u32) -> Option<Arc<Part>> {
+        self.lock().state_ref().large.parts.get(&table).cloned()
     }
 
     pub(super) fn has_frozen(&self) -> bool {
@@ -70,7 +85,7 @@ impl Shard {
             let pieces = spills.iter().flat_map(|(.., spill)| &spill.pieces);
             self.large.pace.note_spill(pieces.map(|piece| piece.file.size).sum());
             *self.large.spill_retry.lock() = Default::default();
-            drop(spills);
+            spills.into_iter().for_each(|(table, ..)| self.large.dead.lock().note_spill(table));
             self.remove_retired(false);
             done = true;
         }
@@ -111,18 +126,47 @@ impl Shard {
         if !self.large.is_used() || self.awaits_leader.load(Acquire) {
             return Ok(false);
         }
-        let spilled = match self.may_retry_spill() {
-            true => self.spill_frozen(&mut || self.between()),
-            false => Ok(false),
-        };
+        if idle {
+            self.freeze_dead();
+        }
+        let has_frozen = &self.large.home.has_frozen;
+        let is_due = self.may_retry_spill()
+            && (has_frozen.swap(false, Acquire)
+                || self.lock().state_ref().large.unlisted.is_some());
+        let spilled = if is_due { self.spill_frozen(&mut || self.between()) } else { Ok(false) };
         if spilled.is_err() {
+            has_frozen.store(true, Relaxed);
             self.note_failed_spill();
         }
         if idle {
-            self.tend_large_space();
+            self.remove_retired(false);
+            if self.is_space_due() {
+                self.tend_large_space();
+            }
         }
         let merged = (idle || matches!(spilled, Ok(true))) && self.advance_large_merges();
         spilled.map(|spilled| spilled | merged)
+    }
+
+    /// Returns whether [`Shard::tend_large_space`], which visits all tables, may have work.
+    fn is_space_due(&self) -> bool {
+        let (position, tables) = {
+            let guard = self.lock();
+            (guard.position(), guard.state_ref().large.parts.len() as u64)
+        };
+        let work = &self.large;
+        let state =
+            (work.commit_count.load(Relaxed), work.reserved.load(Relaxed), self.log.is_refused());
+        let is_urgent = work.is_short.load(Relaxed) || self.retired_bytes() > 0;
+        let tended = &mut *work.tended.lock();
+        let is_due = is_urgent
+            || tended.is_none_or(|it| {
+                it.state != state || position > it.position + tables * LOGGED_PER_TABLE
+            });
+        if is_due {
+            *tended = Some(Tended { position, state });
+        }
+        is_due
     }
 
     /// Prepares the last checkpoint of a close.

@@ -1,0 +1,152 @@
+//! Removed and expired rows give their space back without a call of `checkpoint` or `merge`.
+
+use super::key;
+use crate::common::{ROOT, crash, tiny};
+use slotcask::{Durability, LargeTable, Options, Store, WriteOptions};
+use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
+use slotcask_io::{Env, SimDisk, SimOptions};
+use std::sync::Arc;
+use std::time::Duration;
+
+const ROWS: u64 = 200;
+const VALUE: [u8; 10_000] = [7; 10_000];
+const FULL: u64 = ROWS * VALUE.len() as u64;
+const TTL: Duration = Duration::from_secs(20);
+
+struct World {
+    disk: SimDisk,
+    clock: Arc<SimClock>,
+    store: Store,
+}
+
+fn options() -> Options {
+    tiny(1).segment_size(1 << 20).log_size(16 << 20).durability(Durability::Buffered)
+}
+
+impl World {
+    fn on(disk: SimDisk, clock: Arc<SimClock>) -> Self {
+        let store = options().open_in(Env { clock: clock.clone(), ..env_of(1, &disk) }, ROOT);
+        Self { disk, clock, store: store.unwrap() }
+    }
+
+    fn new() -> Self {
+        Self::on(SimDisk::new(SimOptions::default()), Arc::default())
+    }
+
+    fn crashed(self) -> Self {
+        self.store.sync().unwrap();
+        Self::on(crash(&self.disk), self.clock)
+    }
+
+    fn reopened(self) -> Self {
+        self.store.close().unwrap();
+        Self::on(self.disk, self.clock)
+    }
+
+    fn table(&self) -> LargeTable {
+        self.store.large("t").unwrap()
+    }
+
+    fn fill(&self, options: &WriteOptions) {
+        (0..ROWS).for_each(|row| self.table().put_with(key(row), VALUE, options).unwrap());
+    }
+
+    fn rest(&self, seconds: u64) {
+        for _ in 0..seconds {
+            self.clock.advance(Duration::from_secs(1));
+            self.store.poll().unwrap();
+        }
+    }
+
+    /// Bytes of the layer files, the reserve and the memtables.
+    fn bytes(&self) -> u64 {
+        let is_large = |name: &str| name.contains("layer") || name.contains("large");
+        let files =
+            self.disk.files().into_iter().filter(|(path, _)| is_large(&path.to_string_lossy()));
+        files.map(|(_, size)| size).sum::<u64>() + super::stats(&self.store).large_memory_bytes
+    }
+
+    fn assert_freed(&self, case: &str, left: u64) {
+        self.rest(2 * TTL.as_secs());
+        assert!(self.bytes() < FULL / 4, "{case}: {} bytes", self.bytes());
+        assert_eq!(self.table().len().unwrap(), left, "{case}");
+    }
+}
+
+const STOPS: [fn(World) -> World; 3] = [|world| world, World::crashed, World::reopened];
+
+#[test]
+fn removed_rows_leave_an_idle_store() {
+    type Removal = (&'static str, u64, fn(&World));
+    let removals: [Removal; 7] = [
+        ("erase", 0, |it| (0..ROWS).for_each(|row| it.table().erase(key(row)).unwrap())),
+        ("delete_prefix", 0, |it| _ = it.table().delete_prefix("key").unwrap()),
+        ("clear_range", 2, |it| it.table().clear_range(key(1)..key(ROWS - 1)).unwrap()),
+        ("short ranges", 0, |it| {
+            (0..ROWS / 10)
+                .for_each(|at| it.table().clear_range(key(10 * at)..key(10 * at + 10)).unwrap());
+        }),
+        ("clear", 0, |it| it.store.clear_table("t").unwrap()),
+        ("drop", 0, |it| it.store.drop_table("t").unwrap()),
+        ("expiry", 0, |it| it.fill(&WriteOptions::new().ttl(TTL))),
+    ];
+    for (name, left, remove) in removals {
+        for (case, stop) in STOPS.iter().enumerate() {
+            for is_spilled in [false, true] {
+                let world = World::new();
+                world.fill(&WriteOptions::new());
+                if is_spilled {
+                    world.store.checkpoint().unwrap();
+                }
+                world.rest(2);
+                assert!(world.bytes() >= FULL);
+                remove(&world);
+                stop(world).assert_freed(&format!("{name}, stop {case}, {is_spilled}"), left);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_few_large_rows_count_among_many_small_ones() {
+    let world = World::new();
+    let small =
+        |from: u64| (from..from + 1500).for_each(|row| world.table().put(key(row), "").unwrap());
+    world.fill(&WriteOptions::new());
+    small(ROWS);
+    world.store.checkpoint().unwrap();
+    small(ROWS + 1500);
+    (0..ROWS).for_each(|row| world.table().erase(key(row)).unwrap());
+    world.assert_freed("mixed", 3000);
+}
+
+#[test]
+fn the_dead_rows_of_small_tables_add_up() {
+    let world = World::new();
+    let table = |row: u64| world.store.large(&format!("tenant-{}", row / 10)).unwrap();
+    (0..ROWS).for_each(|row| table(row).put(key(row), VALUE).unwrap());
+    world.store.checkpoint().unwrap();
+    (0..ROWS).for_each(|row| table(row).erase(key(row)).unwrap());
+    world.rest(5);
+    assert_eq!(super::stats(&world.store).large_bytes, 0);
+}
+
+#[test]
+fn live_rows_and_a_few_dead_ones_cause_no_work() {
+    for stop in STOPS {
+        let world = World::new();
+        world.fill(&WriteOptions::new());
+        world.store.checkpoint().unwrap();
+        let lasting = WriteOptions::new().ttl(Duration::from_secs(3600));
+        (ROWS..ROWS + 50)
+            .for_each(|row| world.table().put_with(key(row), VALUE, &lasting).unwrap());
+        (0..10).for_each(|row| world.table().erase(key(row)).unwrap());
+        let world = stop(world);
+        world.rest(3);
+        let kinds = [OpKind::Read, OpKind::Write, OpKind::Allocate];
+        let calls = || kinds.map(|kind| world.disk.op_count(OpFilter::Kind(kind)));
+        let before = calls();
+        world.rest(60);
+        assert_eq!((calls(), super::stats(&world.store).large_merges), (before, 0));
+    }
+}
