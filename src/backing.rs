@@ -111,6 +111,11 @@ pub trait Backing:
     /// Opens a snapshot with all writes that were acknowledged.
     fn snapshot(&self) -> Outcome<Self::Snapshot, Self>;
 
+    /// As [`Backing::snapshot`], for reads of this table and its guard only. It need not keep the past of others.
+    fn own_snapshot(&self, _guard: Option<&Self>) -> Outcome<Self::Snapshot, Self> {
+        self.snapshot()
+    }
+
     /// The table at a snapshot.
     fn view(&self, snapshot: &Self::Snapshot) -> Self::View;
 

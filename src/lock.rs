@@ -7,6 +7,7 @@ use crate::conditional;
 use crate::either::MapTable;
 use crate::lease::Leases;
 use crate::options::{Durability, WriteOptions};
+use crate::pool::Lane;
 use crate::store::Store;
 use slotcask_format::LeaseId;
 use slotcask_lease::FencingToken;
@@ -17,6 +18,8 @@ use waiting::{Attempt, wait_for_lock};
 /// Polling interval of [`Lock::acquire`]. Waiting for leases to end is not enough, because the key may be deleted
 /// directly.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The waiters behind the first one compare their timeout with the store's clock this often.
+const IN_LINE_MAX: Duration = Duration::from_secs(1);
 
 /// A lock, represented by a key. The holder creates the key, attached to a lease, and must renew the lease within its
 /// time to live. A holder that crashes, hangs or is disconnected loses the lock when that time has passed.
@@ -87,17 +90,21 @@ impl Lock {
     pub fn acquire(&self, holder: impl AsRef<[u8]>, timeout: Duration) -> Result<Held> {
         let store = &self.table.store;
         let until = store.env.clock.monotonic().saturating_add(timeout);
+        let left = || until.saturating_sub(store.env.clock.monotonic());
+        // Threads have a line of their own: without background threads, a future ends no leases.
+        let waiter = store.pool.waiter(Lane::of((self.table.shared.id, &self.key)));
         loop {
             let gone = store.leases.lessor()?.gone();
             if let Some(held) = self.try_acquire(holder.as_ref())? {
                 return Ok(held);
             }
-            let left = until.saturating_sub(store.env.clock.monotonic());
-            if left.is_zero() {
+            if left().is_zero() {
                 return Err(Error::TimedOut { accepted: false });
             }
-            if store.leases.expire(usize::MAX)? == 0 {
-                store.leases.lessor()?.wait_gone(gone, left.min(LOOK_EVERY));
+            if !waiter.is_first() {
+                while !waiter.wait_turn(left().min(IN_LINE_MAX)) && !left().is_zero() {}
+            } else if store.leases.expire(usize::MAX)? == 0 {
+                store.leases.lessor()?.wait_gone(gone, left().min(LOOK_EVERY));
             }
         }
     }

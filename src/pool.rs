@@ -2,11 +2,12 @@
 //!
 //! Two rules keep waiters from delaying other futures:
 //!
-//! 1. One event can wake hundreds of futures. Their work shares a [`Lane`], which gets only a few threads.
+//! 1. Hundreds of futures can wait for one event. They share a [`Lane`], in which they take turns, and get only a few threads.
 //! 2. Work can wait for other work, as a closure that acquires a lock waits for the holder's release. So if the line stands
 //!    still, the running work counts as stuck, and further threads take over.
 
 mod alarms;
+mod turns;
 mod undoing;
 
 use alarms::Alarms;
@@ -20,6 +21,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 use std::task::Wake;
 use std::time::Duration;
+use turns::Lines;
+pub(crate) use turns::{Place, Waiter};
 use undoing::Debts;
 pub(crate) use undoing::Terms;
 
@@ -51,6 +54,7 @@ struct Shared {
     alarms: Mutex<Alarms>,
     has_alarm: Condvar,
     debts: Arc<Debts>,
+    lines: Mutex<Lines>,
 }
 
 #[derive(Default)]

@@ -2,11 +2,13 @@
 
 use crate::reentry::refuse_in_update;
 use crate::store::{Store, StoreInner};
+use parking_lot::RwLock;
 use slotcask_cask::{KeyHash, Location};
 use slotcask_io::File;
-use slotcask_large::View;
+use slotcask_large::{Part, View};
 use slotcask_shard::scan::{PastOrder, Source};
 use slotcask_shard::{Error, OpenSnapshot, Reads, Result, Shard};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,8 +29,8 @@ struct SnapshotInner {
     /// File generation and offset of the end of the log, by shard.
     ends: Vec<(u64, u64)>,
     now_ms: u64,
-    /// The large tables, ascending by shard and id.
-    large: Vec<((usize, u32), View)>,
+    /// The large tables that were read, by shard and id. Further reads need no shard lock.
+    large: RwLock<BTreeMap<(usize, u32), View>>,
     /// [`StoreInner::names_taken`] at that moment.
     names_taken: u64,
 }
@@ -69,7 +71,6 @@ impl Snapshot {
         refuse_in_update()?;
         store.check_open()?;
         let names_taken = store.names_taken.load(Ordering::Acquire);
-        let mut large = Vec::new();
         let (now_ms, (last, ends), open) = match store.shards.first() {
             None => (store.now_ms(), (Vec::new(), Vec::new()), None),
             Some(first) => {
@@ -77,18 +78,12 @@ impl Snapshot {
                 let mut guards: Vec<_> = store.shards.iter().map(|shard| shard.lock()).collect();
                 let now_ms = store.now_ms();
                 let open = first.snapshots.open(now_ms, store.env.clock.monotonic(), reads);
-                for (shard, guard) in guards.iter().enumerate().filter(|_| reads == Reads::All) {
-                    let parts = &guard.state_ref().large.parts;
-                    if !parts.is_empty() {
-                        large.extend(parts.iter().map(|(id, part)| ((shard, *id), part.view())));
-                    }
-                }
                 let views =
                     guards.iter_mut().map(|guard| (guard.open_view(&open), guard.end_place()));
                 (now_ms, views.unzip(), Some(open))
             }
         };
-        let store = Arc::clone(store);
+        let (store, large) = (Arc::clone(store), RwLock::default());
         Ok(Self {
             inner: Arc::new(SnapshotInner { store, open, last, ends, now_ms, large, names_taken }),
         })
@@ -116,10 +111,15 @@ impl Snapshot {
         self.inner.open.as_ref().map_or(Ok(()), |open| open.check(table))
     }
 
-    /// The part of a large table on a shard; `None` if the table is newer than the snapshot.
-    pub(crate) fn large(&self, shard: usize, table: u32) -> Option<&View> {
-        let large = &self.inner.large;
-        large.binary_search_by_key(&(shard, table), |(place, _)| *place).ok().map(|at| &large[at].1)
+    /// The part of a large table on a shard. It is empty if the table is newer than the snapshot.
+    pub(crate) fn large(&self, number: usize, (table, part): (u32, &Part)) -> Result<View> {
+        let Some((shard, open)) = self.shard(number) else { return Ok(part.view()) };
+        if let Some(view) = self.inner.large.read().get(&(number, table)) {
+            return Ok(view.clone());
+        }
+        let view = shard.large_at(open, (table, part))?;
+        self.inner.large.write().insert((number, table), view.clone());
+        Ok(view)
     }
 
     /// Returns a shard together with the snapshot's shared state; `None` in read-only stores.
@@ -201,7 +201,7 @@ impl Snapshot {
                 open: None,
                 last,
                 ends,
-                large: Vec::new(),
+                large: RwLock::default(),
                 ..*self.inner
             }),
         }

@@ -146,6 +146,10 @@ impl Backing for MapTable {
         Snapshot::open(self.inner(), Reads::All)
     }
 
+    fn own_snapshot(&self, guard: Option<&Self>) -> Result<Snapshot> {
+        Snapshot::open(self.inner(), Reads::Tables(self.id(), guard.unwrap_or(self).id()))
+    }
+
     fn view(&self, snapshot: &Snapshot) -> MapTableView {
         self.at(snapshot)
     }

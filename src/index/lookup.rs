@@ -237,10 +237,12 @@ impl<K: Key, V: Value, I: Key, R: Backing> Found<K, V, I, R> {
     }
 
     fn next_at(&mut self, is_back: bool) -> Outcome<Option<Row<K, V>>, R> {
-        let by = &self.by;
+        let by = &mut self.by;
         if let Some(wanted) = self.wanted.take() {
-            let snapshot = by.snapshot.clone().map_or_else(|| by.table.rows().snapshot(), Ok)?;
-            let known = by.table.known_at(&snapshot)?;
+            let (snapshot, known) = match by.snapshot.take() {
+                Some(snapshot) => by.table.known_at(&snapshot).map(|known| (snapshot, known))?,
+                None => by.table.snapshot()?,
+            };
             let (guard, index) = by.stored(&known)?;
             let entries = Map::new(guard.view(&snapshot)).range(by.entries(index, &wanted)?);
             let rows = by.table.rows().view(&snapshot);
@@ -255,6 +257,7 @@ impl<K: Key, V: Value, I: Key, R: Backing> Found<K, V, I, R> {
                 return Ok(Some(found));
             }
         }
+        self.open = None;
         Ok(None)
     }
 }

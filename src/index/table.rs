@@ -92,6 +92,21 @@ impl<R: Backing> IndexedTable<R> {
         Ok(self.learn(&known, guard, bytes)?.unwrap_or(known))
     }
 
+    /// Opens a snapshot for a lookup, and returns it with its indexes.
+    pub(super) fn snapshot(&self) -> Outcome<(R::Snapshot, Arc<Known<R>>), R> {
+        // The snapshot serves only if it has the guard. The first attempt may have to learn of that.
+        for _ in 0..2 {
+            let expected = self.last_known();
+            let snapshot = self.rows().own_snapshot(expected.guard.as_ref())?;
+            let known = self.known_at(&snapshot)?;
+            if Arc::ptr_eq(&known, &expected) {
+                return Ok((snapshot, known));
+            }
+        }
+        let snapshot = self.rows().snapshot()?;
+        self.known_at(&snapshot).map(|known| (snapshot, known))
+    }
+
     /// Decodes and remembers the list, unless it is the known one.
     fn learn(
         &self,

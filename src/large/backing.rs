@@ -7,7 +7,7 @@ use crate::pool::Pool;
 use crate::snapshot::Snapshot;
 use crate::store::Store;
 use crate::transact::{Transaction, TransactionBackend};
-use slotcask_shard::Result;
+use slotcask_shard::{Reads, Result};
 use slotcask_typed::BackendTable;
 use std::borrow::Cow;
 
@@ -53,6 +53,10 @@ impl Backing for LargeTable {
 
     fn snapshot(&self) -> Result<Snapshot> {
         self.owner().snapshot()
+    }
+
+    fn own_snapshot(&self, guard: Option<&Self>) -> Result<Snapshot> {
+        Snapshot::open(&self.store, Reads::Tables(self.shared.id, guard.unwrap_or(self).shared.id))
     }
 
     fn view(&self, snapshot: &Snapshot) -> LargeView {

@@ -114,7 +114,11 @@ macro_rules! scans {
             scan: &mut LargeRange,
             f: impl FnOnce(&[u8], &[u8]) -> T,
         ) -> Option<Result<T>> {
-            scan.next_ref().map(|pair| pair.map(|(key, value)| f(key, value))).transpose()
+            let next = scan.next_ref().map(|pair| pair.map(|(key, value)| f(key, value)));
+            if !matches!(next, Ok(Some(_))) {
+                scan.release();
+            }
+            next.transpose()
         }
     };
 }

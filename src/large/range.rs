@@ -20,12 +20,14 @@ type Pair = (Vec<u8>, Vec<u8>);
 #[must_use = "a range reads nothing until it is used"]
 pub struct LargeRange {
     table: LargeTable,
+    /// One for each part of the table.
     views: Vec<View>,
     span: KeySpan,
     now_ms: u64,
     descending: bool,
-    /// The cursors that have a live row, one for each shard. That of the current row is the last.
-    cursors: Vec<Cursor>,
+    /// The cursors that have a live row, with the positions of their views. That of the current row is
+    /// the last.
+    cursors: Vec<(Cursor, usize)>,
     is_started: bool,
 }
 
@@ -35,20 +37,6 @@ pub(super) fn span_of<K: AsRef<[u8]>>(bounds: &impl RangeBounds<K>) -> KeySpan {
 
 pub(super) fn span_of_prefix(prefix: &[u8]) -> KeySpan {
     KeySpan { start: prefix.to_vec(), end: prefix_end(prefix) }
-}
-
-/// Goes to the next row that is live at `now_ms`. Returns false at the end.
-#[inline]
-pub(super) fn advance_live(
-    cursor: &mut Cursor,
-    now_ms: u64,
-) -> std::result::Result<bool, LargeError> {
-    while cursor.advance()? {
-        if cursor.is_live(now_ms) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 impl LargeRange {
@@ -81,14 +69,16 @@ impl LargeRange {
     /// Moves the last cursor to its next live row and to its place, or drops it.
     #[inline]
     fn step(&mut self) -> std::result::Result<(), LargeError> {
-        let Some(cursor) = self.cursors.last_mut() else { return Ok(()) };
-        if !advance_live(cursor, self.now_ms)? {
+        let Some((cursor, at)) = self.cursors.last_mut() else { return Ok(()) };
+        let note = |gap| self.table.mark_gap(*at, (&self.views[*at], self.now_ms), gap);
+        if !cursor.advance_live((&self.span, self.now_ms), note)? {
             self.cursors.pop();
-        } else if let [others @ .., last] = self.cursors.as_slice()
+        } else if let [others @ .., (last, _)] = self.cursors.as_slice()
             && !others.is_empty()
         {
             let key = last.row().key;
-            let at = others.partition_point(|other| (other.row().key > key) != self.descending);
+            let at =
+                others.partition_point(|(other, _)| (other.row().key > key) != self.descending);
             self.cursors[at..].rotate_right(1);
         }
         Ok(())
@@ -98,7 +88,7 @@ impl LargeRange {
     fn start(&mut self) -> std::result::Result<(), LargeError> {
         self.is_started = true;
         for at in 0..self.views.len() {
-            self.cursors.push(self.views[at].cursor(&self.span, self.descending));
+            self.cursors.push((self.views[at].cursor(&self.span, self.descending), at));
             self.step()?;
         }
         Ok(())
@@ -118,7 +108,7 @@ impl LargeRange {
             self.cursors.clear();
             return Err(error);
         }
-        Ok(self.cursors.last().map(Cursor::row))
+        Ok(self.cursors.last().map(|(cursor, _)| cursor.row()))
     }
 
     /// Returns the next key and value without copying them, or `None` at the end.
@@ -133,7 +123,12 @@ impl LargeRange {
     /// The expiry time of the row that was returned last.
     #[must_use]
     pub fn expiry(&self) -> Expiry {
-        Expiry::of(self.cursors.last().and_then(|cursor| cursor.row().expiry()), || self.now_ms)
+        Expiry::of(self.cursors.last().and_then(|(it, _)| it.row().expiry()), || self.now_ms)
+    }
+
+    /// Ends the range for good, which frees its memtables and files.
+    pub(super) fn release(&mut self) {
+        self.views.clear();
     }
 
     /// Counts the remaining rows.
@@ -147,7 +142,7 @@ impl LargeRange {
 
     /// The sequence of the table's last record on each shard.
     fn sequences(&self) -> impl Iterator<Item = u64> {
-        self.views.iter().map(|view| view.sequence)
+        self.views.iter().map(View::sequence)
     }
 }
 
@@ -177,6 +172,19 @@ impl Iterator for LargeRange {
 }
 
 impl LargeTable {
+    /// Lets later readers jump over a gap in the part at this position.
+    #[cold]
+    pub(super) fn mark_gap(&self, at: usize, seen: (&View, u64), gap: KeySpan) {
+        // This thread may hold a shard lock inside an `update` or a waker.
+        if let Some((shard, part)) = self.parts().nth(at)
+            && let Some(shard) = self.store.shards.get(shard)
+            && refuse_in_update().is_ok()
+            && !slotcask_log::is_waking()
+        {
+            shard.lock().mark_gap((self.shared.id, part), seen, gap);
+        }
+    }
+
     /// The parts of the table at this moment, in the order of their shards, and the time.
     pub(super) fn views(&self) -> Result<(Vec<View>, u64)> {
         refuse_in_update()?;

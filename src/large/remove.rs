@@ -1,7 +1,7 @@
 //! Removes rows of large tables without their keys, or without reading them.
 
 use super::LargeTable;
-use super::range::{LargeRange, advance_live, span_of, span_of_prefix};
+use super::range::{LargeRange, span_of, span_of_prefix};
 use crate::conditional::Swapped;
 use crate::options::WriteOptions;
 use crate::reentry::{Closure, ReentryGuard};
@@ -138,9 +138,11 @@ impl LargeTable {
         self.store.check_writable("pop")?;
         loop {
             let ((views, now_ms), mut ends) = (self.views()?, Vec::new());
-            for ((shard, part), view) in self.parts().zip(views) {
-                let mut cursor = view.cursor(&KeySpan::default(), last);
-                if advance_live(&mut cursor, now_ms).map_err(|error| self.failed(error))? {
+            for (at, ((shard, part), view)) in self.parts().zip(views).enumerate() {
+                let all = &KeySpan::default();
+                let mut cursor = view.cursor(all, last);
+                let note = |gap| self.mark_gap(at, (&view, now_ms), gap);
+                if cursor.advance_live((all, now_ms), note).map_err(|error| self.failed(error))? {
                     ends.push((cursor, shard, part, view));
                 }
             }
@@ -149,7 +151,7 @@ impl LargeTable {
             else {
                 return Ok(None);
             };
-            let (row, mut passed) = (cursor.row(), view.used.clone());
+            let (row, mut passed) = (cursor.row(), KeySpan::default());
             if last {
                 passed.start = row.key.to_vec()
             } else {
@@ -161,16 +163,10 @@ impl LargeTable {
             };
             let popped = self.store.accept(*shard, WaitPolicy::Until(None), |guard| {
                 let found = guard.find(HashedKey::Large(&self.shared))?;
-                // A put beyond the keys in use has widened their range.
-                let (used, seen) = (part.used(), &view.used);
-                let is_same_end =
-                    if last { used.end == seen.end } else { used.start == seen.start };
-                if !is_same_end || part.has_changed(&passed, view.sequence) {
+                if part.has_changed(&passed, view.sequence()) {
                     return Ok(None);
                 }
-                let sequence = guard.write(found, &Change::remove(row.key, RecordKind::Delete))?;
-                part.note_popped(row.key, last);
-                Ok(Some(sequence))
+                guard.write(found, &Change::remove(row.key, RecordKind::Delete)).map(Some)
             })?;
             if let Some(sequence) = popped {
                 return self

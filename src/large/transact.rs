@@ -1,6 +1,5 @@
 //! Range reads of large tables in transactions.
 
-use super::range::advance_live;
 use super::{LargeRead, LargeTable};
 use crate::reads::{Read, Seen};
 use crate::transact::{KeyWalk, TransactionBackend};
@@ -24,22 +23,26 @@ struct Walk<'a> {
     table: &'a LargeTable,
     view: View,
     now_ms: u64,
-    cursor: Option<Cursor>,
+    cursor: Option<(Cursor, KeySpan)>,
     expires_ms: Option<u64>,
 }
 
 impl KeyWalk for Walk<'_> {
     fn begin(&mut self, span: &KeySpan, descending: bool) {
-        self.cursor = Some(self.view.cursor(span, descending));
+        self.cursor = Some((self.view.cursor(span, descending), span.clone()));
     }
 
     fn next(&mut self, backend: &mut TransactionBackend) -> Result<Option<&[u8]>> {
-        let Some(cursor) = &mut self.cursor else { return Ok(None) };
-        if !advance_live(cursor, self.now_ms).map_err(|error| self.table.failed(error))? {
+        let Some((cursor, span)) = &mut self.cursor else { return Ok(None) };
+        let note = |gap| self.table.mark_gap(0, (&self.view, self.now_ms), gap);
+        if !cursor
+            .advance_live((span, self.now_ms), note)
+            .map_err(|error| self.table.failed(error))?
+        {
             return Ok(None);
         }
         let (row, current) = (cursor.row(), backend.current());
-        current.of = Some((self.table.shared.id, self.view.sequence));
+        current.of = Some((self.table.shared.id, self.view.sequence()));
         row.key.clone_into(&mut current.key);
         row.value.unwrap_or_default().clone_into(&mut current.value);
         current.expires_ms = row.expiry();
@@ -87,7 +90,7 @@ impl LargeTable {
             part,
             spans,
             rows,
-            sequence: walk.view.sequence,
+            sequence: walk.view.sequence(),
             expires_ms: walk.expires_ms,
         }
         .into())

@@ -32,12 +32,8 @@ impl LargeView {
         self.snapshot.check(&self.table.store, self.table.shared.id)
     }
 
-    /// `None` if the table is newer than the snapshot.
-    fn view(&self, shard: usize) -> Option<View> {
-        match self.table.store.read_only {
-            true => Some(self.table.part(shard).view()),
-            false => self.snapshot.large(shard, self.table.shared.id).cloned(),
-        }
+    fn view(&self, shard: usize) -> Result<View> {
+        self.snapshot.large(shard, (self.table.shared.id, self.table.part(shard)))
     }
 
     /// Calls `f` with the value of `key` and its expiry time.
@@ -48,7 +44,7 @@ impl LargeView {
     ) -> Result<Option<T>> {
         self.table.check_key(key)?;
         self.check()?;
-        let Some(view) = self.view(self.table.shard_of(key)) else { return Ok(None) };
+        let view = self.view(self.table.shard_of(key))?;
         let found = view
             .get(key, |row| row.live(self.snapshot.now_ms()).map(|value| f(value, row.expiry())));
         found.map_err(|error| self.table.failed(error))
@@ -64,7 +60,7 @@ impl LargeView {
 
     pub(super) fn range_of(&self, span: KeySpan) -> Result<LargeRange> {
         self.check()?;
-        let views = self.table.parts().filter_map(|(shard, _)| self.view(shard)).collect();
+        let views = self.table.parts().map(|(shard, _)| self.view(shard)).collect::<Result<_>>()?;
         Ok(LargeRange::new(&self.table, (views, self.snapshot.now_ms()), span))
     }
 

@@ -1,4 +1,5 @@
-//! The future that waits for a lock of a store or of a cluster. It watches the lock's key, and tries again after each removal.
+//! The future that waits for a lock of a store or of a cluster. The first in line watches the lock's key, and tries again
+//! after each removal.
 
 use crate::backing::{Backing, Outcome};
 use crate::pool::{Lane, Terms};
@@ -48,8 +49,10 @@ pub async fn wait_for_lock<R: Backing, H: Send + 'static>(
     if let Some(Attempt::Won(held)) = first.await? {
         return Ok(held);
     }
+    let waiter = pool.waiter(lane);
     let won = async {
-        loop {
+        'line: loop {
+            waiter.turn().await;
             let (own, keys) = (table.clone(), Watched::Key(key.to_vec()));
             let mut changes =
                 offload(|work| table.spawn(work), move || own.watch(keys, None)).await?;
@@ -61,6 +64,9 @@ pub async fn wait_for_lock<R: Backing, H: Send + 'static>(
                     Some(Attempt::Lost) => {}
                     Some(Attempt::Unanswered) | None => break,
                 }
+                if !waiter.is_first() {
+                    continue 'line;
+                }
                 if !std::future::poll_fn(|context| poll_free(&mut changes, context)).await {
                     break;
                 }
@@ -68,7 +74,9 @@ pub async fn wait_for_lock<R: Backing, H: Send + 'static>(
             pool.until(pool.now() + AGAIN_AFTER, std::future::pending::<Outcome<(), R>>()).await?;
         }
     };
-    pool.until(until, won).await?.ok_or_else(|| Error::TimedOut { accepted: false }.into())
+    pool.until(until, waiter.attend(won))
+        .await?
+        .ok_or_else(|| Error::TimedOut { accepted: false }.into())
 }
 
 /// Completes with true if the last change has removed the key, and with false if the watch has ended.

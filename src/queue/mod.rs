@@ -168,7 +168,7 @@ impl<V: Value, R: Backing> Queue<V, R> {
 
     /// Number of jobs that wait or are taken. Takes time in proportion to the number of dead letters.
     pub fn len(&self) -> Outcome<u64, R> {
-        let table = self.shared.table.view(&self.shared.table.snapshot()?);
+        let table = self.shared.table.view(&self.shared.table.own_snapshot(None)?);
         let mut dead = table.scan_keys(Some(span_of_prefix(vec![DEAD])), false)?;
         // Each job has two rows.
         dead.try_fold(table.len()? / 2, |count, key| key.map(|_| count.saturating_sub(1)))
@@ -176,7 +176,7 @@ impl<V: Value, R: Backing> Queue<V, R> {
 
     /// Returns whether no job waits or is taken.
     pub fn is_empty(&self) -> Outcome<bool, R> {
-        let table = self.shared.table.view(&self.shared.table.snapshot()?);
+        let table = self.shared.table.view(&self.shared.table.own_snapshot(None)?);
         let mut due = table.scan_keys(Some(span_of_prefix(vec![rows::DUE])), false)?;
         Ok(due.next().transpose()?.is_none())
     }
@@ -184,14 +184,18 @@ impl<V: Value, R: Backing> Queue<V, R> {
     /// Iterates over the jobs that have used up their attempts, oldest first, as they were at this call.
     pub fn dead(&self) -> impl Iterator<Item = Outcome<DeadLetter<V::Item>, R>> + use<V, R> {
         let table = &self.shared.table;
-        let opened = table.snapshot().and_then(|snapshot| {
+        let opened = table.own_snapshot(None).and_then(|snapshot| {
             let view = table.view(&snapshot);
             Ok((view.scan(span_of_prefix(vec![DEAD]), false)?, view))
         });
         let (mut error, mut open) = (opened.as_ref().err().cloned(), opened.ok());
         std::iter::from_fn(move || {
             let Some((scan, view)) = &mut open else { return error.take().map(Err) };
-            Some(scan.next()?.and_then(|(key, progress)| {
+            let Some(row) = scan.next() else {
+                open = None;
+                return None;
+            };
+            Some(row.and_then(|(key, progress)| {
                 let decoded = <(u8, u128)>::of_bytes(&key)
                     .and_then(|(_, id)| Ok((id, Progress::decode(&progress)?)));
                 let (id, progress) = decoded.map_err(|error| view.malformed(error))?;

@@ -1,12 +1,12 @@
-//! Takes jobs, and waits for them. A waiting worker watches the keys of due jobs, and sleeps until the earliest time that
-//! it knows of.
+//! Takes jobs, and waits for them. Waiting workers stand in a line. The first one watches the keys of due jobs, and sleeps
+//! until the earliest time that it knows of.
 
 use super::job::{Claim, Job};
 use super::rows::{DUE, Progress, body_key, dead_key, due_key, no_body, split_due};
 use super::{Queue, Shared, later};
 use crate::backing::{Backing, Failure, Outcome};
 use crate::options::{Durability, WriteOptions};
-use crate::pool::{Lane, Terms};
+use crate::pool::{Lane, Place, Terms, Waiter};
 use slotcask_shard::Error;
 use slotcask_typed::{
     RowChange, RowWatcher, Transaction, Value, Watched, Work, offload, span_of_prefix,
@@ -102,10 +102,15 @@ impl<R: Backing> Look<R> {
 }
 
 impl<R: Backing> Shared<R> {
-    fn look(self: &Arc<Self>, mut count: usize, lease: Duration) -> Outcome<Look<R>, R> {
+    fn look(
+        self: &Arc<Self>,
+        (mut count, lease): (usize, Duration),
+        place: Option<&Place>,
+    ) -> Outcome<Look<R>, R> {
         loop {
             let mut look = Look { jobs: Vec::new(), now_ms: 0, next_ms: 0 };
-            let done = self.transact(|it| self.look_in(it, count, lease).map(|last| look = last));
+            let done =
+                self.transact(|it| self.look_in(it, (count, lease), place).map(|last| look = last));
             let Err(error) = done else { return Ok(look) };
             if let Some(Error::NotEnoughReplicas { .. }) = error.of_store() {
                 // The take is written all the same. A buffered write does not wait for the followers again.
@@ -121,8 +126,8 @@ impl<R: Backing> Shared<R> {
     async fn look_async(
         self: &Arc<Self>,
         spawn: impl Fn(Work) -> Outcome<(), R>,
-        count: usize,
-        lease: Duration,
+        (count, lease): (usize, Duration),
+        waiter: &Waiter,
     ) -> Outcome<Option<Look<R>>, R> {
         let terms = Terms::<Look<R>> {
             lease,
@@ -131,8 +136,8 @@ impl<R: Backing> Shared<R> {
             order: Some(self.lane()),
         };
         let next = || {
-            let queue = Arc::clone(self);
-            move || queue.look(count, lease)
+            let (queue, place) = (Arc::clone(self), waiter.place());
+            move || queue.look((count, lease), Some(&place))
         };
         self.table.pool().run_or_undo(spawn, next, terms).await
     }
@@ -144,12 +149,19 @@ impl<R: Backing> Shared<R> {
     fn look_in(
         self: &Arc<Self>,
         transaction: &Transaction<R::Backend>,
-        count: usize,
-        lease: Duration,
+        (count, lease): (usize, Duration),
+        place: Option<&Place>,
     ) -> Outcome<Look<R>, R> {
         let (now_ms, all) = (transaction.now_ms()?, span_of_prefix(vec![DUE]));
         let due = (all.0.clone(), Included(due_key(now_ms, u128::MAX).to_vec()));
-        let due = transaction.get_rows(&self.table, &due, count)?;
+        let place = place.filter(|place| place.is_in_line());
+        let mut due =
+            transaction.get_rows(&self.table, &due, count + usize::from(place.is_some()))?;
+        if let Some(place) = place.filter(|_| due.len() > count) {
+            // The next worker need not wait until this take is durable.
+            place.leave();
+            due.pop();
+        }
         let mut look = Look { jobs: Vec::with_capacity(due.len()), now_ms, next_ms: now_ms };
         if due.is_empty() {
             let first = transaction.get_rows(&self.table, &all, 1)?.pop();
@@ -214,16 +226,25 @@ impl<V: Value, R: Backing> Queue<V, R> {
     ) -> Outcome<Vec<Job<V, R>>, R> {
         let (count, queue, pool) = (check(count, lease)?, &self.shared, self.shared.table.pool());
         let (until, mut watcher) = (pool.now().saturating_add(wait), None);
+        let mut waiter = None::<Waiter>;
         pool.wait_undone_in(queue.lane());
         loop {
-            let mut look = queue.look(count, lease)?;
+            let place = waiter.as_ref().map(Waiter::place);
+            let mut look = queue.look((count, lease), place.as_deref())?;
             let jobs = self.decode(&mut look);
             if !jobs.is_empty() || look.next_ms > look.now_ms && pool.now() >= until {
                 return Ok(jobs);
             }
-            // A job may have come between the look and the start of the watch, so look again.
-            let Some(changes) = &mut watcher else {
-                watcher = (look.next_ms > look.now_ms).then(|| queue.watch()).transpose()?;
+            if look.next_ms <= look.now_ms {
+                continue;
+            }
+            let waiter = waiter.get_or_insert_with(|| pool.waiter(queue.lane()));
+            let Some(changes) = watcher.as_mut().filter(|_| waiter.is_first()) else {
+                watcher = None;
+                if waiter.wait_turn(until.saturating_sub(pool.now())) {
+                    watcher = Some(queue.watch()?);
+                }
+                // A job may have come between the look and the start of the watch, so look again.
                 continue;
             };
             let mut pause = Pause::new(pool.now(), &look, until);
@@ -248,18 +269,27 @@ impl<V: Value, R: Backing> Queue<V, R> {
         lease: Duration,
         wait: Duration,
     ) -> Outcome<Vec<Job<V, R>>, R> {
-        let (count, table) = (check(count, lease)?, &self.shared.table);
-        let pool = table.pool();
+        let (count, waiter) =
+            (check(count, lease)?, self.shared.table.pool().waiter(self.shared.lane()));
+        waiter.attend(self.take_in_turn((count, lease), wait, &waiter)).await
+    }
+
+    async fn take_in_turn(
+        &self,
+        wanted: (usize, Duration),
+        wait: Duration,
+        waiter: &Waiter,
+    ) -> Outcome<Vec<Job<V, R>>, R> {
+        let (table, pool) = (&self.shared.table, self.shared.table.pool());
         let (until, mut watcher) = (pool.now().saturating_add(wait), None::<R::Watcher>);
         loop {
             let look = if watcher.is_some() && pool.now() < until {
-                // One push wakes all waiting workers, so they share a lane.
                 let spawn = |work| Ok(pool.spawn_in(self.shared.lane(), work)?);
-                let look = pool.until(until, self.shared.look_async(spawn, count, lease));
+                let look = pool.until(until, self.shared.look_async(spawn, wanted, waiter));
                 let Some(look) = look.await? else { continue };
                 look
             } else {
-                self.shared.look_async(|work| table.spawn(work), count, lease).await?
+                self.shared.look_async(|work| table.spawn(work), wanted, waiter).await?
             };
             let mut look = match look {
                 Some(look) => look,
@@ -272,8 +302,16 @@ impl<V: Value, R: Backing> Queue<V, R> {
                     return Ok(jobs);
                 }
             }
-            let Some(changes) = &mut watcher else {
-                if look.next_ms > look.now_ms {
+            if look.next_ms <= look.now_ms {
+                continue;
+            }
+            let Some(changes) = watcher.as_mut().filter(|_| waiter.is_first()) else {
+                watcher = None;
+                let turn = async {
+                    waiter.turn().await;
+                    Ok::<_, R::Error>(())
+                };
+                if pool.until(until, turn).await?.is_some() {
                     let queue = Arc::clone(&self.shared);
                     watcher = Some(offload(|work| table.spawn(work), move || queue.watch()).await?);
                 }

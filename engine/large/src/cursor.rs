@@ -2,6 +2,7 @@
 
 mod batch;
 mod blocks;
+mod gaps;
 mod order;
 mod source;
 
@@ -9,6 +10,8 @@ pub(crate) use batch::Batch;
 pub(crate) use source::{Origin, Source};
 
 use crate::error::Result;
+use blocks::pass;
+use gaps::Run;
 use order::Order;
 use slotcask_format::layer::rows::Row;
 use slotcask_format::span::KeySpan;
@@ -30,6 +33,7 @@ pub struct Cursor {
     has_marks: bool,
     stretch: Option<Stretch>,
     is_started: bool,
+    run: Run,
 }
 
 impl std::fmt::Debug for Cursor {
@@ -45,8 +49,19 @@ impl Cursor {
         span: &KeySpan,
         descending: bool,
     ) -> Self {
-        let sources: Vec<Source> =
-            origins.map(|origin| Source::new(origin, span.clone(), descending)).collect();
+        // A range that begins under a memtable's mark reads no block of older sources there.
+        let mut hidden = None::<KeySpan>;
+        let source = |origin: Origin| {
+            let mut rest = span.clone();
+            hidden.iter().for_each(|hidden| pass(&mut rest, hidden, descending));
+            if let Origin::Memtable(_, _, marks) = &origin
+                && let Some(mark) = marks.at_edge(&rest, descending).filter(|_| !rest.is_empty())
+            {
+                hidden = Some(mark.span.clone());
+            }
+            Source::new(origin, rest, descending)
+        };
+        let sources: Vec<Source> = origins.map(source).collect();
         let has_marks = sources.iter().any(|source| source.origin.has_marks());
         Self {
             sources,
@@ -55,6 +70,7 @@ impl Cursor {
             has_marks,
             stretch: None,
             is_started: false,
+            run: Run::default(),
         }
     }
 
@@ -111,6 +127,7 @@ impl Cursor {
             if !self.order.is_outdated() {
                 break;
             }
+            self.run.weigh(&self.sources[self.order.first()]);
             must_move = true;
         }
         Ok(!self.order.is_empty())
@@ -123,7 +140,10 @@ impl Cursor {
             let first = self.order.first();
             let key = self.sources[first].key();
             if self.stretch.as_ref().is_none_or(|stretch| !stretch.span.contains(key)) {
-                self.stretch = Some(self.stretch_at(key)?);
+                let stretch = self.stretch.insert(self.stretch_at(key)?);
+                if stretch.mark.as_ref().is_some_and(|(owner, _)| *owner < first) {
+                    self.run.step(key);
+                }
             }
             let mark = self.stretch.as_ref().and_then(|stretch| stretch.mark.as_ref());
             let Some((_, mark)) = mark.filter(|(owner, _)| *owner < first) else { break };
@@ -147,10 +167,32 @@ impl Cursor {
         Ok(Stretch { span, mark: None })
     }
 
+    /// The first key beyond `bytes` of the range marks that a source has in `span`, if there is one.
+    pub(crate) fn end_of_marks(&self, span: &KeySpan, bytes: u64) -> Result<Option<Vec<u8>>> {
+        let mut end = None::<Vec<u8>>;
+        for source in self.sources.iter().filter(|source| source.origin.has_marks()) {
+            let mut sum = 0;
+            source.origin.marks_in(span, |mark| {
+                let is_full = sum > bytes;
+                sum += (8 + mark.start.len() + mark.end.map_or(0, |end| end.len())) as u64;
+                if is_full {
+                    end = end.take().into_iter().chain([mark.start]).min();
+                }
+                !is_full
+            })?;
+        }
+        Ok(end)
+    }
+
     /// The union of all range marks within `span`, ascending.
     pub(crate) fn marks_in(&self, span: &KeySpan) -> Result<Vec<KeySpan>> {
         let mut marks = Vec::new();
-        self.sources.iter().try_for_each(|source| source.origin.marks_in(span, &mut marks))?;
+        for source in &self.sources {
+            source.origin.marks_in(span, |mark| {
+                marks.push(mark);
+                true
+            })?;
+        }
         marks.sort_unstable_by(|one, other| one.start.cmp(&other.start));
         marks.dedup_by(|next, kept| {
             let touches = kept.end.as_ref().is_none_or(|end| *end >= next.start);

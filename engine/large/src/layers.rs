@@ -142,20 +142,6 @@ impl Layer {
         span.clip(&around);
         Ok((mark.is_some(), span))
     }
-
-    /// Appends the parts of the range marks that lie in `span`.
-    pub(crate) fn marks_in(&self, span: &KeySpan, out: &mut Vec<KeySpan>) -> Result<()> {
-        for piece in self.within(span).iter().filter(|piece| piece.state.marks > 0) {
-            let mut span = span.clone();
-            span.clip(&piece.state.span);
-            for mark in overlapping(&piece.file.index()?.value.marks, |mark| mark, &span) {
-                let mut mark = mark.clone();
-                mark.clip(&span);
-                out.push(mark);
-            }
-        }
-        Ok(())
-    }
 }
 
 /// All layers of a table on one shard.

@@ -9,21 +9,24 @@ pub(crate) use marks::Marks;
 pub(crate) use tree::head_of;
 
 use arena::{Arena, Stored};
+use marks::Mark;
 use parking_lot::RwLock;
 use slotcask_format::layer::rows::Row;
 use slotcask_format::mutants;
-use slotcask_format::span::KeySpan;
+use slotcask_format::span::{KeySpan, successor};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tree::Tree;
 
 /// Estimated bytes of a key in the tree, whose nodes are two thirds full.
 const TREE_BYTES: u64 = 36;
+/// Bytes of the first chunks of the arena and the tree.
+const MEMORY_MIN: u64 = 8 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Memtable {
     pub rows: RwLock<Rows>,
-    /// Bytes of memory, and what the range marks are charged.
+    /// Bytes of the rows and range marks. 0 until the first record: gaps alone need no spill.
     bytes: AtomicU64,
 }
 
@@ -31,11 +34,29 @@ pub(crate) struct Memtable {
 pub(crate) struct Rows {
     arena: Arena,
     tree: Tree,
-    pub marks: Arc<Marks>,
+    pub marks: Marks,
     /// Sequence of the table's last record, also if an earlier memtable has it.
     pub last: u64,
     /// Number of keys whose newest row is a put, and a delete.
     pub counts: (u64, u64),
+}
+
+/// A memtable at one moment.
+#[derive(Debug, Clone)]
+pub(crate) struct Moment {
+    pub sequence: u64,
+    /// The end of the arena.
+    end: u32,
+    pub marks: Marks,
+}
+
+/// A key that a walk visits.
+pub(crate) enum Visit<'a> {
+    Row(Row<'a>),
+    /// A range mark hides its row.
+    Hidden(&'a [u8]),
+    /// Its first row came after the moment of the walk.
+    Later(&'a [u8]),
 }
 
 impl Memtable {
@@ -50,6 +71,12 @@ impl Memtable {
     #[inline]
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
+    }
+
+    /// Bytes of memory, with the unused part of a small memtable.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let rows = self.rows.read();
+        self.bytes().max(if rows.arena.end > 0 { MEMORY_MIN } else { rows.marks.bytes() })
     }
 
     /// Adds the newest version of a key. Returns the bytes that it takes.
@@ -67,20 +94,55 @@ impl Memtable {
             }
         }
         rows.last = sequence;
-        self.bytes.store(self.bytes() + size + TREE_BYTES, Relaxed);
-        size + TREE_BYTES
+        let before = self.bytes();
+        let added = size + TREE_BYTES + if before == 0 { rows.marks.bytes() } else { 0 };
+        self.bytes.store(before + added, Relaxed);
+        added
     }
 
-    /// Adds a range mark that counts as `charge` bytes.
-    pub(crate) fn mark(&self, span: KeySpan, sequence: u64, charge: u64) {
+    /// Adds the mark of a range delete. Returns the bytes that it takes.
+    pub(crate) fn mark(&self, span: KeySpan, sequence: u64) -> u64 {
         let rows = &mut *self.rows.write();
-        Arc::make_mut(&mut rows.marks).insert(span, sequence);
+        let mark = Mark { span, below: rows.arena.end, sequence };
+        let (before, bytes) = (self.bytes(), mark.bytes());
+        let of_rows = before.saturating_sub(rows.marks.bytes());
+        rows.set_marks(rows.marks.with(mark));
         rows.last = sequence;
-        self.bytes.store(self.bytes() + charge, Relaxed);
+        self.bytes.store(of_rows + rows.marks.bytes(), Relaxed);
+        self.bytes().saturating_sub(before).max(bytes)
+    }
+
+    /// Marks a gap: a range that had no live row at a moment of this memtable. No-op if the range
+    /// has a later mark, or if the marks would grow beyond `bytes_max`. Returns the added bytes.
+    pub(crate) fn mark_gap(&self, span: KeySpan, moment: &Moment, bytes_max: u64) -> u64 {
+        let (rows, mut sequence) = (&mut *self.rows.write(), 0);
+        let is_newest = rows.marks.all((&span, 0), &mut |mark| {
+            sequence = mark.sequence.max(sequence);
+            mark.below <= moment.end
+        });
+        if !is_newest {
+            return 0;
+        }
+        let marks = rows.marks.with(Mark { span, below: moment.end, sequence });
+        let (old, new, before) = (rows.marks.bytes(), marks.bytes(), self.bytes());
+        if new <= old.max(bytes_max) {
+            rows.set_marks(marks);
+            self.bytes.store(if before == 0 { 0 } else { before - old + new }, Relaxed);
+        }
+        self.bytes().saturating_sub(before)
     }
 }
 
 impl Rows {
+    fn set_marks(&mut self, marks: Marks) {
+        self.tree.begin_stamps(self.arena.end);
+        self.marks = marks;
+    }
+
+    pub(crate) fn moment(&self) -> Moment {
+        Moment { sequence: self.last, end: self.arena.end, marks: self.marks.clone() }
+    }
+
     /// The newest version of the row at `at` whose sequence is at most `sequence`.
     #[inline]
     fn version(&self, at: u32, sequence: u64) -> Option<Stored<'_>> {
@@ -103,32 +165,54 @@ impl Rows {
         marks: &Marks,
     ) -> Option<Row<'a>> {
         let stored = self.tree.get(&self.arena, key).and_then(|at| self.version(at, sequence));
-        match (stored, marks.sequence_of(key)) {
-            (Some(stored), mark) if mark.is_none_or(|mark| mark <= stored.sequence) => {
+        match (stored, marks.covering(key)) {
+            (Some(stored), mark) if mark.is_none_or(|mark| mark.below <= stored.at) => {
                 Some(stored.row)
             }
             (_, mark) => mark.map(|_| Row::delete(key)),
         }
     }
 
-    /// Calls `each` with the rows of a range until it returns false; see [`Rows::find`]. A key
-    /// without a row at that moment is passed as `Err`. Returns whether the range has ended.
+    /// Calls `each` with the keys of a range until it returns false; see [`Rows::find`].
     pub(crate) fn walk(
         &self,
         (span, descending): (&KeySpan, bool),
         (sequence, marks): (u64, &Marks),
-        mut each: impl FnMut(std::result::Result<&Row<'_>, &[u8]>) -> bool,
-    ) -> bool {
+        mut each: impl FnMut(Visit<'_>) -> bool,
+    ) {
         self.tree.walk(&self.arena, (span, descending), |at| {
             let is_visible = |stored: &Stored<'_>| {
-                marks.sequence_of(stored.row.key).is_none_or(|mark| mark <= stored.sequence)
+                marks.covering(stored.row.key).is_none_or(|mark| mark.below <= stored.at)
                     || sequence == u64::MAX && mutants::active("spill_keeps_covered")
             };
-            match self.version(at, sequence).filter(is_visible) {
-                Some(stored) => each(Ok(&stored.row)),
-                None => each(Err(self.arena.key(at))),
-            }
-        })
+            each(match self.version(at, sequence) {
+                Some(stored) if is_visible(&stored) => Visit::Row(stored.row),
+                Some(stored) => Visit::Hidden(stored.row.key),
+                None => Visit::Later(self.arena.key(at)),
+            })
+        });
+    }
+
+    /// The first keys of a range, if one of `marks` hides all their rows.
+    pub(crate) fn hidden_edge(
+        &self,
+        (span, descending): (&KeySpan, bool),
+        marks: &Marks,
+    ) -> Option<KeySpan> {
+        let mark = marks.at_edge(span, descending)?;
+        // Without stamps the search would visit each key unnoticed, and no reader would mark the gap anew.
+        if !self.tree.has_stamps_from(mark.below) || mutants::active("spill_keeps_covered") {
+            return None;
+        }
+        let mut hidden = mark.span.clone();
+        hidden.clip(span);
+        let new = self.tree.first_new(&self.arena, (&hidden, descending), |at| at >= mark.below);
+        match new.map(|at| self.arena.key(at)) {
+            Some(key) if descending => hidden.start = successor(key),
+            Some(key) => hidden.end = Some(key.to_vec()),
+            None => {}
+        }
+        Some(hidden)
     }
 
     /// Returns the number of keys, and about `count` of them that lie evenly apart.
@@ -140,10 +224,10 @@ impl Rows {
 
     /// Returns whether a record after `sequence` has changed a key of the range.
     pub(crate) fn has_changed(&self, span: &KeySpan, sequence: u64) -> bool {
+        let is_new = |at| self.arena.get(at).sequence > sequence;
         self.last > sequence
-            && (self.marks.has_newer(span, sequence) && !mutants::active("check_forgets_marks")
-                || !self
-                    .tree
-                    .walk(&self.arena, (span, false), |at| self.arena.get(at).sequence <= sequence))
+            && (!self.marks.all((span, sequence + 1), &mut |_| false)
+                && !mutants::active("check_forgets_marks")
+                || self.tree.first_new(&self.arena, (span, false), is_new).is_some())
     }
 }

@@ -17,6 +17,8 @@ use std::sync::Arc;
 const ROWS_PER_CALL: usize = 4096;
 /// A file ends after this many rows were read for it, however few it has taken.
 const VISITS_MAX: usize = 8 << 20;
+/// A file takes about this many bytes of range marks from each source at most. Gets load them all.
+const MARKS_MAX: u64 = 1 << 20;
 /// Number of keys of a memtable that a spill looks up in the layers.
 pub(crate) const SAMPLE: usize = 16;
 
@@ -29,8 +31,15 @@ pub(crate) fn write_file(
     host: &mut dyn Host,
 ) -> Result<(Option<Piece>, Option<Vec<u8>>)> {
     let (mut writer, mut done, mut visits) = (None::<FileWriter>, span.clone(), 0);
+    if !style.is_oldest {
+        done.end = cursor.end_of_marks(span, style.file.min(MARKS_MAX))?.or(done.end);
+    }
+    let is_cut = done.end != span.end;
     while cursor.advance()? {
         let mut row = cursor.row();
+        if is_cut && !done.ends_after(row.key) {
+            break;
+        }
         if visits == VISITS_MAX || writer.as_ref().is_some_and(FileWriter::is_full) {
             done.end = Some(row.key.to_vec());
             break;

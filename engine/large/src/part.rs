@@ -4,16 +4,16 @@ use crate::cursor::{Cursor, Origin};
 use crate::error::{LargeError, Result};
 use crate::home::Home;
 use crate::layers::Layers;
-use crate::memtable::{Marks, Memtable};
-use parking_lot::{Mutex, RwLock};
+use crate::memtable::{Marks, Memtable, Moment};
+use parking_lot::RwLock;
 use slotcask_format::layer::rows::Row;
 use slotcask_format::mutants;
-use slotcask_format::span::{KeySpan, successor};
+use slotcask_format::span::KeySpan;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
-/// A memtable is full with this many range marks, because each may copy all the others.
-const MARKS_MAX: u64 = 2048;
+/// Readers mark no further gaps once the range marks take this part of a full memtable.
+const GAPS_PART: u64 = 4;
 
 /// The memtables and layers of one moment. A reader takes them together, so no spill hides a row.
 #[derive(Debug)]
@@ -79,10 +79,6 @@ pub struct Part {
     pub home: Arc<Home>,
     pub(crate) compresses: bool,
     version: RwLock<Arc<Version>>,
-    /// No key outside of this range has a value. Pops narrow it, so that each does not step over the
-    /// deletes of all earlier ones.
-    used: Mutex<KeySpan>,
-    is_narrowed: AtomicBool,
     is_dropped: AtomicBool,
 }
 
@@ -91,14 +87,7 @@ impl Part {
     #[must_use]
     pub fn new(home: &Arc<Home>, compresses: bool, layers: Layers) -> Arc<Self> {
         let (home, version) = (Arc::clone(home), RwLock::new(Version::empty_over(layers)));
-        Arc::new(Self {
-            home,
-            compresses,
-            version,
-            used: Mutex::default(),
-            is_narrowed: AtomicBool::new(false),
-            is_dropped: AtomicBool::new(false),
-        })
+        Arc::new(Self { home, compresses, version, is_dropped: AtomicBool::new(false) })
     }
 
     pub(crate) fn version(&self) -> Arc<Version> {
@@ -117,41 +106,28 @@ impl Part {
         self.version.read().layers.spilled
     }
 
-    /// No key outside of this range has a value.
-    #[must_use]
-    pub fn used(&self) -> KeySpan {
-        if self.is_narrowed.load(Relaxed) { self.used.lock().clone() } else { KeySpan::default() }
-    }
-
     /// Applies the put or delete with this sequence. Returns the bytes of memory that it takes.
     #[inline]
     pub fn write(&self, row: &Row<'_>, sequence: u64) -> u64 {
-        if self.is_narrowed.load(Relaxed) && row.value.is_some() {
-            let mut used = self.used.lock();
-            if !used.contains(row.key) {
-                used.widen(&KeySpan::of_key(row.key));
-            }
-        }
         self.version.read().active.insert(row, sequence)
     }
 
-    /// Applies the range delete with this sequence. Returns the bytes that it counts as.
+    /// Applies the range delete with this sequence. Returns the bytes of memory that it takes.
     pub fn mark(&self, span: KeySpan, sequence: u64) -> u64 {
-        let keys = span.start.len() + span.end.as_ref().map_or(0, Vec::len);
-        let charge = (self.home.settings.sizes.memtable / MARKS_MAX).max(128 + 2 * keys as u64);
-        self.version.read().active.mark(span, sequence, charge);
-        charge
+        self.version.read().active.mark(span, sequence)
     }
 
-    /// Notes that no key up to `key` has a value, or with `last`, no key from `key` on.
-    pub fn note_popped(&self, key: &[u8], last: bool) {
-        let mut used = self.used.lock();
-        if last {
-            used.end = Some(key.to_vec())
-        } else {
-            used.start = successor(key)
+    /// Marks a gap that [`Cursor::advance_live`] has found in a view, unless the view's memtable
+    /// takes no more writes. Later rows stay visible. Returns the bytes that it adds to a spill.
+    pub fn mark_gap(&self, view: &View, gap: KeySpan) -> u64 {
+        let version = self.version.read();
+        // A load adds rows without the memtable.
+        if !Arc::ptr_eq(&version.active, &view.version.active)
+            || view.sequence() < version.layers.spilled
+        {
+            return 0;
         }
-        self.is_narrowed.store(true, Relaxed);
+        version.active.mark_gap(gap, &view.moment, self.home.settings.sizes.memtable / GAPS_PART)
     }
 
     /// Removes all rows by the record with this sequence. Running spills and merges become void.
@@ -215,11 +191,17 @@ impl Part {
         (version.active.bytes(), version.frozen.iter().map(|it| it.bytes()).sum())
     }
 
+    /// Bytes of memory that the memtables take.
+    #[must_use]
+    pub fn memtable_bytes(&self) -> u64 {
+        self.version.read().memtables().map(|it| it.memory_bytes()).sum()
+    }
+
     /// Bytes of memtables, indexes and filters in memory.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
-        let (active, frozen) = self.unspilled_bytes();
-        active + frozen + self.layers().pieces().map(|piece| piece.file.memory_bytes()).sum::<u64>()
+        let files = self.layers().pieces().map(|piece| piece.file.memory_bytes()).sum::<u64>();
+        self.memtable_bytes() + files
     }
 
     /// The number of puts minus the number of deletes, in all memtables and files.
@@ -293,11 +275,8 @@ impl Part {
     #[must_use]
     pub fn view(&self) -> View {
         let version = self.version();
-        let (sequence, marks) = {
-            let rows = version.active.rows.read();
-            (rows.last, Arc::clone(&rows.marks))
-        };
-        View { version, sequence, marks, used: self.used() }
+        let moment = version.active.rows.read().moment();
+        View { version, moment }
     }
 }
 
@@ -305,33 +284,33 @@ impl Part {
 #[derive(Debug, Clone)]
 pub struct View {
     version: Arc<Version>,
-    /// Sequence of the table's last record.
-    pub sequence: u64,
-    marks: Arc<Marks>,
-    /// No key outside of this range has a value.
-    pub used: KeySpan,
+    moment: Moment,
 }
 
 impl View {
+    /// Sequence of the table's last record.
+    #[must_use]
+    pub const fn sequence(&self) -> u64 {
+        self.moment.sequence
+    }
+
     /// As [`Layers::get`].
     ///
     /// # Errors
     /// Fails if a block that may have the key cannot be read.
     pub fn get<T>(&self, key: &[u8], f: impl FnOnce(Row<'_>) -> T) -> Result<T> {
-        let found =
-            self.version.search(key, (Some((self.sequence, &self.marks)), true), |row, _| f(row));
+        let at = Some((self.sequence(), &self.moment.marks));
+        let found = self.version.search(key, (at, true), |row, _| f(row));
         found.map_err(|error| error.unwrap_or(LargeError::Cancelled))
     }
 
     /// A cursor before the first row of a range.
     #[must_use]
     pub fn cursor(&self, span: &KeySpan, descending: bool) -> Cursor {
-        let (version, mut span) = (&self.version, span.clone());
-        span.clip(&self.used);
-        let active =
-            Origin::Memtable(Arc::clone(&version.active), self.sequence, Arc::clone(&self.marks));
+        let (version, marks) = (&self.version, self.moment.marks.clone());
+        let active = Origin::Memtable(Arc::clone(&version.active), self.sequence(), marks);
         let memtables = std::iter::once(active).chain(version.frozen.iter().map(Origin::frozen));
-        Cursor::new(memtables.chain(version.layers.origins()), &span, descending)
+        Cursor::new(memtables.chain(version.layers.origins()), span, descending).finding_gaps()
     }
 }
 
@@ -346,3 +325,6 @@ impl Layers {
         Cursor::new(self.origins(), span, false).reading_far()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -116,7 +116,7 @@ impl LargeState {
                 layers.list.iter().map(|layer| layer.pieces.len() as u64).sum::<u64>();
             stats.large_bytes += layers.bytes();
         }
-        stats.large_memory_bytes += self.unspilled_bytes();
+        stats.large_memory_bytes += self.parts.values().map(|it| it.memtable_bytes()).sum::<u64>();
     }
 }
 

@@ -9,6 +9,7 @@ use crate::apply::ShardGuard;
 use crate::shard::Shard;
 use crate::versions::{OpenSnapshot, ReadSet, ReadSetId};
 use slotcask_format::mutants;
+use slotcask_large::Part;
 use std::sync::Arc;
 
 impl ShardGuard<'_> {
@@ -18,6 +19,12 @@ impl ShardGuard<'_> {
         let last = self.last_sequence() - u64::from(mutants::active("snapshot_splits_batch"));
         self.state().past.get_or_insert_default().open_view(snapshot, shard, last, place);
         last
+    }
+
+    /// Saves a large table for the open snapshots, before its rows, marks or layers change. New layers
+    /// count as a change, because they lack the rows that have expired since a snapshot.
+    pub(crate) fn keep_large(&mut self, table: u32, part: &Part) {
+        self.state().past.iter_mut().for_each(|past| past.keep_large(table, part));
     }
 
     /// Opens an empty read set. The caller must close it.

@@ -12,6 +12,7 @@
 //! | get | reads the current row. If its sequence is after the snapshot, takes the shard lock and searches the views |
 //! | range | copies rows from the tree, and adds the keys that were removed since. Skips the `gaps`, which have only newer keys. A value from a page is used if its sequence is within the snapshot; other rows are read like a get |
 //! | iteration | reads fixed tables slot by slot, and cask tables from a list of all locations, made stripe by stripe |
+//! | large table | takes its memtables and layers from the first view that has them, or else from the table |
 //!
 //! When a snapshot is closed, the versions that older snapshots can still see move to the next older view. Views exist
 //! only in memory. They hold the files of their records open: merges and checkpoints delete such files instead of reusing
@@ -34,6 +35,7 @@ use crate::deadlines::SlotPlace;
 use slotcask_cask::{KeyHash, Location};
 use slotcask_format::mutants;
 use slotcask_io::File;
+use slotcask_large::Part;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -122,6 +124,8 @@ pub(crate) struct View {
     pub(crate) removed: BTreeMap<u32, BTreeMap<Box<[u8]>, u32>>,
     /// Key count at the time of the snapshot, for each table that has changed since.
     pub(crate) lens: BTreeMap<u32, u64>,
+    /// Each large table that has changed since, as it was before.
+    pub(crate) large: BTreeMap<u32, slotcask_large::View>,
     /// Ranges in which the tree has only newer keys, by table.
     pub(crate) gaps: BTreeMap<u32, KeySpans>,
 }
@@ -167,9 +171,20 @@ impl Past {
         last: u64,
         place: (u64, u64),
     ) {
-        let (rows, files, removed, lens, gaps) = Default::default();
+        let (rows, files, removed, lens, large, gaps) = Default::default();
         let snapshot = Arc::clone(of);
-        self.views.push(View { snapshot, shard, last, place, rows, files, removed, lens, gaps });
+        self.views.push(View {
+            snapshot,
+            shard,
+            last,
+            place,
+            rows,
+            files,
+            removed,
+            lens,
+            large,
+            gaps,
+        });
     }
 
     /// True if a view has saved a version of `row`.
@@ -296,6 +311,12 @@ impl Past {
         }
     }
 
+    /// Saves a large table before it changes.
+    pub(crate) fn keep_large(&mut self, table: u32, part: &Part) {
+        let Some(newest) = self.reader_of_keys(self.views.len(), table) else { return };
+        self.views[newest].large.entry(table).or_insert_with(|| part.view());
+    }
+
     /// Drops the versions of a table that is being cleared or dropped. Snapshots can no longer read it.
     pub(crate) fn forget_table(&mut self, table: u32) {
         for view in &mut self.views {
@@ -303,6 +324,7 @@ impl Past {
             view.rows.retain(|row, _| row.table != table);
             view.removed.remove(&table);
             view.lens.remove(&table);
+            view.large.remove(&table);
             view.gaps.remove(&table);
         }
         self.read_sets.forget_table(table);
@@ -361,6 +383,11 @@ impl Past {
         for (table, len) in &view.lens {
             if let Some(older) = self.reader_of_keys(closed, *table) {
                 self.views[older].lens.entry(*table).or_insert(*len);
+            }
+        }
+        for (table, kept) in &view.large {
+            if let Some(older) = self.reader_of_keys(closed, *table) {
+                self.views[older].large.entry(*table).or_insert_with(|| kept.clone());
             }
         }
         (Some(view), true)

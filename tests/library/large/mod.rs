@@ -5,8 +5,10 @@ mod calls;
 mod copies;
 mod dead_rows;
 mod faults;
+mod gaps;
 mod loads;
 mod model;
+mod snapshots;
 mod threads;
 mod upkeep_costs;
 

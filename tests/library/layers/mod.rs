@@ -14,6 +14,7 @@ mod shared;
 mod shared_values;
 #[cfg(feature = "serde")]
 mod values;
+mod wake_ups;
 mod workers;
 
 pub use shared::until;

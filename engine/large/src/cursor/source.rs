@@ -3,8 +3,8 @@
 use super::batch::Batch;
 use super::blocks::{BlockReader, pass};
 use crate::error::Result;
-use crate::layers::Layer;
-use crate::memtable::{Marks, Memtable};
+use crate::layers::{Layer, overlapping};
+use crate::memtable::{Marks, Memtable, Visit};
 use slotcask_format::layer::rows::Row;
 use slotcask_format::span::KeySpan;
 use slotcask_io::prefetch_at;
@@ -23,14 +23,14 @@ const PREFETCHED: isize = 4096 + 256;
 #[derive(Debug, Clone)]
 pub(crate) enum Origin {
     /// A memtable at a sequence, with its range marks of that moment.
-    Memtable(Arc<Memtable>, u64, Arc<Marks>),
+    Memtable(Arc<Memtable>, u64, Marks),
     Layer(Arc<Layer>),
 }
 
 impl Origin {
     /// A memtable that takes no more writes.
     pub(crate) fn frozen(memtable: &Arc<Memtable>) -> Self {
-        Self::Memtable(Arc::clone(memtable), u64::MAX, Arc::clone(&memtable.rows.read().marks))
+        Self::Memtable(Arc::clone(memtable), u64::MAX, memtable.rows.read().marks.clone())
     }
 
     pub(super) fn has_marks(&self) -> bool {
@@ -47,10 +47,29 @@ impl Origin {
         }
     }
 
-    pub(super) fn marks_in(&self, span: &KeySpan, out: &mut Vec<KeySpan>) -> Result<()> {
+    /// Calls `each` with the parts of the range marks that lie in `span`, until it returns false.
+    pub(super) fn marks_in(
+        &self,
+        span: &KeySpan,
+        mut each: impl FnMut(KeySpan) -> bool,
+    ) -> Result<()> {
+        let mut each = |mark: &KeySpan, span: &KeySpan| {
+            let mut mark = mark.clone();
+            mark.clip(span);
+            each(mark)
+        };
         match self {
-            Self::Memtable(_, _, marks) => marks.marks_in(span, out),
-            Self::Layer(layer) => layer.marks_in(span, out)?,
+            Self::Memtable(_, _, marks) => _ = marks.all((span, 0), &mut |it| each(&it.span, span)),
+            Self::Layer(layer) => {
+                for piece in layer.within(span).iter().filter(|piece| piece.state.marks > 0) {
+                    let (index, mut span) = (piece.file.index()?, span.clone());
+                    span.clip(&piece.state.span);
+                    let marks = overlapping(&index.value.marks, |mark| mark, &span);
+                    if !marks.iter().all(|mark| each(mark, &span)) {
+                        break;
+                    }
+                }
+            }
         }
         Ok(())
     }
@@ -70,6 +89,8 @@ pub(crate) struct Source {
     /// The keys that remain, and perhaps those of the current file.
     rest: KeySpan,
     visits: usize,
+    /// The rows of a memtable under its own range marks appear as deletes.
+    pub(super) shows_hidden: bool,
     blocks: BlockReader,
 }
 
@@ -87,6 +108,7 @@ impl Source {
             descending,
             rest,
             visits: VISITS.0,
+            shows_hidden: false,
             blocks,
         }
     }
@@ -180,19 +202,27 @@ impl Source {
                 Origin::Memtable(memtable, sequence, marks) => {
                     let (mut left, mut done) = (self.visits, KeySpan::default());
                     self.copied.clear();
-                    memtable.rows.read().walk(
-                        (&self.rest, self.descending),
-                        (*sequence, marks),
-                        |row| {
-                            row.into_iter().for_each(|row| self.batch.push(row, &mut self.copied));
-                            left -= 1;
-                            let goes_on = left > 0 && self.copied.len() < COPIED_MAX;
-                            if !goes_on {
-                                done = KeySpan::of_key(row.map_or_else(|key| key, |row| row.key));
-                            }
-                            goes_on
-                        },
-                    );
+                    let rows = memtable.rows.read();
+                    if let Some(hidden) = rows.hidden_edge((&self.rest, self.descending), marks) {
+                        pass(&mut self.rest, &hidden, self.descending);
+                    }
+                    rows.walk((&self.rest, self.descending), (*sequence, marks), |visit| {
+                        let (row, is_shown) = match visit {
+                            Visit::Row(row) => (row, true),
+                            Visit::Hidden(key) => (Row::delete(key), self.shows_hidden),
+                            Visit::Later(key) => (Row::delete(key), false),
+                        };
+                        if is_shown {
+                            self.batch.push(&row, &mut self.copied);
+                        }
+                        left -= 1;
+                        let goes_on = left > 0 && self.copied.len() < COPIED_MAX;
+                        if !goes_on {
+                            done = KeySpan::of_key(row.key);
+                        }
+                        goes_on
+                    });
+                    drop(rows);
                     pass(&mut self.rest, &done, self.descending);
                     self.visits = (4 * self.visits).min(VISITS.1);
                 }

@@ -18,6 +18,7 @@ const NONE: u32 = u32::MAX;
 pub(super) struct Stored<'a> {
     pub row: Row<'a>,
     pub sequence: u64,
+    pub at: u32,
     /// Address of the version that this one has replaced.
     pub previous: Option<u32>,
 }
@@ -26,6 +27,8 @@ pub(super) struct Stored<'a> {
 pub(super) struct Arena {
     /// Full chunks are huge pages, because spills and gets read rows in no order.
     chunks: Vec<AlignedBuf>,
+    /// Addresses ascend. All rows lie below this one, and no later row will.
+    pub end: u32,
 }
 
 #[inline(always)]
@@ -64,8 +67,9 @@ impl Arena {
         let (key, rest) = rest.split_at_mut(row.key.len());
         key.copy_from_slice(row.key);
         rest[..value.len()].copy_from_slice(value);
-        let at = u32::try_from((number << OFFSET_BITS) | (offset / UNIT));
-        (at.expect("a memtable is spilled long before it has 32 GiB"), (size + wasted) as u64)
+        let at = (number << OFFSET_BITS) | (offset / UNIT);
+        self.end = u32::try_from(at + 1).expect("a memtable is spilled long before it has 32 GiB");
+        (self.end - 1, (size + wasted) as u64)
     }
 
     /// Notes that the row at `at` replaces the one at `previous`.
@@ -98,6 +102,6 @@ impl Arena {
         let optional = |at| Some(u32::from_le_bytes(field(head, at))).filter(|it| *it != NONE);
         let value = optional(20).map(|len| &rest[..len as usize]);
         let row = Row { key, value, expires_ms: u64::from_le_bytes(field(head, 8)) };
-        Stored { row, sequence: u64::from_le_bytes(field(head, 0)), previous: optional(16) }
+        Stored { row, sequence: u64::from_le_bytes(field(head, 0)), at, previous: optional(16) }
     }
 }

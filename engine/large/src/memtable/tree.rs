@@ -46,7 +46,9 @@ struct Entry {
 #[derive(Debug, FromBytes, IntoBytes, KnownLayout, Immutable)]
 #[repr(C)]
 struct Node {
-    len: usize,
+    len: u32,
+    /// No row of the subtree has an address above both this one and [`Tree::stamps_from`].
+    stamp: u32,
     /// The neighbours of a leaf.
     before: u32,
     after: u32,
@@ -112,6 +114,9 @@ pub(super) struct Tree {
     root: u32,
     /// Number of levels above the leaves.
     height: usize,
+    /// Inserts stamp their nodes from this address on, so that a search for new rows skips the
+    /// others. `None` until the first range mark, which keeps this work from other tables.
+    stamps_from: Option<u32>,
 }
 
 /// A key to search for.
@@ -146,22 +151,22 @@ impl<'a> Wanted<'a> {
 impl Node {
     #[inline(always)]
     fn entries(&self) -> &[Entry] {
-        &self.entries[..self.len]
+        &self.entries[..self.len as usize]
     }
 
     #[inline(always)]
     fn insert(&mut self, at: usize, entry: Entry) {
-        self.entries.copy_within(at..self.len, at + 1);
+        self.entries.copy_within(at..self.len as usize, at + 1);
         self.entries[at] = entry;
         self.len += 1;
     }
 }
 
 impl Tree {
-    fn add_node(&mut self, entries: &[Entry]) -> u32 {
+    fn add_node(&mut self, entries: &[Entry], stamp: u32) -> u32 {
         let number = self.nodes.push();
         let node = &mut self.nodes[number];
-        (node.len, node.before, node.after) = (entries.len(), NONE, NONE);
+        (node.len, node.stamp, node.before, node.after) = (entries.len() as u32, stamp, NONE, NONE);
         node.entries[..entries.len()].copy_from_slice(entries);
         number as u32
     }
@@ -197,13 +202,17 @@ impl Tree {
     #[inline]
     pub(super) fn insert(&mut self, arena: &Arena, key: &[u8], row: u32) -> Option<u32> {
         if self.nodes.len == 0 {
-            self.add_node(&[]);
+            self.add_node(&[], row);
         }
         let (wanted, mut path, mut depth) = (Wanted::new(arena, key), [(0, 0); 8], 0);
         let mut number = self.descend(wanted, |node, at| {
             path[depth] = (node, at);
             depth += 1;
         });
+        if self.stamps_from.is_some() {
+            let nodes = path[..depth].iter().map(|(node, _)| *node).chain([number]);
+            nodes.for_each(|node| self.nodes[node as usize].stamp = row);
+        }
         let leaf = &mut self.nodes[number as usize];
         let mut at = match wanted.search(leaf.entries()) {
             Ok(at) => return Some(std::mem::replace(&mut leaf.entries[at].row, row)),
@@ -211,10 +220,10 @@ impl Tree {
         };
         let mut entry =
             Entry { high: (wanted.head >> 64) as u64, low: wanted.head as u64, row, child: NONE };
-        while self.nodes[number as usize].len == FANOUT {
+        while self.nodes[number as usize].len as usize == FANOUT {
             entry = self.split(number, at, entry);
             let Some(above) = depth.checked_sub(1) else {
-                self.root = self.add_node(&[Entry { child: number, ..entry }, entry]);
+                self.root = self.add_node(&[Entry { child: number, ..entry }, entry], row);
                 self.height += 1;
                 return None;
             };
@@ -227,12 +236,12 @@ impl Tree {
     /// Splits a full node, and inserts `entry`. Returns the entry for the new node.
     #[cold]
     fn split(&mut self, number: u32, at: usize, entry: Entry) -> Entry {
-        let Node { entries, after, .. } = self.nodes[number as usize];
+        let Node { entries, after, stamp, .. } = self.nodes[number as usize];
         // Ascending keys leave full nodes behind.
         let kept = if at == FANOUT && after == NONE { FANOUT } else { FANOUT / 2 };
-        let new = self.add_node(&entries[kept..]);
+        let new = self.add_node(&entries[kept..], stamp);
         let old = &mut self.nodes[number as usize];
-        (old.len, old.after) = (kept, new);
+        (old.len, old.after) = (kept as u32, new);
         if at < kept {
             old.insert(at, entry);
         }
@@ -262,23 +271,77 @@ impl Tree {
                 self.nodes[number as usize].entries().last().map_or(NONE, |it| it.child)
             };
             let leaf = (0..self.height).fold(self.root, last);
-            return (leaf, self.nodes[leaf as usize].len);
+            return (leaf, self.nodes[leaf as usize].len as usize);
         };
         let wanted = Wanted::new(arena, key);
         let leaf = self.descend(wanted, |_, _| {});
         (leaf, wanted.search(self.nodes[leaf as usize].entries()).unwrap_or_else(|at| at))
     }
 
-    /// Calls `each` with the rows of a range until it returns false. Returns whether it never did.
+    /// Begins to stamp nodes, unless it has begun. The arena ends at `end`.
+    pub(super) fn begin_stamps(&mut self, end: u32) {
+        self.stamps_from.get_or_insert(end);
+    }
+
+    /// Returns whether the stamps tell the rows from `address` on from the older ones.
+    pub(super) fn has_stamps_from(&self, address: u32) -> bool {
+        self.stamps_from.is_some_and(|from| from <= address)
+    }
+
+    /// The first row of a range whose address is new. If an address is new, all higher ones are.
+    pub(super) fn first_new(
+        &self,
+        arena: &Arena,
+        (span, descending): (&KeySpan, bool),
+        is_new: impl Fn(u32) -> bool,
+    ) -> Option<u32> {
+        self.nodes.get(0).filter(|_| !span.is_empty())?;
+        let is_stamped = |from: u32| from.checked_sub(1).is_none_or(|last| !is_new(last));
+        let trusts_stamps = self.stamps_from.is_some_and(is_stamped);
+        let bounds = [Some(&span.start), span.end.as_ref()];
+        let bounds = bounds.map(|key| key.map(|key| Wanted::new(arena, key)));
+        self.first_new_in((self.root, self.height), bounds, (descending, trusts_stamps), &is_new)
+    }
+
+    fn first_new_in(
+        &self,
+        (number, height): (u32, usize),
+        [from, to]: [Option<Wanted<'_>>; 2],
+        (descending, trusts_stamps): (bool, bool),
+        is_new: &impl Fn(u32) -> bool,
+    ) -> Option<u32> {
+        let is_old = |number: u32| trusts_stamps && !is_new(self.nodes[number as usize].stamp);
+        if is_old(number) {
+            return None;
+        }
+        let entries = self.nodes[number as usize].entries();
+        let place = |key: Wanted<'_>| match height {
+            0 => key.search(entries).unwrap_or_else(|at| at),
+            _ => key.search(&entries[1..]).map_or_else(|at| at, |at| at + 1),
+        };
+        let first = from.map_or(0, place);
+        let end = to.map_or(entries.len(), |key| place(key) + usize::from(height > 0));
+        let look = |at: usize| match (height, entries[at]) {
+            (0, Entry { row, .. }) => is_new(row).then_some(row),
+            (_, Entry { child, .. }) if is_old(child) => None,
+            (_, Entry { child, .. }) => {
+                let bounds = [from.filter(|_| at == first), to.filter(|_| at + 1 == end)];
+                self.first_new_in((child, height - 1), bounds, (descending, trusts_stamps), is_new)
+            }
+        };
+        if descending { (first..end).rev().find_map(look) } else { (first..end).find_map(look) }
+    }
+
+    /// Calls `each` with the rows of a range until it returns false.
     #[inline]
     pub(super) fn walk(
         &self,
         arena: &Arena,
         (span, descending): (&KeySpan, bool),
         mut each: impl FnMut(u32) -> bool,
-    ) -> bool {
+    ) {
         if self.nodes.len == 0 || span.is_empty() {
-            return true;
+            return;
         }
         let (first, last) =
             (self.seek(arena, Some(&span.start)), self.seek(arena, span.end.as_deref()));
@@ -286,7 +349,8 @@ impl Tree {
         loop {
             let leaf = &self.nodes[number as usize];
             let from = if number == first.0 { first.1 } else { 0 };
-            let entries = &leaf.entries[from..if number == last.0 { last.1 } else { leaf.len }];
+            let entries =
+                &leaf.entries[from..if number == last.0 { last.1 } else { leaf.len as usize }];
             let row =
                 |step: usize| entries[if descending { entries.len() - 1 - step } else { step }].row;
             (0..AHEAD.min(entries.len())).for_each(|step| arena.prefetch(row(step)));
@@ -295,11 +359,11 @@ impl Tree {
                     arena.prefetch(row(step + AHEAD));
                 }
                 if !each(row(step)) {
-                    return false;
+                    return;
                 }
             }
             if number == end {
-                return true;
+                return;
             }
             number = if descending { leaf.before } else { leaf.after };
         }

@@ -10,7 +10,8 @@ use slotcask_format::layer::filter::filter_hash;
 use slotcask_format::range_delete::{RangeDelete, Removed};
 use slotcask_format::record::{LARGE_SLOT, RecordKind};
 use slotcask_format::span::KeySpan;
-use slotcask_large::{InMemory, Part, Row};
+use slotcask_large::{InMemory, Part, Row, View};
+use std::sync::atomic::Ordering::Acquire;
 
 impl ShardGuard<'_> {
     /// Finds the part of a table on this shard, for a write.
@@ -53,11 +54,12 @@ impl ShardGuard<'_> {
         self.note_grown(part.write(&Row { key: change.key, value, expires_ms }, sequence));
     }
 
-    /// Tells long transactions and watchers of the change at `sequence`, before it is applied.
+    /// Tells snapshots, long transactions and watchers of the change at `sequence`, before it is applied.
     #[cold]
     pub(super) fn note_large(&mut self, (table, part): (u32, &Part), key: &[u8], sequence: u64) {
         let shard = self.shard;
         let Some(past) = self.state().past.as_deref_mut() else { return };
+        past.keep_large(table, part);
         past.note_changed(table, || filter_hash(key), Some(key));
         if past.watched.since.contains_key(&table) {
             let value = match part.in_memory(key) {
@@ -88,6 +90,7 @@ impl ShardGuard<'_> {
         let value = RangeDelete { end: span.end.as_deref(), removed: Removed::Older }.encode();
         let (sequence, _) = self.append_removal(table.id, &span.start, &value, &[])?;
         self.written = self.written.max(Written::Removal);
+        self.keep_large(table.id, part);
         let state = self.state();
         state.counters.count(RecordKind::Delete, 1);
         state.large.removals.note_range(table.id);
@@ -101,6 +104,16 @@ impl ShardGuard<'_> {
         Ok(sequence)
     }
 
+    /// Marks a range in which a reader has found no row that is live at `now_ms`; see
+    /// [`Part::mark_gap`]. It needs no record, because it changes no result from that time on.
+    pub fn mark_gap(&mut self, table: (u32, &Part), (view, now_ms): (&View, u64), gap: KeySpan) {
+        // The time of one thread can be ahead of that of a driven store.
+        if self.shard.timer.driven.as_ref().is_none_or(|driven| now_ms <= driven.load(Acquire)) {
+            self.keep_large(table.0, table.1);
+            self.note_grown(table.1.mark_gap(view, gap));
+        }
+    }
+
     /// Adds a live row of an image without a record, so it needs no sequence of its own. It is
     /// durable after the next checkpoint or [`Shard::save_unlogged`](crate::Shard::save_unlogged).
     ///
@@ -112,6 +125,7 @@ impl ShardGuard<'_> {
             self.shard.bell.ring();
         }
         self.admit_large(true)?;
+        self.keep_large(table.id, part);
         self.note_grown(part.write(row, self.last_sequence()));
         Ok(())
     }

@@ -15,8 +15,11 @@ use crate::shard::Shard;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Maximum bytes between two checks.
+/// Maximum bytes between two checks, unless the shard has many tables.
 const STEP_MAX: u64 = 128 << 10;
+/// A check visits each table, so a step without a pause has this many bytes for each. The margin of
+/// the reserve covers them.
+const STEP_PER_TABLE: u64 = 2 << 10;
 /// Longest pause for one step.
 const PAUSE_MAX: Duration = Duration::from_millis(10);
 /// A pause for a flush checks the queue this many times.
@@ -95,6 +98,7 @@ impl ShardGuard<'_> {
         if pressure > 0.0 && shard.options.background {
             return Err(Lack::Pause(PAUSE_MAX.mul_f64(pressure.min(1.0).powi(2))));
         }
+        large.room = large.room.max((limit / 8).min(large.parts.len() as u64 * STEP_PER_TABLE));
         Ok(())
     }
 }

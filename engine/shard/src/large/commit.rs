@@ -147,7 +147,10 @@ impl Shard {
             let mut guard = self.lock();
             guard.state().large.unlisted.take_if(|sequence| Some(*sequence) == unlisted);
             new.into_iter()
-                .map(|(edit, layers)| edit.part.publish(layers, edit.memtables))
+                .map(|(edit, layers)| {
+                    guard.keep_large(edit.table, edit.part);
+                    edit.part.publish(layers, edit.memtables)
+                })
                 .collect()
         };
         drop(replaced);

@@ -15,8 +15,11 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Bytes that a spill takes beyond those of its memtables: whole blocks, and a manifest record.
-const SPILL_MARGIN: u64 = 8 * BLOCK_SIZE as u64;
+/// Blocks that the spill of a table takes beyond the bytes of its memtables: the rest of its file, and
+/// its entry in the manifest.
+const TABLE_MARGIN: u64 = 2;
+/// Further blocks for the manifest record of a spill.
+const SPILL_MARGIN: u64 = 6;
 /// A merge holds one file of each input longer than its rows. The reserve covers this many files.
 const MERGED_FILES_MAX: u64 = 8;
 
@@ -64,13 +67,16 @@ impl Shard {
         let sizes = &self.large.home.settings.sizes;
         // An encrypted file begins with blocks for its keys.
         let hidden = self.env.disk.hidden_bytes();
-        let mut needed = Needed::default();
+        let (block, mut needed) = (BLOCK_SIZE as u64, Needed::default());
+        if !large.parts.is_empty() {
+            needed.spills = SPILL_MARGIN * (block + hidden) + hidden;
+        }
         for part in large.parts.values() {
             let ((active, frozen), layers) = (part.unspilled_bytes(), part.layers());
             // A row takes less on disk than in a memtable, but each file fills its last block.
             let files = (active + frozen) / sizes.file;
-            needed.spills += active + frozen + files * BLOCK_SIZE as u64 + SPILL_MARGIN;
-            needed.spills += (files + SPILL_MARGIN / BLOCK_SIZE as u64) * hidden;
+            needed.spills +=
+                active + frozen + (files + TABLE_MARGIN) * block + (files + 1) * hidden;
             let file = sizes.file_beside(layers.bytes()).max(BLOCK_SIZE as u64) + BLOCK_SIZE as u64;
             // A table that has shrunk keeps the files of its earlier size.
             let file = file.max(layers.file_size_max());

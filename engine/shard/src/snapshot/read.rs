@@ -8,6 +8,7 @@ use slotcask_cask::{KeyHash, Keydir, Location};
 use slotcask_format::mutants;
 use slotcask_format::slot::SlotKind;
 use slotcask_io::File;
+use slotcask_large::Part;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -259,5 +260,20 @@ impl Shard {
         let views = guard.state_ref().views_since(snapshot, table)?;
         let noted = views.iter().find_map(|view| view.lens.get(&table).copied());
         Ok(noted.unwrap_or_else(now))
+    }
+
+    /// Returns the part of a large table as it was at a snapshot.
+    ///
+    /// # Errors
+    /// [`crate::Error::SnapshotOver`].
+    pub fn large_at(
+        &self,
+        snapshot: &OpenSnapshot,
+        (table, part): (u32, &Part),
+    ) -> Result<slotcask_large::View> {
+        let guard = self.lock();
+        let views = guard.state_ref().views_since(snapshot, table)?;
+        let kept = views.iter().find_map(|view| view.large.get(&table).cloned());
+        Ok(kept.unwrap_or_else(|| part.view()))
     }
 }

@@ -47,6 +47,8 @@ pub struct SnapshotStats {
 pub enum Reads {
     /// Any reads of all tables.
     All,
+    /// Any reads of these tables, which may be the same.
+    Tables(u32, u32),
     /// An iteration over this table in the order of its keys.
     Keys(u32),
     /// An iteration over this table in the order of its slots or stripes.
@@ -54,13 +56,20 @@ pub enum Reads {
 }
 
 impl Reads {
+    const fn includes(self, table: u32) -> bool {
+        match self {
+            Self::All => true,
+            Self::Tables(one, other) => one == table || other == table,
+            Self::Keys(own) | Self::Places(own) => own == table,
+        }
+    }
+
     /// Returns whether two snapshots may need the same rows.
     const fn overlaps(self, other: Self) -> bool {
-        match (self, other) {
-            (Self::All, _) | (_, Self::All) => true,
-            (Self::Keys(one) | Self::Places(one), Self::Keys(other) | Self::Places(other)) => {
-                one == other
-            }
+        match self {
+            Self::All => true,
+            Self::Tables(one, second) => other.includes(one) || other.includes(second),
+            Self::Keys(own) | Self::Places(own) => other.includes(own),
         }
     }
 }
@@ -225,8 +234,8 @@ impl OpenSnapshot {
     }
 
     /// Returns whether the snapshot reads the keys of a table.
-    pub(super) fn reads_keys(&self, table: u32) -> bool {
-        matches!(self.reads, Reads::All) || self.reads == Reads::Keys(table)
+    pub(super) const fn reads_keys(&self, table: u32) -> bool {
+        self.reads.includes(table) && !matches!(self.reads, Reads::Places(_))
     }
 
     /// Returns whether the snapshot is still in use.
@@ -241,11 +250,8 @@ impl OpenSnapshot {
         let slot = slot.min(u32::MAX.into());
         let is_ahead = || u64::from(shard) << 32 | slot >= self.passed.load(Ordering::Acquire);
         self.is_open()
-            && match self.reads {
-                Reads::All => true,
-                Reads::Keys(own) => own == table,
-                Reads::Places(own) => own == table && is_ahead(),
-            }
+            && self.reads.includes(table)
+            && (!matches!(self.reads, Reads::Places(_)) || is_ahead())
     }
 
     /// Reports that an iteration has read all slots before `slot` on this shard, and all earlier shards.
@@ -274,8 +280,10 @@ impl OpenSnapshot {
     }
 
     pub(super) fn forget_table(&self, table: u32) {
-        self.lost.lock().tables.push(table);
-        self.has_lost.store(true, Ordering::Release);
+        if self.reads.includes(table) {
+            self.lost.lock().tables.push(table);
+            self.has_lost.store(true, Ordering::Release);
+        }
     }
 
     /// Checks that a table can be read at this snapshot.
