@@ -164,7 +164,11 @@ pub use view::TableView;
 /// The crate with the traits that the types of [`FixedMap`] and [`Plain`] implement.
 pub use zerocopy;
 #[doc(hidden)]
-pub use {batch::Savepoint, slotcask_shard::at_one_time};
+pub use {
+    batch::Savepoint,
+    slotcask_cask::{CachedRecord, Excerpt},
+    slotcask_shard::at_one_time,
+};
 
 /// Runs the examples of the front page as tests.
 #[cfg(doctest)]

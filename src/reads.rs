@@ -4,7 +4,7 @@ use crate::cask::{CaskRoute, CaskTable};
 use crate::large::LargeRead;
 use crate::table::Table;
 use crate::view::TableView;
-use slotcask_cask::{CacheKey, Location};
+use slotcask_cask::{CacheKey, Excerpt, Location};
 use slotcask_format::mutants;
 use slotcask_log::Guard;
 use slotcask_shard::scan::{Cursor, Source};
@@ -190,7 +190,38 @@ impl CaskTable {
     }
 }
 
+impl CaskTable {
+    /// As [`CaskTable::see`] or [`CaskTable::see_cached`], without reading a long value.
+    pub(crate) fn see_head(&self, key: &[u8], may_block: bool) -> Result<Seen<()>> {
+        self.check_readable()?;
+        let route = self.route(key);
+        let before = self.keydir(route.shard).get(route.hash);
+        let head = |at, found: Excerpt<'_>| (Some(at), found.head.deadline_ms());
+        let found = self.glance(route, key, (&(0..0), may_block), head)?;
+        let (at, deadline_ms) = found.unwrap_or((before, None));
+        let read = Read(What::Record { table: self.clone(), route, at, deadline_ms });
+        Ok(Seen { value: found.map(drop), expires_ms: deadline_ms, read })
+    }
+}
+
 impl TableView<CaskTable> {
+    /// As `see`, without reading a long value that is still current. Unless `may_block` is set, the current record must
+    /// be in memory.
+    pub(crate) fn see_head(&self, key: &[u8], may_block: bool) -> Result<Seen<()>> {
+        self.check()?;
+        let route = self.table.route(key);
+        let head = |at, it: Excerpt<'_>| self.sees(route, &it).then(|| (at, it.head.deadline_ms()));
+        let found = self.table.glance(route, key, (&(0..0), may_block), head)?;
+        let Some(Some((at, deadline_ms))) = found else {
+            if !may_block {
+                self.table.get_cached_with(key, |_| ())?.ok_or(Error::WouldBlock)?;
+            }
+            return self.see(key, |_| ());
+        };
+        let read = What::Record { table: self.table.clone(), route, at: Some(at), deadline_ms };
+        Ok(Seen { value: Some(()), expires_ms: deadline_ms, read: Read(read) })
+    }
+
     /// Calls `f` with the value of a key. The caller has fixed the time at that of the snapshot.
     pub(crate) fn see<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Seen<T>> {
         self.check()?;

@@ -11,13 +11,17 @@ use slotcask_format::record::{self, RecordKind};
 use slotcask_io::AlignedBuf;
 use slotcask_log::Files;
 use slotcask_shard::{Error, OpenFiles, Reads, Result};
+use std::ops::Range;
 use std::path::Path;
 
 /// Size of the read-ahead buffer in bytes.
 const WINDOW: usize = 256 << 10;
 
 /// Maximum gap in bytes between two records that are read together.
-const GAP_MAX: u64 = 32 << 10;
+pub(super) const GAP_MAX: u64 = 32 << 10;
+
+/// As [`GAP_MAX`], for a caller that reads a table in many portions. Each may be spread over all files.
+pub(super) const GAP_SHORT: u64 = 8 << 10;
 
 /// Iterator over all pairs of a cask table; see [`CaskTable::iter`].
 #[derive(Debug)]
@@ -31,6 +35,8 @@ pub struct CaskIter {
     /// Location and key hash of the record that was read last.
     current: Option<(Location, u64)>,
     loaded: bool,
+    /// Maximum gap in bytes between two records that are read together.
+    gap: u64,
     /// The files of the listed records. They are held open, because a merge may remove them from the store meanwhile.
     files: OpenFiles,
     window: Option<Window>,
@@ -71,6 +77,7 @@ impl CaskIter {
             places: Vec::new(),
             current: None,
             loaded: false,
+            gap: GAP_MAX,
             files: OpenFiles::new(),
             window: None,
             blocks: None,
@@ -138,6 +145,11 @@ impl CaskIter {
         iter.find_absent(places)?;
         iter.places.sort_unstable_by(|a, b| b.cmp(a));
         Ok(iter)
+    }
+
+    /// Sets the maximum gap in bytes between two records that are read together.
+    pub(super) fn with_gap(self, gap: u64) -> Self {
+        Self { gap, ..self }
     }
 
     /// Location of the record that was returned last.
@@ -221,9 +233,12 @@ impl CaskIter {
         let shelf = &self.table.store.shelves[self.shard];
         let keydir = self.table.keydir(self.shard);
         while !absent.is_empty() {
-            self.files.append(&mut open_files(&shelf.files));
             let mut still = Vec::new();
             for (hash, at) in absent {
+                if !self.files.contains_key(&at.generation()) {
+                    self.files
+                        .extend(shelf.files.get(at.generation()).map(|it| (at.generation(), it)));
+                }
                 if self.files.contains_key(&at.generation()) {
                     self.places.push((at, hash.stored));
                     continue;
@@ -277,7 +292,7 @@ impl CaskIter {
         let file = self.files.get(&at.generation()).ok_or_else(|| shelf.absent(at))?;
         // Read ahead, because locations are visited in file order.
         let start = at.offset() / BLOCK_SIZE as u64 * BLOCK_SIZE as u64;
-        let wanted = end_of_dense(at, &self.places)
+        let wanted = end_of_dense(at, &self.places, self.gap)
             .saturating_sub(start)
             .next_multiple_of(BLOCK_SIZE as u64);
         let left = file.size()?.saturating_sub(start).min(wanted).min(WINDOW as u64) as usize;
@@ -299,7 +314,7 @@ impl CaskIter {
         let shelf = &self.table.store.shelves[self.shard];
         let file = self.files.get(&at.generation()).ok_or_else(|| shelf.absent(at))?;
         let (blocks, until) =
-            (self.blocks.get_or_insert_default(), || end_of_dense(at, &self.places));
+            (self.blocks.get_or_insert_default(), || end_of_dense(at, &self.places, self.gap));
         let row = blocks.row((&**file, shelf.seed), at, until).and_then(|row| {
             let corrupt = |reason| CaskError::corrupt(Path::new(""), at.span().start, reason);
             CachedRecord::of_parts(&row).map_err(corrupt)
@@ -322,11 +337,10 @@ impl CaskIter {
 }
 
 /// End offset of the records that are read together with the record at `at`. `places` follow it, in reverse order.
-fn end_of_dense(at: Location, places: &[(Location, u64)]) -> u64 {
+fn end_of_dense(at: Location, places: &[(Location, u64)], gap: u64) -> u64 {
     let mut span = at.span();
     for (next, _) in places.iter().rev() {
-        if next.generation() != at.generation() || !is_near(span.start, span.end, next.span().start)
-        {
+        if next.generation() != at.generation() || !joins(&span, next.span().start, gap) {
             break;
         }
         span.end = next.span().end;
@@ -339,7 +353,12 @@ pub(crate) const NEAR_MAX: usize = WINDOW + GAP_MAX as usize;
 
 /// Returns whether the record at offset `next` can join a read that covers the offsets `begin` to `end`.
 pub(crate) const fn is_near(begin: u64, end: u64, next: u64) -> bool {
-    next <= end + GAP_MAX && end < begin + WINDOW as u64
+    joins(&(begin..end), next, GAP_MAX)
+}
+
+/// As [`is_near`], with another maximum gap.
+pub(super) const fn joins(read: &Range<u64>, next: u64, gap: u64) -> bool {
+    next <= read.end + gap && read.end < read.start + WINDOW as u64
 }
 
 /// Returns handles to all current files.

@@ -1,98 +1,123 @@
-//! Read-ahead for callers that page through all keys of a cask table.
+//! Paging through all keys of a cask table, with one pass over its files.
 //!
-//! The keydir stores only hashes, so each key of a page would cost one disk read. Instead, consecutive pages are served
-//! from a larger chunk of keys, which is read in file order with few long reads. A chunk is only a cache: the keydir
-//! decides which keys a page has, and a cached key is used only if its record has not moved.
+//! The keydir stores only hashes, so each key that is not in memory must be read. A scan begins in the order of the
+//! hashes, as [`CaskTable::keys_from`] does, where each such key costs one read. With each read, it adds some keys to a
+//! [plan](super::key_plan). Once that is complete, the scan follows it from the next stripe on, and reads each zone of a
+//! file at once. No page thus costs a pass over the table, and a scan of keys in memory needs no plan.
+//!
+//! | lowest bits of a position | order | bits below the shard and stripe |
+//! | --- | --- | --- |
+//! | 00 | hashes | the hash |
+//! | 10 | hashes for good, because the scan has lost its plan | the hash |
+//! | 1 | a plan, without the stripes below the position's | the address in the plan |
 
-use crate::cask::iter::{CaskIter, is_near};
-use crate::cask::page::position_of;
+use crate::cask::iter::{CaskIter, GAP_SHORT};
+use crate::cask::key_plan::{ADDRESS_BITS, Plans};
+use crate::cask::page::{HASH_BITS, PLANNED, STRIPE_BITS, UNPLANNED, position_of};
 use crate::cask::shared::{CaskRoute, CaskTable};
 use parking_lot::Mutex;
-use slotcask_cask::{CacheKey, CachedRecord, KeyHash, Location};
-use slotcask_shard::Result;
-use std::collections::{BTreeMap, VecDeque};
+use slotcask_cask::{Excerpt, LONG_FROM, Location};
+use slotcask_format::hint::HINT_STRIPES;
+use slotcask_shard::{Error, Result};
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
-/// Growth factor of the number of keys from one chunk to the next.
-const GROWTH: usize = 8;
+const _: () = assert!(ADDRESS_BITS < HASH_BITS);
 
-/// Maximum number of keys in a chunk.
-const CHUNK_KEYS_MAX: usize = 64 << 10;
+/// Maximum number of single reads for a page while the scan waits for a plan. A shard with fewer keys gets no plan.
+const READS_MAX: usize = 256;
 
-/// Maximum bytes of keys that are read ahead for a chunk. The remaining keys are read when their page is requested.
-const CHUNK_BYTES_MAX: usize = 4 << 20;
+/// Number of keys that a plan gains for each single read.
+const PLANNED_PER_READ: usize = 256;
 
-/// Maximum number of disk reads for a chunk, unless the requested page alone needs more. Limits the client's wait.
-const READS_MAX: usize = 1024;
+/// A page visits at most this many spans for each key that it should have, because spans may be empty.
+const SPANS_PER_KEY: u64 = 10;
 
-/// Number of cached chunks, and so of scans that can run concurrently without evicting each other's chunks.
-const CHUNKS_MAX: usize = 4;
+/// Maximum bytes of the records of a chunk, and of those of all chunks.
+const CHUNK_SIZE_MAX: usize = 4 << 20;
+const CHUNKS_SIZE_MAX: usize = 12 << 20;
+
+/// Maximum number of chunks, and so of scans that can read ahead at the same time.
+const CHUNKS_MAX: usize = 16;
 
 /// Reads the keys of a table page by page; see [`CaskTable::key_pages`].
 #[derive(Debug)]
 pub struct KeyPages {
     table: CaskTable,
+    /// By shard.
+    plans: Box<[Mutex<Plans>]>,
     chunks: Mutex<VecDeque<Arc<Chunk>>>,
 }
 
-/// The keys with positions in `begin..end`.
+/// The keys of a zone that were read before their pages. Only a cache: the keydir decides which keys a page has.
 #[derive(Debug)]
 struct Chunk {
-    begin: u64,
-    /// `u64::MAX` in the last chunk of the table.
-    end: u64,
-    /// Sorted by position.
-    keys: Vec<KnownKey>,
+    shard: usize,
+    addresses: Range<u64>,
+    /// Bytes of the records.
+    size: usize,
+    keys: ReadKeys,
 }
 
-#[derive(Debug)]
-struct KnownKey {
-    route: CaskRoute,
-    /// Location of the record when the chunk was read.
-    at: Location,
-    /// Key and expiry time; `None` if the record was not read.
-    read: Option<ReadKey>,
-}
+/// Keys by the shard and location of their records.
+type ReadKeys = HashMap<(usize, Location), ReadKey>;
 
 #[derive(Debug)]
 struct ReadKey {
     deadline_ms: Option<u64>,
-    key: Box<[u8]>,
+    /// The key, and the start of the value.
+    bytes: Box<[u8]>,
+    key_len: u16,
 }
 
-impl ReadKey {
-    fn of(record: &CachedRecord) -> Self {
-        Self { deadline_ms: record.deadline_ms(), key: record.key().into() }
-    }
+/// A page while its keys are collected.
+struct Page<'a> {
+    keeps: &'a dyn Fn(Option<&[u8]>) -> bool,
+    now_ms: u64,
+    /// Keys with their positions.
+    keys: Vec<(u64, Vec<u8>)>,
+    /// The keys that must be read.
+    absent: Vec<(CaskRoute, Location)>,
 }
 
-impl Chunk {
-    /// Returns the cached key with this hash, if its record is still at `at`.
-    fn get(&self, route: CaskRoute, at: Location) -> Option<&ReadKey> {
-        let known = &self.keys[self.find(route)?];
-        known.read.as_ref().filter(|_| known.at == at)
+impl Page<'_> {
+    fn add_read(&mut self, route: CaskRoute, read: &ReadKey) {
+        let (key, start) = read.bytes.split_at(read.key_len.into());
+        if read.deadline_ms.is_none_or(|at| at > self.now_ms) && (self.keeps)(Some(start)) {
+            self.keys.push((position_of(route), key.to_vec()));
+        }
     }
 
-    /// Returns whether the chunk is still useful. Of the records in `places` that the chunk covers, at least half must
-    /// be cached at their current location. Writes and merges move records.
-    fn serves(&self, places: &[(CaskRoute, Location)]) -> bool {
-        let own = places.iter().take_while(|(route, _)| position_of(*route) < self.end);
-        let known = own.clone().filter(|(route, at)| self.get(*route, *at).is_some());
-        known.count() * 2 >= own.count()
+    fn look_up(&mut self, table: &CaskTable, route: CaskRoute, may_block: bool) -> Result<()> {
+        let key = table.key_where(route, self.keeps, may_block)?;
+        self.keys.extend(key.map(|key| (position_of(route), key)));
+        Ok(())
     }
 
-    fn find(&self, route: CaskRoute) -> Option<usize> {
-        let order = |route: &CaskRoute| (route.shard, route.hash);
-        self.keys.binary_search_by_key(&order(&route), |known| order(&known.route)).ok()
+    /// Adds a key if it is in memory, and otherwise notes it as absent.
+    fn add(&mut self, table: &CaskTable, (route, at): (CaskRoute, Location)) -> Result<()> {
+        match self.look_up(table, route, false) {
+            Err(Error::WouldBlock) => self.absent.push((route, at)),
+            other => other?,
+        }
+        Ok(())
     }
 }
 
 impl CaskTable {
-    /// Returns a reader for pages of keys. It works like [`CaskTable::keys_from`], but reads ahead, so consecutive
-    /// pages need fewer disk reads. Uses up to 40 MiB of memory.
+    /// Returns a reader for pages of keys. It works like [`CaskTable::keys_from`], but a whole scan reads the files about
+    /// once. Its positions are valid only for this reader, which any number of scans may share.
+    ///
+    /// A scan that reads the disk takes 8 bytes of memory for each key of a shard until it ends. All scans together,
+    /// including abandoned ones, take at most 18 bytes per key and 40 MiB, plus 8 MiB per shard.
+    ///
+    /// A scan that pauses for ten minutes may lose its memory to newer scans. It then repeats keys, and reads each one
+    /// singly.
     #[must_use]
     pub fn key_pages(&self) -> KeyPages {
-        KeyPages { table: self.clone(), chunks: Mutex::default() }
+        let plans = self.shared.keydirs.iter().map(|_| Mutex::default()).collect();
+        KeyPages { table: self.clone(), plans, chunks: Mutex::default() }
     }
 }
 
@@ -103,129 +128,176 @@ impl KeyPages {
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn page(&self, position: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64)> {
+        self.page_where(position, count, &|_| true)
+    }
+
+    /// As [`KeyPages::page`], without the keys for which `keeps` returns false. It gets the first 32 bytes of the value,
+    /// or `None` if that is damaged. It may run under a lock, and must not use the store.
+    #[doc(hidden)]
+    pub fn page_where(
+        &self,
+        position: u64,
+        count: usize,
+        keeps: &dyn Fn(Option<&[u8]>) -> bool,
+    ) -> Result<(Vec<Vec<u8>>, u64)> {
         self.table.check_readable()?;
         crate::reentry::refuse_in_update()?;
-        let count = count.max(1);
-        let (mut places, mut next) = self.table.places_from(position, count);
-        let chunk = match self.chunk_at(position).filter(|chunk| chunk.serves(&places)) {
-            Some(chunk) => chunk,
-            None => self.read_chunk(position, count)?,
+        let (count, now_ms) = (count.max(1), self.table.store.now_ms());
+        let mut page = Page { keeps, now_ms, keys: Vec::new(), absent: Vec::new() };
+        let next = match position & PLANNED {
+            0 => self.by_hash(&mut page, position, count)?,
+            _ => self.by_plan(&mut page, position, count)?,
         };
-        if next == 0 || next > chunk.end {
-            places.retain(|(route, _)| position_of(*route) < chunk.end);
-            next = if chunk.end == u64::MAX { 0 } else { chunk.end };
+        Ok((page.keys.into_iter().map(|(_, key)| key).collect(), next))
+    }
+
+    /// Fills a page in the order of the hashes. Returns the next position.
+    fn by_hash(&self, page: &mut Page<'_>, position: u64, count: usize) -> Result<u64> {
+        let (places, mut next) = self.table.places_from(position, count);
+        // The last page needs no plan.
+        let may_plan = next != 0 && position & UNPLANNED == 0;
+        let mut last = None;
+        for place in places {
+            let here = position_of(place.0);
+            if last.replace(here) != Some(here) && may_plan && page.absent.len() >= READS_MAX {
+                next = here;
+                break;
+            }
+            page.add(&self.table, place)?;
         }
-        let mut keys = Vec::with_capacity(places.len());
-        let now_ms = self.table.store.now_ms();
+        // Many callers want only the first page.
+        if may_plan && position != 0 && !page.absent.is_empty() {
+            next = self.plan(page, position..next);
+        }
+        self.read_absent(page, &[])?;
+        Ok(if next == 0 { 0 } else { next | position & UNPLANNED })
+    }
+
+    /// Works on a plan for a page with these positions. If the plan is complete and a stripe ends within the page, cuts
+    /// the page there. Returns the next position.
+    fn plan(&self, page: &mut Page<'_>, positions: Range<u64>) -> u64 {
+        let (shard, stripe_begin) =
+            (shard_of(positions.end), positions.end >> HASH_BITS << HASH_BITS);
+        let (keydir, mut plans) = (self.table.keydir(shard), self.plans[shard].lock());
+        let (keys, random) = (page.absent.len() * PLANNED_PER_READ, || self.table.store.random());
+        if keydir.len() > READS_MAX as u64
+            && plans.prepare(keydir, keys, (page.now_ms, random))
+            && positions.start < stripe_begin
+            && let Some(address) = plans.join(page.now_ms)
+        {
+            page.keys.retain(|(position, _)| *position < stripe_begin);
+            page.absent.retain(|(route, _)| position_of(*route) < stripe_begin);
+            return stripe_begin | address << 1 | PLANNED;
+        }
+        positions.end
+    }
+
+    /// Fills a page in the order of a plan. Returns the next position.
+    fn by_plan(&self, page: &mut Page<'_>, position: u64, count: usize) -> Result<u64> {
+        let (shard, stripe_begin) = (shard_of(position), position >> HASH_BITS << HASH_BITS);
+        let (address, stripe) =
+            ((position - stripe_begin) >> 1, (position >> HASH_BITS) % u64::from(HINT_STRIPES));
+        let plan = self.plans.get(shard).and_then(|plans| plans.lock().find(address, page.now_ms));
+        // A new plan could be lost again, and the scan would never end.
+        let Some(plan) = plan else { return self.by_hash(page, stripe_begin | UNPLANNED, count) };
+        let list = |addresses, count| {
+            plan.places((shard, self.table.keydir(shard)), (addresses, stripe as u16), count)
+        };
+        let spans = (count as u64).saturating_mul(SPANS_PER_KEY).max(HINT_STRIPES.into());
+        let (places, next) = list(address..address.saturating_add(spans), count);
+        let chunk = self.chunk_for(shard, address..next);
         for (route, at) in places {
-            match chunk.get(route, at) {
-                Some(ReadKey { deadline_ms, key }) => {
-                    if deadline_ms.is_none_or(|deadline_ms| deadline_ms > now_ms) {
-                        keys.push(key.to_vec());
-                    }
-                }
-                None => keys.extend(self.table.key_of(route)?),
+            match chunk.as_ref().and_then(|chunk| chunk.keys.get(&(shard, at))) {
+                Some(read) => page.add_read(route, read),
+                None => page.add(&self.table, (route, at))?,
             }
         }
-        Ok((keys, next))
-    }
-
-    fn chunk_at(&self, position: u64) -> Option<Arc<Chunk>> {
-        let chunks = self.chunks.lock();
-        chunks.iter().find(|chunk| (chunk.begin..chunk.end).contains(&position)).cloned()
-    }
-
-    /// Reads the chunk that begins at `position` and covers at least `count` keys. It replaces the preceding chunk in
-    /// the cache.
-    fn read_chunk(&self, position: u64, count: usize) -> Result<Arc<Chunk>> {
-        let before = {
-            let mut chunks = self.chunks.lock();
-            // A cached chunk that contains this position is outdated.
-            chunks.retain(|chunk| !(chunk.begin..chunk.end).contains(&position));
-            let at = chunks.iter().position(|chunk| chunk.end == position);
-            at.and_then(|at| chunks.remove(at))
-        };
-        let known = before.map_or(0, |chunk| chunk.keys.len());
-        let wanted = (known * GROWTH).min(CHUNK_KEYS_MAX).max(count);
-        let (mut places, next) = self.table.places_from(position, wanted);
-        let mut end = if next == 0 { u64::MAX } else { next };
-        if places.len() > count {
-            // If the records lie far apart, a large chunk saves no reads. Shrink it to about `READS_MAX` reads.
-            let fewer = places.len() * READS_MAX / reads_of(&places).max(READS_MAX);
-            if fewer < places.len() {
-                let first = position_of(places[fewer.max(count)].0);
-                places.retain(|(route, _)| position_of(*route) < first);
-                end = first;
-            }
+        // Only the page that enters a zone reads ahead, so scans that evict each other's chunks do not repeat reads.
+        let entered = plan.zone_at(next).filter(|zone| (address..next).contains(&zone.start));
+        let addresses = next..entered.map_or(next, |zone| zone.end);
+        let (mut ahead, mut size) = (list(addresses.clone(), CHUNK_SIZE_MAX / 64).0, 0);
+        ahead.retain(|(route, at)| {
+            let is_wanted = at.size_max() < LONG_FROM && !self.table.is_in_memory(*route, *at);
+            size += if is_wanted { at.size_max() } else { 0 };
+            is_wanted && size <= CHUNK_SIZE_MAX
+        });
+        let keys = self.read_absent(page, &ahead)?;
+        if !ahead.is_empty() {
+            self.keep(Chunk { shard, addresses, size: size.min(CHUNK_SIZE_MAX), keys });
         }
-        let keys = places.into_iter().map(|(route, at)| KnownKey { route, at, read: None });
-        let mut chunk = Chunk { begin: position, end, keys: keys.collect() };
-        self.read_keys(&mut chunk)?;
-        let chunk = Arc::new(chunk);
+        if next < plan.addresses().end {
+            return Ok(stripe_begin | next << 1 | PLANNED);
+        }
+        self.plans[shard].lock().leave(address);
+        let is_last = self.table.shared.keydirs[shard + 1..].iter().all(Option::is_none);
+        Ok(if is_last { 0 } else { (shard as u64 + 1) << (STRIPE_BITS + HASH_BITS) })
+    }
+
+    /// Returns the chunk for the start of a page with these addresses, and drops it if the page reaches its end.
+    fn chunk_for(&self, shard: usize, page: Range<u64>) -> Option<Arc<Chunk>> {
         let mut chunks = self.chunks.lock();
-        if chunks.len() == CHUNKS_MAX {
+        let has = |it: &Arc<Chunk>| it.shard == shard && it.addresses.contains(&page.start);
+        let at = chunks.iter().position(has)?;
+        if page.end < chunks[at].addresses.end {
+            chunks.get(at).cloned()
+        } else {
+            chunks.remove(at)
+        }
+    }
+
+    fn keep(&self, mut chunk: Chunk) {
+        chunk.keys.shrink_to_fit();
+        let mut chunks = self.chunks.lock();
+        chunks.push_back(Arc::new(chunk));
+        while chunks.len() > CHUNKS_MAX
+            || chunks.iter().map(|it| it.size).sum::<usize>() > CHUNKS_SIZE_MAX
+        {
             chunks.pop_front();
         }
-        chunks.push_back(Arc::clone(&chunk));
-        Ok(chunk)
     }
 
-    fn read_keys(&self, chunk: &mut Chunk) -> Result<()> {
-        let store = &self.table.store;
-        let (mut bytes, mut absent) = (0, BTreeMap::<usize, Vec<_>>::new());
-        for known in &mut chunk.keys {
-            let CaskRoute { shard, hash } = known.route;
-            let cache_key = CacheKey::new(self.table.shared.id, hash);
-            match store.shelves[shard].in_memory(cache_key, known.at, CachedRecord::of_image) {
-                Some(record) => {
-                    known.read = Some(ReadKey::of(&record));
-                    bytes += record.key().len();
-                }
-                None => absent.entry(shard).or_default().push((hash, known.at)),
-            }
-        }
-        for (shard, places) in absent {
-            // Damaged records are left to `key_of`.
+    /// Adds the absent keys to a page. Reads them in file order together with those of `ahead`, which it returns.
+    fn read_absent(
+        &self,
+        page: &mut Page<'_>,
+        ahead: &[(CaskRoute, Location)],
+    ) -> Result<ReadKeys> {
+        let absent = std::mem::take(&mut page.absent);
+        // The key of a long record is read without its value.
+        let short = absent.iter().chain(ahead).filter(|(_, at)| at.size_max() < LONG_FROM);
+        let short: Vec<_> = short.collect();
+        let mut keys = ReadKeys::with_capacity(short.len());
+        for places in short.chunk_by(|one, next| one.0.shard == next.0.shard) {
+            let shard = places[0].0.shard;
+            let places = places.iter().map(|(route, at)| (route.hash, *at)).collect();
+            // Damaged records are left to the single reads below.
             let mut records = match CaskIter::of_places(&self.table, shard, places) {
                 Err(error) if error.is_corruption() => continue,
-                records => records?,
+                records => records?.with_gap(GAP_SHORT),
             };
-            while bytes < CHUNK_BYTES_MAX {
+            loop {
                 let record = match records.next_of_shard() {
                     Ok(Some(record)) => record,
                     Ok(None) => break,
                     Err(error) if error.is_corruption() => continue,
                     Err(error) => return Err(error),
                 };
-                let hash = KeyHash::of(store.hash_seed, record.key());
-                if let Some(at) = chunk.find(CaskRoute { shard, hash }) {
-                    chunk.keys[at].read = Some(ReadKey::of(&record));
-                    bytes += record.key().len();
-                }
+                let (key, start) = (record.key(), Excerpt::of(record.image(), &(0..0)).start);
+                let (deadline_ms, bytes) = (record.deadline_ms(), [key, start].concat().into());
+                let read = ReadKey { deadline_ms, bytes, key_len: key.len() as u16 };
+                keys.extend(records.place().map(|at| ((shard, at), read)));
             }
         }
-        Ok(())
+        for (route, at) in absent {
+            match keys.remove(&(route.shard, at)) {
+                Some(read) => page.add_read(route, &read),
+                None => page.look_up(&self.table, route, true)?,
+            }
+        }
+        Ok(keys)
     }
 }
 
-/// Estimates the number of disk reads for these locations, if they are read in file order.
-fn reads_of(places: &[(CaskRoute, Location)]) -> usize {
-    let mut sorted: Vec<_> = places.iter().map(|(route, at)| (route.shard, *at)).collect();
-    sorted.sort_unstable();
-    // File, start and end of the current read.
-    let mut window = None;
-    let mut reads = 0;
-    for (shard, at) in sorted {
-        let (file, end) = ((shard, at.generation()), at.span().end);
-        window = match window {
-            Some((same, begin, last)) if same == file && is_near(begin, last, at.span().start) => {
-                Some((file, begin, end))
-            }
-            _ => {
-                reads += 1;
-                Some((file, at.span().start, end))
-            }
-        };
-    }
-    reads
+const fn shard_of(position: u64) -> usize {
+    (position >> (STRIPE_BITS + HASH_BITS)) as usize
 }

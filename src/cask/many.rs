@@ -1,15 +1,18 @@
 //! Reads of many keys. Records that are not in memory are read in file order, with one read for neighbouring records.
 //! Large requests use several threads.
 
-use crate::cask::iter::CaskIter;
+use crate::cask::iter::{CaskIter, GAP_MAX, GAP_SHORT, joins};
 use crate::cask::shared::{CaskRoute, CaskTable};
-use slotcask_cask::{CachedRecord, KeyHash, Location};
+use slotcask_cask::{CacheKey, CachedRecord, KeyHash, Location};
 use slotcask_io::side_by_side;
 use slotcask_shard::Result;
 
-/// Maximum number of threads. Each thread gets at least `RECORDS_MIN` records.
+/// Maximum number of threads. Each thread gets at least `READS_MIN` reads.
 const THREADS_MAX: usize = 8;
-const RECORDS_MIN: usize = 8;
+const READS_MIN: usize = 8;
+
+/// [`CaskTable::fetch`] checks the memory limits of the process from this many bytes on.
+const CHECKED_FROM: usize = 4 << 20;
 
 /// A key whose record must be read.
 struct Wanted {
@@ -66,23 +69,84 @@ impl CaskTable {
                 None => wanted.push(Wanted { route, at, number }),
             }
         }
-        wanted.sort_unstable_by_key(|wanted| (wanted.route.shard, wanted.at));
-        let threads = (wanted.len() / RECORDS_MIN).clamp(1, THREADS_MAX);
-        let each = wanted.len().div_ceil(threads).max(1);
-        let shards = wanted.chunk_by(|a, b| a.route.shard == b.route.shard);
-        let parts = shards.flat_map(|of_shard| of_shard.chunks(each)).collect();
-        for part in side_by_side(parts, |part| self.read_part(part)) {
-            for (number, record) in part? {
-                // Another key may have the same hash.
-                let is_it = record.key() == keys[number].as_ref();
-                values[number] = is_it.then(|| record.value().to_vec());
-            }
+        for (number, record) in self.read_all(wanted, (GAP_MAX, usize::MAX))? {
+            // Another key may have the same hash.
+            let is_it = record.key() == keys[number].as_ref();
+            values[number] = is_it.then(|| record.value().to_vec());
         }
         Ok(values)
     }
 
+    /// Reads the records of the first keys together, except those that are in memory, and passes them to `f` with
+    /// the indexes of their keys. Stops before they exceed `size_max` bytes, and reads nothing if that takes more than
+    /// `reads_max` reads. Returns the number of keys that it has handled. For the server, which will need these keys.
+    ///
+    /// # Errors
+    /// As [`CaskTable::get`], and [`Error::Memory`](crate::Error::Memory).
+    #[doc(hidden)]
+    pub fn fetch(
+        &self,
+        keys: &[impl AsRef<[u8]>],
+        (size_max, reads_max): (usize, usize),
+        mut f: impl FnMut(usize, CachedRecord),
+    ) -> Result<usize> {
+        self.check_readable()?;
+        crate::reentry::refuse_in_update()?;
+        let (mut wanted, mut size, mut handled) = (Vec::new(), 0, 0);
+        for route in keys.iter().map(|key| self.route(key.as_ref())) {
+            let at = self.keydir(route.shard).get(route.hash);
+            if let Some(at) = at.filter(|at| !self.is_in_memory(route, *at)) {
+                size += at.size_max();
+                if size > size_max {
+                    break;
+                }
+                wanted.push(Wanted { route, at, number: handled });
+            }
+            handled += 1;
+        }
+        if size >= CHECKED_FROM {
+            slotcask_io::check_memory("records that are read together", 2 * size as u64)?;
+        }
+        for (number, record) in self.read_all(wanted, (GAP_SHORT, reads_max))? {
+            if record.key() == keys[number].as_ref() {
+                f(number, record);
+            }
+        }
+        Ok(handled)
+    }
+
+    /// Returns whether the log's memory or the value cache has the record at `at`.
+    pub(super) fn is_in_memory(&self, route: CaskRoute, at: Location) -> bool {
+        let (reader, key) =
+            (&self.store.shelves[route.shard], CacheKey::new(self.shared.id, route.hash));
+        reader.files.images().read(at.generation(), at.offset(), |_| ()).is_some()
+            || reader.cache.get_with(key, at, |_| ()).is_some()
+    }
+
+    /// Reads records, with one read for those that lie at most `gap` bytes apart. Returns them with the indexes of their
+    /// keys, or none if that takes more than `reads_max` reads.
+    fn read_all(
+        &self,
+        mut wanted: Vec<Wanted>,
+        (gap, reads_max): (u64, usize),
+    ) -> Result<Vec<(usize, CachedRecord)>> {
+        wanted.sort_unstable_by_key(|wanted| (wanted.route.shard, wanted.at));
+        let (reads, mut found) = (reads_of(&wanted, gap), Vec::with_capacity(wanted.len()));
+        if reads > reads_max {
+            return Ok(found);
+        }
+        let threads = (reads / READS_MIN).clamp(1, THREADS_MAX);
+        let each = wanted.len().div_ceil(threads).max(1);
+        let shards = wanted.chunk_by(|a, b| a.route.shard == b.route.shard);
+        let parts = shards.flat_map(|of_shard| of_shard.chunks(each)).collect();
+        for part in side_by_side(parts, |part| self.read_part(part, gap)) {
+            found.append(&mut part?);
+        }
+        Ok(found)
+    }
+
     /// Reads records of one shard. Returns them with the indexes of their keys.
-    fn read_part(&self, part: &[Wanted]) -> Result<Vec<(usize, CachedRecord)>> {
+    fn read_part(&self, part: &[Wanted], gap: u64) -> Result<Vec<(usize, CachedRecord)>> {
         let Some(first) = part.first() else { return Ok(Vec::new()) };
         let (shard, hash_seed) = (first.route.shard, self.store.hash_seed);
         let mut by_hash: Vec<(KeyHash, Location, usize)> =
@@ -90,7 +154,7 @@ impl CaskTable {
         by_hash.sort_unstable();
         let mut places: Vec<_> = by_hash.iter().map(|(hash, at, _)| (*hash, *at)).collect();
         places.dedup_by_key(|(hash, _)| *hash);
-        let mut records = CaskIter::of_places(self, shard, places)?;
+        let mut records = CaskIter::of_places(self, shard, places)?.with_gap(gap);
         let mut found = Vec::with_capacity(part.len());
         while let Some(record) = records.next_of_shard()? {
             let hash = KeyHash::of(hash_seed, record.key());
@@ -103,4 +167,18 @@ impl CaskTable {
         }
         Ok(found)
     }
+}
+
+/// Estimates the number of disk reads for records in file order.
+fn reads_of(wanted: &[Wanted], gap: u64) -> usize {
+    let (mut file, mut read, mut reads) = (None, 0..0, 0);
+    for Wanted { route, at, .. } in wanted {
+        let (own, span) = (Some((route.shard, at.generation())), at.span());
+        if file == own && joins(&read, span.start, gap) {
+            read.end = span.end;
+        } else {
+            (file, read, reads) = (own, span, reads + 1);
+        }
+    }
+    reads
 }

@@ -1,7 +1,9 @@
 //! Cask tables: keys and values of any length, in the log and in data files.
 
+mod excerpt;
 mod iter;
 mod key_pages;
+mod key_plan;
 mod limits;
 mod load;
 mod many;

@@ -4,17 +4,21 @@
 //! position stays valid across writes and merges.
 
 use crate::cask::shared::{CaskRoute, CaskTable};
-use slotcask_cask::{KeyHash, Location};
+use slotcask_cask::{Excerpt, KeyHash, Location};
 use slotcask_format::hint::HINT_STRIPES;
 use slotcask_shard::Result;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Number of low bits of a position, which hold the leading bits of the key's hash.
-const HASH_BITS: u32 = 35;
+/// Number of low bits of a position, which hold the leading bits of the key's hash, and two flags.
+pub(super) const HASH_BITS: u32 = 35;
+
+/// The flags, which only the positions of [`KeyPages`](crate::KeyPages) have.
+pub(super) const PLANNED: u64 = 1;
+pub(super) const UNPLANNED: u64 = 2;
 
 /// Number of bits above the hash, which hold the stripe. The next eight bits hold the shard. Positions stay below 2^53,
 /// so JavaScript's numbers represent them exactly.
-const STRIPE_BITS: u32 = HINT_STRIPES.ilog2();
+pub(super) const STRIPE_BITS: u32 = HINT_STRIPES.ilog2();
 
 /// Number of neighbouring keys among which a random key is drawn.
 const DRAWN_AMONG: usize = 16;
@@ -22,7 +26,7 @@ const DRAWN_AMONG: usize = 16;
 /// The position of a key.
 pub(crate) fn position_of(route: CaskRoute) -> u64 {
     let place = (route.shard as u64) << STRIPE_BITS | u64::from(route.hash.stripe);
-    place << HASH_BITS | route.hash.stored >> (64 - HASH_BITS)
+    place << HASH_BITS | route.hash.stored >> (64 - HASH_BITS) & !(PLANNED | UNPLANNED)
 }
 
 impl CaskTable {
@@ -38,6 +42,9 @@ impl CaskTable {
     pub fn keys_from(&self, position: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64)> {
         self.check_readable()?;
         crate::reentry::refuse_in_update()?;
+        // The keys that a plan has returned are unknown here.
+        let position =
+            if position & PLANNED == 0 { position } else { position >> HASH_BITS << HASH_BITS };
         let (places, next) = self.places_from(position, count);
         let mut keys = Vec::with_capacity(places.len());
         for (route, _) in places {
@@ -84,54 +91,62 @@ impl CaskTable {
         position: u64,
         count: usize,
     ) -> (Vec<(CaskRoute, Location)>, u64) {
-        let (mut found, mut of_stripe) = (Vec::new(), Vec::new());
+        let (mut found, mut next) = (Vec::new(), 0);
         let shards = self.shared.keydirs.len() as u64;
+        let mut stored = (position & !(PLANNED | UNPLANNED)) << (64 - HASH_BITS);
         for place in position >> HASH_BITS..shards << STRIPE_BITS {
             let (shard, stripe) =
                 ((place >> STRIPE_BITS) as usize, (place & ((1 << STRIPE_BITS) - 1)) as u16);
+            let from = KeyHash { stripe, stored: std::mem::take(&mut stored) };
             let Some(keydir) = &self.shared.keydirs[shard] else { continue };
-            of_stripe.clear();
-            // The result is sorted by hash.
-            keydir.places_of(stripe, &mut of_stripe);
             let mut last = None;
-            for (at, stored) in &of_stripe {
-                let route = CaskRoute { shard, hash: KeyHash { stripe, stored: *stored } };
+            keydir.visit_from(from, |hash, at| {
+                let route = CaskRoute { shard, hash };
                 let here = position_of(route);
-                if here < position {
-                    continue;
-                }
                 // Keys whose hashes have the same leading bits share a position, so a page must not split them.
-                if found.len() >= count.max(1) && last != Some(here) {
-                    return (found, here);
+                if last.replace(here) != Some(here) && found.len() >= count.max(1) {
+                    next = here;
+                    return false;
                 }
-                last = Some(here);
-                found.push((route, *at));
+                found.push((route, at));
+                true
+            });
+            if next != 0 {
+                break;
             }
         }
-        (found, 0)
+        (found, next)
     }
 
-    /// Returns the key with this hash, if its value has not expired. If the record is damaged but its key is intact,
-    /// the key is still returned.
-    pub(crate) fn key_of(&self, route: CaskRoute) -> Result<Option<Vec<u8>>> {
+    fn key_of(&self, route: CaskRoute) -> Result<Option<Vec<u8>>> {
+        self.key_where(route, &|_| true, true)
+    }
+
+    /// Returns the key with this hash, if its value has not expired and `keeps` accepts the value's start. If the record
+    /// is damaged but its key is intact, the key is still returned.
+    pub(super) fn key_where(
+        &self,
+        route: CaskRoute,
+        keeps: &dyn Fn(Option<&[u8]>) -> bool,
+        may_block: bool,
+    ) -> Result<Option<Vec<u8>>> {
         let (keydir, reader) = (self.keydir(route.shard), &self.store.shelves[route.shard]);
-        let hash_of = |key: &[u8]| KeyHash::of(self.store.hash_seed, key);
-        let found = match reader.find((self.shared.id, keydir), route.hash) {
+        let is_it = |key: &[u8]| KeyHash::of(self.store.hash_seed, key) == route.hash;
+        let key_of = |at, Excerpt { head, start, .. }: Excerpt<'_>| {
+            if head.table() != self.shared.id || !is_it(head.key()) {
+                return Err(at);
+            }
+            let is_live = head.deadline_ms().is_none_or(|at| at > self.store.now_ms());
+            Ok((is_live && keeps(Some(start))).then(|| head.key().to_vec()))
+        };
+        let (table, hash) = ((self.shared.id, keydir), (route.hash, self.store.hash_seed));
+        match reader.excerpt(table, hash, (&(0..0), may_block), key_of) {
             // The key may be intact. Otherwise skip it, so that the scan can return the other keys.
             Err(error) if error.is_corruption() => {
-                let at = keydir.get(route.hash);
-                return Ok(
-                    at.and_then(|at| reader.damaged_key(at, |key| hash_of(key) == route.hash))
-                );
+                let key = keydir.get(route.hash).and_then(|at| reader.damaged_key(at, is_it));
+                Ok(key.filter(|_| keeps(None)))
             }
-            found => found?,
-        };
-        let Some((at, record)) = found else { return Ok(None) };
-        let hash = hash_of(record.key());
-        if record.table() != self.shared.id || hash != route.hash {
-            return Err(reader.misplaced(at));
+            found => found?.unwrap_or(Ok(None)).map_err(|at| reader.misplaced(at)),
         }
-        let is_live = record.deadline_ms().is_none_or(|at| at > self.store.now_ms());
-        Ok(is_live.then(|| record.key().to_vec()))
     }
 }

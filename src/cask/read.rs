@@ -140,13 +140,24 @@ impl CaskTable {
         self.keydir(route.shard).get(route.hash).map_or(0, |at| at.size_max())
     }
 
-    /// Returns whether `key` exists. Reads the record, as [`CaskTable::get`] does, because the stored key must be
-    /// compared.
+    /// Returns whether `key` exists. Reads the record, because the stored key must be compared. Of a value of 64 KiB or
+    /// more, it reads only the start. If such a value is compressed or has an expiry time, the first call reads all of it,
+    /// and later calls use the value cache.
     ///
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn contains(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.get_with(key, |_| ()).map(|found| found.is_some())
+        let key = key.as_ref();
+        self.check_key(key)?;
+        self.check_readable()?;
+        let route = self.route(key);
+        if self.keydir(route.shard).ordered().is_some() {
+            crate::reentry::refuse_in_update()?;
+            if let Some(is_there) = with_buffer(|value| self.read_page(route, key, value)) {
+                return Ok(is_there);
+            }
+        }
+        Ok(self.glance(route, key, (&(0..0), true), |_, _| ())?.is_some())
     }
 
     /// Returns the version of `key`, or `None` if the key is missing. The version is the sequence number of the key's
@@ -155,7 +166,7 @@ impl CaskTable {
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn version(&self, key: impl AsRef<[u8]>) -> Result<Option<u64>> {
-        Ok(self.find_checked(key.as_ref())?.map(|found| found.record.sequence()))
+        self.excerpt(key.as_ref(), 0..0, true, |found| found.head.sequence())
     }
 
     /// As [`CaskTable::find`], after checking the key and the table.
@@ -195,7 +206,7 @@ impl CaskTable {
 
     /// Returns whether `record`, to which the keydir points, belongs to `key` and has not expired.
     #[inline]
-    fn is_visible(
+    pub(super) fn is_visible(
         &self,
         route: CaskRoute,
         key: &[u8],
@@ -399,13 +410,7 @@ impl CaskTable {
         let keydir = self.keydir(route.shard);
         let reader = &self.store.shelves[route.shard];
         keydir.note_read(route.hash);
-        if let Some(rows) = keydir.ordered()
-            && let Some(found) = rows.get(key, |row| {
-                // Under the lock of the page, the keydir points to the record of this row.
-                let record = CachedRecord::of_row(self.shared.id, &row?)?;
-                Some(Found { at: keydir.get(route.hash)?, record })
-            })
-        {
+        if let Some(found) = self.find_in_page(route, key) {
             return Ok(self.is_live(found.record.deadline_ms()).then_some(found));
         }
         reader.cache.prefetch(CacheKey::new(self.shared.id, route.hash));
@@ -413,5 +418,16 @@ impl CaskTable {
         let Some((at, record)) = found else { return Ok(None) };
         let is_visible = self.is_visible(route, key, at, record.image())?;
         Ok(is_visible.then_some(Found { at, record }))
+    }
+
+    /// Returns the record of `key`, if a page of an ordered table has its value. The value may have expired.
+    #[inline]
+    pub(super) fn find_in_page(&self, route: CaskRoute, key: &[u8]) -> Option<Found> {
+        let keydir = self.keydir(route.shard);
+        keydir.ordered()?.get(key, |row| {
+            // Under the lock of the page, the keydir points to the record of this row.
+            let record = CachedRecord::of_row(self.shared.id, &row?)?;
+            Some(Found { at: keydir.get(route.hash)?, record })
+        })
     }
 }

@@ -6,13 +6,15 @@ use crate::expiry::Expiry;
 use slotcask_shard::Result;
 
 impl CaskTable {
-    /// Returns when the value of `key` expires, or `None` if there is no value. Reads the record, as [`CaskTable::get`]
-    /// does.
+    /// Returns when the value of `key` expires, or `None` if there is no value. Costs as much as
+    /// [`CaskTable::contains`].
     ///
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn expiry(&self, key: impl AsRef<[u8]>) -> Result<Option<Expiry>> {
-        Ok(self.find_checked(key.as_ref())?.map(|found| self.expiry_of(&found)))
+        let deadline_ms =
+            self.excerpt(key.as_ref(), 0..0, true, |found| found.head.deadline_ms())?;
+        Ok(deadline_ms.map(|deadline_ms| Expiry::of(deadline_ms, || self.store.now_ms())))
     }
 
     /// Estimates the number of values that have an expiry time. A value that was overwritten or deleted may count until its
@@ -21,10 +23,6 @@ impl CaskTable {
     pub fn expiring_len(&self) -> u64 {
         let listed = self.store.shards.iter().map(|shard| shard.cask_deadlines(self.shared.id));
         listed.sum::<u64>().min(self.len())
-    }
-
-    pub(super) fn expiry_of(&self, found: &Found) -> Expiry {
-        Expiry::of(found.record.deadline_ms(), || self.store.now_ms())
     }
 
     /// Returns whether a record has expired.

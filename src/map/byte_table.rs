@@ -47,6 +47,14 @@ impl ReadRows for MapTable {
         }
     }
 
+    #[inline]
+    fn has(&self, key: &[u8]) -> Result<bool> {
+        match self {
+            Self::Fixed(_) => Ok(self.get_with(key, |_| ())?.is_some()),
+            Self::Cask(table) => table.contains(key),
+        }
+    }
+
     fn get_many(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Vec<u8>>>> {
         either!(self, table => table.get_many(keys))
     }

@@ -35,6 +35,11 @@ impl Table {
         self.see(key, f)
     }
 
+    /// As `see_in`, for the expiry time alone.
+    fn see_head_in(&self, reading: &mut Reading, key: &[u8]) -> Result<Seen<()>> {
+        self.see_in(reading, key, |_| ())
+    }
+
     /// The commit looks up the expiry times of fixed tables.
     const fn kept_in(
         &self,
@@ -71,6 +76,19 @@ impl CaskTable {
         }
     }
 
+    /// As `see_in`, without reading a long value.
+    fn see_head_in(&self, reading: &mut Reading, key: &[u8]) -> Result<Seen<()>> {
+        if let Some(snapshot) = &reading.snapshot {
+            return self.at(snapshot).see_head(key, !reading.is_cached_only);
+        }
+        let seen = self.see_head(key, !reading.is_cached_only)?;
+        if reading.is_cached_only {
+            let left = seen.value.map(|()| seen.expires_ms);
+            reading.last = Some((self.shared.id, self.route(key).hash, left));
+        }
+        Ok(seen)
+    }
+
     /// For a put that keeps an expiry time, returns options that state this time, if the transaction knows it. The commit
     /// could not look up that of a snapshot, because the store may have removed the value by then.
     fn kept_in(
@@ -83,7 +101,7 @@ impl CaskTable {
         let left = match (&backend.reading.snapshot, backend.reading.last) {
             (Some(snapshot), _) if !is_staged() => {
                 self.check_key(key)?;
-                let seen = self.at(snapshot).see(key, |_| ())?;
+                let seen = self.at(snapshot).see_head(key, true)?;
                 seen.value.map(|()| seen.expires_ms)
             }
             (None, Some((table, hash, left)))
@@ -107,6 +125,11 @@ impl LargeTable {
         f: impl FnMut(&[u8]) -> T,
     ) -> Result<Seen<T>> {
         self.see_at(reading.current.as_deref(), key, f)
+    }
+
+    /// As `see_in`, for the expiry time alone.
+    fn see_head_in(&self, reading: &mut Reading, key: &[u8]) -> Result<Seen<()>> {
+        self.see_in(reading, key, |_| ())
     }
 
     /// The commit looks up the expiry times of large tables.
@@ -221,7 +244,7 @@ macro_rules! transacted {
                 let (id, mut read) = (self.shared.id, None);
                 let expiry = backend.at_own_time(|backend| {
                     let left = backend.batch.left((id, key), &backend.options, || {
-                        let seen = self.see_in(&mut backend.reading, key, |_| ())?;
+                        let seen = self.see_head_in(&mut backend.reading, key)?;
                         read = Some((seen.read, seen.expires_ms));
                         Ok(seen.value.map(|_| seen.expires_ms))
                     })?;

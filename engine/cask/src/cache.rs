@@ -16,8 +16,11 @@
 //! | values in pages | the unused part of those 15/16; if that is not enough, up to half of the 15/16 |
 //! | the log's memory | the rest of the limit |
 
+mod long;
 mod part;
 mod ring;
+
+pub use long::{Excerpt, LONG_FROM, Outline, PIECE};
 
 use crate::hash::KeyHash;
 use crate::location::Location;
@@ -120,7 +123,8 @@ impl OneLine {
 impl Cache {
     /// Creates a cache that shares `limit` bytes with the log's memory. A limit of 0 disables the
     /// cache. Each part has at least 4 MiB, or 1/64 of the capacity from 256 MiB on. Records larger
-    /// than a third of a part are not cached. With `huge_pages`, large parts request huge pages.
+    /// than a third of a part are cached in pieces, up to an eighth of the capacity. With `huge_pages`, large parts
+    /// request huge pages.
     #[must_use]
     pub fn new(limit: u64, huge_pages: bool) -> Self {
         let capacity = limit - limit / BESIDE_PART;
@@ -296,7 +300,11 @@ impl Cache {
     /// Adds a record that was read from disk. No-op if a writer has cached a newer record of the
     /// same key in the meantime.
     pub fn insert(&self, key: CacheKey, at: Location, record: &CachedRecord) {
-        if let Some(part) = self.part(key) {
+        if self.splits(record.value().len()) {
+            self.insert_pieces(key, at, 0, record.value());
+            let excerpt = Excerpt { whole: Some(record), ..Excerpt::of(record.image(), &(0..0)) };
+            self.insert_outline(key, at, &excerpt);
+        } else if let Some(part) = self.part(key) {
             part.change(&self.memory, |part| part.insert(key.hash, at, record));
             self.note_use();
         }

@@ -293,6 +293,15 @@ impl Keydir {
         self.words.release();
     }
 
+    /// Calls `f` with the keys of a stripe from the hash `from` on, in ascending order, until it returns false. `f` runs
+    /// under the lock of the stripe.
+    pub fn visit_from(&self, from: KeyHash, mut f: impl FnMut(KeyHash, Location) -> bool) {
+        let (Some(found), room) = (self.found(from.stripe), self.room(from.stripe)) else { return };
+        let stripe = found.read();
+        let mut places = stripe.places_from(&room, from.stored).filter(|it| it.0 >= from.stored);
+        places.all(|(stored, at)| f(KeyHash { stored, ..from }, at));
+    }
+
     /// The locations of all records, with the stored bits of their hashes. Each stripe is read
     /// atomically. Needs 16 bytes per key.
     #[must_use]

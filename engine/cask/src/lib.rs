@@ -36,7 +36,7 @@ mod sorting;
 mod stripe;
 mod writer;
 
-pub use cache::{Cache, CacheKey};
+pub use cache::{Cache, CacheKey, Excerpt, LONG_FROM, Outline, PIECE};
 pub use compression::{HAS_LZ4, compress, decompress, row_of, uncompressed};
 pub use data::{
     FrameReader, Frames, Walked, frames_of, name_of, read_blocks, read_record, small_walk_buffer,

@@ -143,6 +143,15 @@ impl<'a> RecordImage<'a> {
         self.0
     }
 
+    /// Copies the bytes before the value, for a record whose value has `value_len` bytes.
+    pub(crate) fn without_value(self, value_len: usize) -> Vec<u8> {
+        let mut image = self.0[..self.value_at()].to_vec();
+        if let Ok((header, _)) = RecordHeader::mut_from_prefix(&mut image) {
+            header.value_len.set(value_len as u32);
+        }
+        image
+    }
+
     /// Encoded size of a record.
     pub(crate) fn len_of(record: &Record<'_>) -> usize {
         RecordHeader::SIZE + record.extension.len() + record.key.len() + record.value.len()

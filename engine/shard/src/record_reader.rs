@@ -11,6 +11,8 @@
 //! The location comes from the keydir. A record read from a file must have valid checksums and a
 //! sequence within the file's range. Callers must compare its key.
 
+mod excerpt;
+
 use crate::damage::Damage;
 use crate::error::{Error, Result};
 use crate::witness::ManifestWitness;
@@ -94,7 +96,8 @@ impl RecordReader {
                     None => copy(bytes).map(|record| f(record.image())),
                 },
             );
-        in_log.flatten().or_else(|| self.cache.get_with(key, at, f))
+        let found = in_log.flatten().or_else(|| self.cache.get_with(key, at, &mut f));
+        found.or_else(|| self.cache.get_joined(key, at, f))
     }
 
     /// Prefetches the start of a record into the processor's cache, if the log's memory has it.
@@ -126,6 +129,11 @@ impl RecordReader {
             Some(rows) => rows.restore(&self.cache, at, record, evicts),
             None => self.cache.insert(CacheKey::new(table, hash), at, record),
         }
+        self.settle();
+    }
+
+    /// Shrinks the log's memory if the cache has grown into its room.
+    fn settle(&self) {
         let images = self.files.images();
         if images.bytes() > self.cache.room_beside() {
             images.settle();

@@ -35,6 +35,15 @@ pub trait ReadRows {
     fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T)
     -> Result<Option<T>, Self::Error>;
 
+    /// Returns whether `key` has a value.
+    ///
+    /// # Errors
+    /// As `get_with`.
+    #[inline]
+    fn has(&self, key: &[u8]) -> Result<bool, Self::Error> {
+        Ok(self.get_with(key, |_| ())?.is_some())
+    }
+
     /// Returns the values of `keys`, in the same order.
     ///
     /// # Errors

@@ -97,7 +97,7 @@ where
 
     /// True if the map contains `key`.
     pub fn contains<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<bool, Error> {
-        Ok(key.lend(|key| self.table.get_with(key, |_| ()))?.is_some())
+        key.lend(|key| self.table.has(key))
     }
 
     /// Iterates over all pairs in key order, as `for pair in &map` does. A loop that writes to the map gets each pair

@@ -18,6 +18,7 @@ mod cluster_ports;
 mod cluster_reads;
 mod clusters;
 mod cold;
+mod cold_reads;
 mod common;
 mod damaged_records;
 mod databases;

@@ -4,6 +4,8 @@
 //! as its size changes. The value of an entry begins with a number: twice its ordinal, plus 1 if the number of a part
 //! follows in place of the value. Ordinals record the order of insertion, until the map exceeds [`ORDERED_MAX`] entries.
 
+mod visit;
+
 use crate::UNSPLIT_MAX;
 use crate::encoding::{Input, put_bytes, put_number};
 use crate::error::{Error, Result, require};
@@ -311,41 +313,6 @@ impl Buckets {
             }
         }
         Ok(())
-    }
-
-    /// Calls `f` with each key and value, until it returns false. Without `has_values`, the values are empty.
-    pub fn visit(
-        &self,
-        parts: &Parts,
-        has_values: bool,
-        f: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<()> {
-        let mut left = self.len;
-        let mut pass = |entry: node::Entry<'_>| {
-            left = left.checked_sub(1).ok_or(Error::Damaged(WRONG_COUNT))?;
-            let value = has_values.then(|| Stored::decode(entry.value)?.read(parts)).transpose()?;
-            Ok::<_, Error>(f(entry.key, value.as_deref().unwrap_or_default()))
-        };
-        let buckets = (0..self.count.max(1)).map(|index| self.bucket(parts, index));
-        if self.is_ordered() {
-            let buckets = buckets.collect::<Result<Vec<_>>>()?;
-            let mut all: Vec<_> = buckets.iter().flat_map(|bucket| entries(bucket)).collect();
-            all.sort_by_key(|entry| Input(entry.value).number().unwrap_or(0));
-            for entry in all {
-                if !pass(entry)? {
-                    return Ok(());
-                }
-            }
-        } else {
-            for bucket in buckets {
-                for entry in entries(&bucket?) {
-                    if !pass(entry)? {
-                        return Ok(());
-                    }
-                }
-            }
-        }
-        require(left == 0, WRONG_COUNT)
     }
 
     /// Calls `f` with about `count` entries from a cursor on. Returns the next cursor, or 0 at the end.

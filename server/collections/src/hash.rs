@@ -54,6 +54,10 @@ impl<const IS_SET: bool> Fields<IS_SET> {
         self.buckets.visit(&self.parts, has_values, &mut f)
     }
 
+    pub fn fetch<'a>(&self, fields: impl Iterator<Item = &'a [u8]> + Clone, has_values: bool) {
+        self.buckets.fetch(&self.parts, fields, has_values);
+    }
+
     pub fn scan(&self, page: (u64, usize), mut f: impl FnMut(&[u8], &[u8])) -> Result<u64> {
         self.buckets.scan(&self.parts, page, &mut f)
     }

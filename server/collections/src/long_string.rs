@@ -9,7 +9,6 @@ use crate::encoding::{Input, put_number};
 use crate::error::{Result, require};
 use crate::parts::{Census, Parts, Source};
 use crate::tree::Tree;
-use std::cell::OnceCell;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -25,8 +24,6 @@ pub struct LongString {
     len: usize,
     /// The part that has all bytes; 0 if they lie in chunks.
     whole: u32,
-    /// That part, once it was read.
-    bytes: OnceCell<Vec<u8>>,
 }
 
 fn key_of(offset: usize) -> [u8; 4] {
@@ -70,13 +67,11 @@ impl LongString {
     pub fn read(&self, range: Range<usize>) -> Result<Vec<u8>> {
         let range = range.start..range.end.min(self.len);
         if self.whole != 0 && !range.is_empty() {
-            return match self.bytes.get() {
-                Some(whole) => Ok(whole[range].to_vec()),
-                None if range.len() == self.len => self.whole(),
-                None => {
-                    let whole = self.whole()?;
-                    Ok(self.bytes.get_or_init(|| whole)[range].to_vec())
-                }
+            // A node that takes the number of this part is shorter.
+            return match range.len() < self.len && self.len > 2 * CHUNK {
+                true => self.parts.get_range(self.whole, self.len, range),
+                false if range.len() == self.len => self.whole(),
+                false => Ok(self.whole()?[range].to_vec()),
             };
         }
         let mut bytes = vec![0; range.len()];
@@ -111,8 +106,8 @@ impl LongString {
 
     /// Overwrites bytes, after padding the string with zeros up to `offset`. The end must not exceed [`LongString::LEN_MAX`].
     pub fn write(&mut self, mut offset: usize, mut bytes: &[u8]) -> Result<()> {
-        if self.whole != 0 {
-            let whole = self.bytes.take().map_or_else(|| self.whole(), Ok)?;
+        if self.whole != 0 && (offset > self.len || !bytes.is_empty()) {
+            let whole = self.whole()?;
             self.parts.remove(std::mem::take(&mut self.whole));
             self.write(0, &whole)?;
         }
@@ -138,19 +133,13 @@ impl Collection for LongString {
     const KIND: Kind = Kind::LongString;
 
     fn empty(parts: Parts) -> Self {
-        Self { parts, chunks: Tree::new(ROOT_MAX), len: 0, whole: 0, bytes: OnceCell::new() }
+        Self { parts, chunks: Tree::new(ROOT_MAX), len: 0, whole: 0 }
     }
 
     fn decode(parts: Parts, input: &mut Input<'_>) -> Result<Self> {
         let (len, whole) = (input.count()?, input.part()?);
         require(len <= Self::LEN_MAX, "a string is too long")?;
-        Ok(Self {
-            parts,
-            chunks: Tree::decode(input, ROOT_MAX)?,
-            len,
-            whole,
-            bytes: OnceCell::new(),
-        })
+        Ok(Self { parts, chunks: Tree::decode(input, ROOT_MAX)?, len, whole })
     }
 
     fn encode(&self, head: &mut Vec<u8>) {

@@ -11,6 +11,7 @@ use crate::error::{Error, Result, require};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::rc::Rc;
 
 /// The bit that marks the number of a bucket.
@@ -19,6 +20,9 @@ const BUCKET: u32 = 1 << 31;
 /// Number of free numbers at which the head moves them to a trunk.
 const FREE_MAX: usize = 32;
 
+/// Number of parts by which [`Parts::fetch_if_cold`] judges the others.
+const SAMPLE: usize = 8;
+
 /// The stored parts of all collections.
 pub trait Source {
     /// Returns a part as it was stored.
@@ -26,6 +30,36 @@ pub trait Source {
     /// # Errors
     /// [`Error::Source`].
     fn read(&self, id: u64, number: u32) -> Result<Option<Vec<u8>>>;
+
+    /// Returns the length of a stored part, and a range of it, which is cut at its end.
+    ///
+    /// # Errors
+    /// [`Error::Source`].
+    fn read_range(
+        &self,
+        id: u64,
+        number: u32,
+        range: Range<usize>,
+    ) -> Result<Option<(usize, Vec<u8>)>> {
+        let cut = |part: &[u8]| part.iter().take(range.end).skip(range.start).copied().collect();
+        Ok(self.read(id, number)?.map(|part| (part.len(), cut(&part))))
+    }
+
+    /// Returns whether [`Source::fetch`] has any effect.
+    fn may_fetch(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a part of this collection has come from the disk.
+    fn is_cold(&self) -> bool {
+        false
+    }
+
+    /// Prepares the reads of these parts, with fewer accesses to the disk than single reads would need. Returns how many of
+    /// the first numbers it has handled.
+    fn fetch(&self, numbers: &[u32]) -> usize {
+        numbers.len()
+    }
 
     /// Returns whether a collection without parts may get some.
     fn may_split(&self) -> bool;
@@ -197,6 +231,53 @@ impl Parts {
         };
         part.truncate(part.len() - size_of::<u64>());
         Ok(part.into())
+    }
+
+    /// Returns a range within a part of `len` bytes. It reads no stamp, so no later part with this number may have
+    /// this length.
+    pub(crate) fn get_range(
+        &self,
+        number: u32,
+        len: usize,
+        range: Range<usize>,
+    ) -> Result<Vec<u8>> {
+        let found = match self.changed.get(&number) {
+            Some(Some(part)) => {
+                part.get(range).map(|bytes| (part.len() + size_of::<u64>(), bytes.to_vec()))
+            }
+            None if self.summary.id != 0 => {
+                self.source.read_range(self.summary.id, number, range)?
+            }
+            _ => None,
+        };
+        let found = found.filter(|(found, _)| *found == len + size_of::<u64>());
+        found.map(|(_, bytes)| bytes).ok_or(Error::Outdated(number))
+    }
+
+    pub(crate) fn may_fetch(&self) -> bool {
+        self.source.may_fetch()
+    }
+
+    pub(crate) fn is_cold(&self) -> bool {
+        self.source.is_cold()
+    }
+
+    /// As [`Source::fetch`], but counts at least the first number, which the caller then reads singly.
+    pub(crate) fn fetch(&self, numbers: &[u32]) -> usize {
+        self.source.fetch(numbers).max(1).min(numbers.len())
+    }
+
+    /// Fetches parts, unless the first few of them are in memory, as all others were so far.
+    pub(crate) fn fetch_if_cold(&self, mut numbers: impl Iterator<Item = u32>) {
+        if self.summary.id == 0 || !self.may_fetch() {
+            return;
+        }
+        if !self.is_cold() {
+            self.fetch(&numbers.by_ref().take(SAMPLE).collect::<Vec<_>>());
+        }
+        if self.is_cold() {
+            self.fetch(&numbers.collect::<Vec<_>>());
+        }
     }
 
     /// Replaces a part.

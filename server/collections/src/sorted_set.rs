@@ -68,6 +68,11 @@ impl SortedSet {
         }
     }
 
+    /// Fetches the parts that have the scores of many members together.
+    pub fn fetch<'a>(&self, members: impl Iterator<Item = &'a [u8]> + Clone) {
+        self.scores.fetch(&self.parts, members, false);
+    }
+
     /// Returns the position and the score of a member.
     pub fn rank(&self, member: &[u8]) -> Result<Option<(usize, f64)>> {
         let Some(score) = self.score(member)? else { return Ok(None) };
@@ -203,6 +208,7 @@ impl SortedSet {
                     true
                 },
             )?;
+            self.fetch(keys.iter().map(|key| split(key).0));
             for key in keys {
                 let (score, member) = key.split_at_checked(8).ok_or(Error::Damaged(DISAGREE))?;
                 require(edit(&mut self.scores, &mut self.parts, member, score)?, DISAGREE)?;

@@ -5,6 +5,9 @@
 //! by position, all keys are empty. A large entry gets a leaf of its own.
 
 mod edit;
+mod visit;
+
+pub(crate) use visit::visit;
 
 use crate::encoding::{Input, put_bytes, put_number};
 use crate::error::{Error, Result, require};
@@ -196,51 +199,6 @@ impl Tree {
         let count = check(parts, (&self.root, self.height), bounds, census)?;
         require(count == self.len, "a tree has a wrong count")
     }
-}
-
-/// Visits positions of a node, which must have them all.
-pub(crate) fn visit(
-    parts: &Parts,
-    (node, height): (&[u8], usize),
-    positions: Range<usize>,
-    is_reversed: bool,
-    f: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-) -> Result<bool> {
-    if height == 0 {
-        let mut wanted = entries(node).skip(positions.start).take(positions.len());
-        let mut left = positions.len();
-        let pass = |entry: Entry<'_>| {
-            left -= 1;
-            f(entry.key, entry.value)
-        };
-        let goes_on = match is_reversed && positions.len() > 1 {
-            true => wanted.collect::<Vec<_>>().into_iter().rev().all(pass),
-            false => wanted.all(pass),
-        };
-        return if goes_on && left > 0 { Err(WRONG_COUNT) } else { Ok(goes_on) };
-    }
-    let (mut wanted, mut begin) = (Vec::new(), 0);
-    for entry in entries(node) {
-        let (child, end) = (Child::of(entry)?, positions.end - begin);
-        let own = positions.start.saturating_sub(begin)..end.min(child.count);
-        if !own.is_empty() {
-            wanted.push((child.number, own));
-        }
-        begin += child.count;
-        if begin >= positions.end {
-            break;
-        }
-    }
-    require(begin >= positions.end, "a tree has a wrong count")?;
-    if is_reversed {
-        wanted.reverse();
-    }
-    for (number, own) in wanted {
-        if !visit(parts, (&parts.get(number)?, height - 1), own, is_reversed, f)? {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 /// The lowest possible key of a node, and that of the next node.

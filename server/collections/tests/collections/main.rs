@@ -1,4 +1,5 @@
 //! The collections, each beside a model.
 
+mod growth;
 mod models;
 mod streams;

@@ -21,8 +21,8 @@ pub static COMMANDS: &[Command] = commands! { BITMAP:
 /// Maximum length of a value in Redis. It limits the offsets that commands accept.
 const REDIS_VALUE_MAX: i64 = 512 << 20;
 
-/// A piece of a string costs as much as this number of elements.
-const WORK_OF_PIECE: usize = 1000;
+/// This many bits of a string cost as much as one element.
+const BITS_PER_ELEMENT: usize = 256;
 
 /// Returns the bit at `offset`. Bits past the end are 0.
 fn bit(value: &[u8], offset: usize) -> bool {
@@ -120,20 +120,25 @@ pub fn bitcount(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             }
             _ => return Err(CommandError::Syntax),
         };
-        for (at, (first, bits)) in pieces(bits.unwrap_or_default()).enumerate() {
+        for (first, bits) in pieces(bits.unwrap_or_default()) {
+            expect_work(bits.1 / BITS_PER_ELEMENT)?;
             counted += count(&text.read(first..first + bits.1.div_ceil(8))?, bits);
-            expect_work(at * WORK_OF_PIECE)?;
         }
     }
     context.replies.count(counted);
     Ok(())
 }
 
-/// Divides a range of bits into pieces, each with its first byte and its bits from that byte on.
+/// Divides a range of bits into pieces, each with its first byte and its bits from that byte on. The pieces double in
+/// size, so that the parts of a long string are read together.
 fn pieces((start, end): (usize, usize)) -> impl Iterator<Item = (usize, (usize, usize))> {
-    const PIECE: usize = 8 << 16;
-    let firsts = (start / 8 * 8..end).step_by(PIECE);
-    firsts.map(move |first| (first / 8, (start.saturating_sub(first), (end - first).min(PIECE))))
+    const PIECE_MIN: usize = 8 << 16;
+    const PIECE_MAX: usize = 8 << 22;
+    let next = |(first, len): &(usize, usize)| Some((first + len, (2 * len).min(PIECE_MAX)));
+    let pieces = std::iter::successors(Some((start / 8 * 8, PIECE_MIN)), next);
+    let pieces = pieces.take_while(move |(first, _)| *first < end);
+    pieces
+        .map(move |(first, len)| (first / 8, (start.saturating_sub(first), (end - first).min(len))))
 }
 
 /// Counts the set bits of a range.
@@ -165,11 +170,11 @@ pub fn bitpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         let unit = if count > 5 { unit(arguments.get(5))? } else { 8 };
         let end = if count > 4 { integer(arguments.get(4))? } else { -1 };
         let Some(bits) = range(text.len(), start, end, unit) else { return Ok(-1) };
-        for (at, (first, bits)) in pieces(bits).enumerate() {
+        for (first, bits) in pieces(bits) {
+            expect_work(bits.1 / BITS_PER_ELEMENT)?;
             if let Some(at) = find(&text.read(first..first + bits.1.div_ceil(8))?, bits, wanted) {
                 return Ok((first * 8 + at) as i64);
             }
-            expect_work(at * WORK_OF_PIECE)?;
         }
         // If no end was given, the value counts as padded with zeros.
         Ok(if !wanted && count < 5 { bits.1 as i64 } else { -1 })

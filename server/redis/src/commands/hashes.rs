@@ -32,6 +32,7 @@ pub static COMMANDS: &[Command] = commands! { HASH:
 fn hset(context: &mut Context<'_>, arguments: Arguments<'_>, name: &str) -> Done {
     let (key, pairs) = (arguments.get(1), strings::pairs(arguments, 2, name)?);
     let (mut hash, mut added) = (context.view.open_or_new::<Hash>(key)?, 0);
+    hash.fetch(pairs.clone().map(|(field, _)| field), false);
     for (field, value) in pairs {
         added += u64::from(hash.put(field, value)?);
     }
@@ -60,6 +61,7 @@ fn hsetnx(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// `HDEL key field ...`.
 fn hdel(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (mut hash, mut removed) = (context.view.open_or_new::<Hash>(arguments.get(1))?, 0);
+    hash.fetch(arguments.from(2), false);
     for field in arguments.from(2) {
         removed += u64::from(hash.remove(field)?);
     }
@@ -117,7 +119,8 @@ fn hget(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// `HMGET key field ...`.
 fn hmget(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let hash = context.read_or_empty(arguments.get(1))?;
+    let hash = context.read_or_empty::<Hash>(arguments.get(1))?;
+    hash.fetch(arguments.from(2), true);
     context.replies.array(arguments.len() - 2);
     for field in arguments.from(2) {
         if !context.replies.is_too_long() {

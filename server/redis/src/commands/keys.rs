@@ -8,6 +8,7 @@ use crate::host::Admin;
 use crate::types::value::Value;
 use slotcask_collections::Kind;
 use slotcask_resp::Arguments;
+use std::cell::Cell;
 
 /// The group `generic`.
 pub static COMMANDS: &[Command] = commands! { GENERIC:
@@ -84,6 +85,9 @@ pub fn kind(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 }
 
 fn type_name(context: &mut Context<'_>, key: &[u8]) -> Result<&'static str, CommandError> {
+    if context.view.long_value(key)?.is_some() {
+        return Ok("string");
+    }
     let name = context.view.stored_with(key, |stored| Value::decode(stored).type_name())?;
     Ok(name.unwrap_or("none"))
 }
@@ -143,12 +147,28 @@ pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         }
     }
     let has_type = wanted.is_none_or(|name| Kind::ALL.iter().any(|kind| is(name, kind.name())));
-    let (mut found, next) =
-        if has_type { page(context, cursor, count.min(SCAN_MAX))? } else { (Vec::new(), 0) };
+    // The start of a value does not tell whether a short list is complete. A pending write has no such start.
+    let is_unsure = Cell::new(context.view.is_in_transaction());
+    let keeps = |start: Option<&[u8]>| match (wanted, start.map(Value::decode)) {
+        (None, _) => true,
+        (Some(name), Some(Value::List(_) | Value::Unreadable(_))) if !is(name, "list") => false,
+        (Some(name), Some(value @ (Value::String(_) | Value::Head(..)))) => {
+            is(name, value.type_name())
+        }
+        _ => {
+            is_unsure.set(true);
+            true
+        }
+    };
+    let (mut found, next) = if has_type {
+        page(context, (cursor, count.min(SCAN_MAX)), &keeps)?
+    } else {
+        (Vec::new(), 0)
+    };
     if let Some(pattern) = pattern {
         found.retain(|key| pattern.matches(key));
     }
-    if let Some(wanted) = wanted {
+    if let Some(wanted) = wanted.filter(|_| is_unsure.get()) {
         context.view.skip_comparison();
         for key in std::mem::take(&mut found) {
             if is(wanted, type_name(context, &key)?) {
@@ -170,14 +190,14 @@ pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// but not missing keys.
 fn page(
     context: &mut Context<'_>,
-    cursor: u64,
-    count: usize,
+    (cursor, count): (u64, usize),
+    keeps: &dyn Fn(Option<&[u8]>) -> bool,
 ) -> Result<(Vec<Vec<u8>>, u64), CommandError> {
     let Some(term) = context.server.term() else {
-        return Ok(context.view.page(cursor, count)?);
+        return Ok(context.view.page((cursor, count), keeps)?);
     };
     let term = (term % 256) << SHARD_SHIFT;
     let position = Some(cursor ^ term).filter(|position| position >> SHARD_SHIFT == 0);
-    let (keys, next) = context.view.page(position.unwrap_or(0), count)?;
+    let (keys, next) = context.view.page((position.unwrap_or(0), count), keeps)?;
     Ok((keys, if next == 0 { 0 } else { next | term }))
 }

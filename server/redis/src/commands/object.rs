@@ -44,7 +44,12 @@ pub fn object(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let Some(word) = subcommands::find(context, "OBJECT", OBJECT, arguments)? else {
         return Ok(());
     };
-    let Some(stored) = context.view.stored(arguments.get(2))? else {
+    // All strings that are not embedded have the same answers.
+    let stored = match context.view.long_value(arguments.get(2))? {
+        Some(long) if long.len() > EMBEDDED_MAX => Some(vec![0; EMBEDDED_MAX + 1]),
+        _ => context.view.stored(arguments.get(2))?,
+    };
+    let Some(stored) = stored else {
         context.replies.null();
         return Ok(());
     };
@@ -134,6 +139,10 @@ pub fn memory(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         },
         _ => return Err(CommandError::Syntax),
     };
+    if let Some(long) = context.view.long_value(key)? {
+        context.replies.count((KEY_SIZE + key.len() + long.len()) as u64);
+        return Ok(());
+    }
     let len = context.view.stored(key)?.map(|stored| match Value::decode(&stored) {
         Value::Head(Kind::LongString, _) => context.view.text_of(stored).map(|text| text.len()),
         Value::Head(_, head) => {

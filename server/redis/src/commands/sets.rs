@@ -81,6 +81,7 @@ fn change(
     f: impl Fn(&mut Set, &[u8]) -> slotcask_collections::Result<bool>,
 ) -> Done {
     let (mut set, mut count) = (context.view.open_or_new::<Set>(arguments.get(1))?, 0);
+    set.fetch(arguments.from(2), false);
     for member in arguments.from(2) {
         count += u64::from(f(&mut set, member)?);
     }
@@ -97,6 +98,7 @@ fn sismember(context: &mut Context<'_>, arguments: Arguments<'_>, has_several: b
     if has_several {
         context.replies.array(arguments.len() - 2);
     }
+    set.fetch(arguments.from(2), false);
     for member in arguments.from(2) {
         context.replies.integer(set.contains(member)?.into());
     }

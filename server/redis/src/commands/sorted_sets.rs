@@ -136,6 +136,7 @@ pub fn add_members(
 ) -> Done {
     let mut set = context.view.open_or_new::<SortedSet>(key)?;
     let (len, mut changed, mut last) = (set.len(), 0, None);
+    set.fetch(members.iter().map(|(member, _)| *member));
     for (member, number) in members.iter().copied() {
         let old = set.score(member)?;
         if if old.is_some() { options.only_new } else { options.only_old } {
@@ -171,6 +172,7 @@ pub fn add_members(
 /// `ZREM key member ...`.
 fn zrem(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (mut set, mut removed) = (context.view.open_or_new::<SortedSet>(arguments.get(1))?, 0);
+    set.fetch(arguments.from(2));
     for member in arguments.from(2) {
         removed += u64::from(set.remove(member)?);
     }
@@ -191,6 +193,7 @@ fn zscore(context: &mut Context<'_>, arguments: Arguments<'_>, has_several: bool
     if has_several {
         context.replies.array(arguments.len() - 2);
     }
+    set.fetch(arguments.from(2));
     for member in arguments.from(2) {
         match set.score(member)? {
             Some(score) => doubles::write(context.replies, score),

@@ -2,9 +2,10 @@
 
 use crate::keyspace::tables::Table;
 use crate::lanes::may_block;
-use slotcask::{CaskTable, Error, Expiry, Snapshot};
+use slotcask::{CaskTable, Error, Excerpt, Expiry, Snapshot};
 use slotcask_raft::cluster::Reading;
 use std::cell::Cell;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Number of random draws before `RANDOMKEY` takes the first key of the snapshot.
@@ -72,20 +73,28 @@ impl Frozen {
         Err(Error::Conflict)
     }
 
-    /// Calls `f` with the stored bytes and the expiry time of a key.
-    fn read<T>(
+    /// The rows.
+    pub const fn snapshot(&self) -> &Snapshot {
+        &self.snapshot
+    }
+
+    /// As [`CaskTable::excerpt`].
+    ///
+    /// # Errors
+    /// As [`Frozen::stored`].
+    pub fn excerpt<T>(
         &self,
-        table: &CaskTable,
-        key: &[u8],
-        f: impl FnOnce(&[u8], Option<u64>) -> T,
+        (table, key): (&CaskTable, &[u8]),
+        (range, may_block): (Range<usize>, bool),
+        mut f: impl FnMut(Excerpt<'_>) -> T,
     ) -> Result<Option<T>, Error> {
-        let Some(record) = self.note(table.at(&self.snapshot).record(key, may_block()))? else {
-            return Ok(None);
-        };
-        if record.deadline_ms().is_some_and(|deadline_ms| deadline_ms <= self.time_ms) {
+        let pass = |found: Excerpt<'_>| (found.head.deadline_ms(), f(found));
+        let found = self.note(table.at(&self.snapshot).excerpt(key, range, may_block, pass))?;
+        let Some((deadline_ms, found)) = found else { return Ok(None) };
+        if deadline_ms.is_some_and(|deadline_ms| deadline_ms <= self.time_ms) {
             self.need_settled()?;
         }
-        Ok(Some(f(record.value(), record.deadline_ms())))
+        Ok(Some(found))
     }
 
     /// Returns the bytes that the table has for a key.
@@ -93,7 +102,7 @@ impl Frozen {
     /// # Errors
     /// Errors of the table. [`Error::Conflict`] for [`Flaw::Unsettled`].
     pub fn stored(&self, table: &CaskTable, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        self.read(table, key, |value, _| value.to_vec())
+        self.excerpt((table, key), (0..usize::MAX, may_block()), |found| found.bytes.to_vec())
     }
 
     /// Returns when the value of a key expires, or `None` if there is no value.
@@ -105,7 +114,8 @@ impl Frozen {
             let left = Duration::from_millis(deadline_ms.saturating_sub(self.time_ms).max(1));
             Expiry::At { deadline_ms, left }
         };
-        self.read(table, key, |_, deadline_ms| deadline_ms.map_or(Expiry::Never, at))
+        let expiry = |found: Excerpt<'_>| found.head.deadline_ms().map_or(Expiry::Never, at);
+        self.excerpt((table, key), (0..0, may_block()), expiry)
     }
 
     /// Number of keys.
@@ -139,11 +149,11 @@ impl Frozen {
     pub fn page(
         &self,
         table: &Table,
-        cursor: u64,
-        count: usize,
+        (cursor, count): (u64, usize),
+        keeps: &dyn Fn(Option<&[u8]>) -> bool,
     ) -> Result<(Vec<Vec<u8>>, u64), Error> {
         self.need_settled()?;
-        self.note(table.pages.page(cursor, count))
+        self.note(table.pages.page_where(cursor, count, keeps))
     }
 
     /// Returns a random key.

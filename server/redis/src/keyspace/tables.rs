@@ -134,9 +134,10 @@ impl Table {
         get_with(&self.cask, key, f)
     }
 
-    /// Returns [`Error::WouldBlock`] if [`Table::get_with`] would.
+    /// Returns [`Error::WouldBlock`] if the version or the expiry time of a key needs a read of the disk,
+    /// and this thread must not wait for it.
     pub fn check_cached(&self, key: &[u8]) -> Result<(), Error> {
-        if may_block() { Ok(()) } else { self.get_with(key, |_| ()).map(drop) }
+        if may_block() { Ok(()) } else { self.cask.excerpt(key, 0..0, false, |_| ()).map(drop) }
     }
 }
 

@@ -15,6 +15,7 @@
 mod commit;
 mod databases;
 mod events;
+mod excerpts;
 mod held;
 mod listing;
 mod marks;
@@ -22,6 +23,7 @@ mod parts;
 mod receipts;
 mod sweep;
 
+pub use excerpts::LongValue;
 pub use sweep::Sweep;
 
 use crate::effects::Effects;
@@ -266,7 +268,9 @@ impl<'a> View<'a> {
     /// Errors of the table.
     pub fn exists(&mut self, key: &[u8]) -> Result<bool, Error> {
         if self.evaluation.scope == Scope::Read {
-            return Ok(self.stored_with(key, |_| ())?.is_some());
+            let Some(table) = self.readable(self.slot()?)? else { return Ok(false) };
+            let read = || table.cask.excerpt(key, 0..0, may_block(), |_| ());
+            return Ok(at_one_time(&mut self.evaluation.now_ms, read)?.is_some());
         }
         self.expiry(key).map(|expiry| expiry.is_some())
     }

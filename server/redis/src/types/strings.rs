@@ -5,7 +5,7 @@
 
 use crate::error::CommandError;
 use crate::keyspace::Until;
-use crate::keyspace::view::View;
+use crate::keyspace::view::{LongValue, View};
 use crate::lanes::may_block;
 use crate::types::value::{ListWrite, Value, encode_string};
 use slotcask_collections::{Collection, Kind, LongString};
@@ -22,6 +22,8 @@ const QUICK_MAX: usize = 4 << 20;
 #[derive(Debug)]
 pub enum Text {
     Short(Vec<u8>),
+    /// Its first change turns it into one of the others.
+    Unread(Box<LongValue>),
     Long(Box<LongString>),
 }
 
@@ -36,6 +38,7 @@ impl Text {
     pub fn len(&self) -> usize {
         match self {
             Self::Short(bytes) => bytes.len(),
+            Self::Unread(value) => value.len(),
             Self::Long(string) => string.len(),
         }
     }
@@ -45,10 +48,9 @@ impl Text {
         let range = range.start.min(self.len())..range.end.min(self.len());
         match self {
             Self::Short(bytes) => Ok(bytes.get(range).unwrap_or_default().into()),
+            _ if range.len() > QUICK_MAX && !may_block() => Err(slotcask::Error::WouldBlock.into()),
+            Self::Unread(value) => Ok(value.read(range)?.into()),
             Self::Long(string) => {
-                if range.len() > QUICK_MAX && !may_block() {
-                    return Err(slotcask::Error::WouldBlock.into());
-                }
                 check_memory(range.len())?;
                 Ok(string.read(range)?.into())
             }
@@ -69,6 +71,11 @@ impl Text {
             ));
         }
         match self {
+            Self::Unread(value) if new.is_empty() && end <= value.len() => {}
+            Self::Unread(_) => {
+                *self = Self::Short(self.read(0..usize::MAX)?.into_owned());
+                self.write(view, offset, new)?;
+            }
             Self::Long(string) => string.write(offset, new)?,
             Self::Short(bytes) if bytes.len().max(end) > SHORT_MAX && view.may_split() => {
                 let mut string = LongString::new(view.source_for_new());
@@ -119,18 +126,21 @@ impl View<'_> {
     /// # Errors
     /// As [`View::get_with`].
     pub fn value(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, CommandError> {
-        Ok(match self.text(key)? {
+        Ok(match self.stored(key)?.map(|stored| self.text_of(stored)).transpose()? {
             Some(Text::Short(bytes)) => Some(bytes),
             Some(long) => Some(long.read(0..usize::MAX)?.into_owned()),
             None => None,
         })
     }
 
-    /// Opens the string of a key, without reading the parts of a long one.
+    /// Opens the string of a key, without reading all of a long one.
     ///
     /// # Errors
     /// As [`View::get_with`].
     pub fn text(&mut self, key: &[u8]) -> Result<Option<Text>, CommandError> {
+        if let Some(value) = self.long_value(key)? {
+            return Ok(Some(Text::Unread(value.into())));
+        }
         self.stored(key)?.map(|stored| self.text_of(stored)).transpose()
     }
 
@@ -154,10 +164,20 @@ impl View<'_> {
         text: Text,
         event: &'static str,
     ) -> Result<(), CommandError> {
-        self.notify(b'$', event, key);
         match text {
-            Text::Short(bytes) => self.replace(key, &bytes),
-            Text::Long(string) => self.put_collection(key, *string, None),
+            Text::Short(bytes) => {
+                self.notify(b'$', event, key);
+                self.replace(key, &bytes)
+            }
+            Text::Unread(_) => {
+                let mut text = Text::Short(text.read(0..usize::MAX)?.into_owned());
+                text.write(self, 0, &[])?;
+                self.save_text(key, text, event)
+            }
+            Text::Long(string) => {
+                self.notify(b'$', event, key);
+                self.put_collection(key, *string, None)
+            }
         }
     }
 
@@ -174,8 +194,8 @@ impl View<'_> {
         let mut text = Text::default();
         text.write(self, 0, string)?;
         match text {
-            Text::Short(bytes) => self.put(key, &bytes, until),
             Text::Long(string) => self.put_collection(key, *string, Some(until)),
+            short => self.put(key, &short.read(0..usize::MAX)?, until),
         }
     }
 
@@ -187,15 +207,17 @@ impl View<'_> {
     /// Changes the expiry time of a key that has a value, and records the keyspace event. If the new time has passed, the key
     /// is deleted.
     pub fn expire(&mut self, key: &[u8], until: Until) -> Result<(), CommandError> {
-        let Some(mut stored) = self.stored(key)? else { return Ok(()) };
         let (command, event) = match until {
             Until::Forever => (ListWrite::Persist, "persist"),
             Until::At(at) if at <= self.now_ms()? => {
-                self.notify(b'g', "del", key);
-                return self.delete(key).map(drop);
+                if self.delete(key)? {
+                    self.notify(b'g', "del", key);
+                }
+                return Ok(());
             }
             _ => (ListWrite::Expire, "expire"),
         };
+        let Some(mut stored) = self.stored(key)? else { return Ok(()) };
         self.notify(b'g', event, key);
         match Value::decode(&stored) {
             Value::String(string) if string.len() > self.whole_max() => {

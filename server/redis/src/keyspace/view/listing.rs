@@ -77,17 +77,22 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Returns the next keys from `cursor` on, and the next cursor.
+    /// Returns the next keys from `cursor` on, and the next cursor. Omits stored keys if `keeps` returns false for the
+    /// start of their values.
     ///
     /// # Errors
     /// As [`View::for_each_key`].
-    pub fn page(&mut self, cursor: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64), Error> {
+    pub fn page(
+        &mut self,
+        (cursor, count): (u64, usize),
+        keeps: &dyn Fn(Option<&[u8]>) -> bool,
+    ) -> Result<(Vec<Vec<u8>>, u64), Error> {
         let (frozen, snapshot) = (self.evaluation.frozen.clone(), self.snapshot()?.cloned());
         let Listing { table, own } = self.listing()?;
         let (mut keys, next) = match (table, frozen) {
-            (Some(table), Some(frozen)) => return frozen.page(table, cursor, count),
+            (Some(table), Some(frozen)) => return frozen.page(table, (cursor, count), keeps),
             (Some(table), None) => {
-                read_keys(snapshot.as_ref(), || table.pages.page(cursor, count))?
+                read_keys(snapshot.as_ref(), || table.pages.page_where(cursor, count, keeps))?
             }
             (None, _) => (Vec::new(), 0),
         };

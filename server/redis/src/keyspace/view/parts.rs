@@ -1,100 +1,26 @@
 //! Opens and saves collections: their heads, parts and owner rows.
 
+mod reader;
+
 use super::{Scope, View};
 use crate::error::CommandError;
 use crate::keyspace::Until;
 use crate::keyspace::build::{Build, Changes, size_of_changes};
-use crate::keyspace::frozen::Frozen;
 use crate::keyspace::owners::{Hint, Owner, owner_key, part_key, size_of_parts};
-use crate::keyspace::tables::{self, Slot};
+use crate::keyspace::tables::Slot;
 use crate::lanes::may_block;
 use crate::types::value::{self, Value};
-use slotcask::{CaskTable, Error, Snapshot, Transaction, WriteOptions};
+use reader::{Fetched, Reader, Rows, new_id};
+use slotcask::{Error, WriteOptions};
 use slotcask_collections::{
     self as collections, Collection, Finished, Source, Summary, UNSPLIT_MAX,
 };
 use slotcask_format::record::VALUE_LEN_MAX;
-use std::cell::{Cell, RefCell};
-use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Number of parts after which a command moves to a thread that may block.
-const READS_MAX: u32 = 1024;
-
 /// Maximum bytes that the builds of one command, transaction or script hold in memory.
 const BUILDS_MAX: usize = 4 << 30;
-
-/// The parts of a collection as an evaluation sees them.
-struct Reader {
-    /// `None` if the head has no parts.
-    rows: Option<Rows>,
-    may_split: bool,
-}
-
-struct Rows {
-    table: CaskTable,
-    held: Option<Rc<RefCell<Changes>>>,
-    pending: Option<Rc<Transaction>>,
-    build: Option<Arc<Build>>,
-    frozen: Option<Rc<Frozen>>,
-    snapshot: Option<Snapshot>,
-    reads: Cell<u32>,
-}
-
-impl Rows {
-    fn pending(&self, id: u64, number: u32) -> Option<Option<Vec<u8>>> {
-        if let Some(held) = self.held.as_ref().and_then(|held| held.borrow().get(&number).cloned())
-        {
-            return Some(held);
-        }
-        let key = part_key(id, number);
-        let staged = self.pending.as_ref().and_then(|pending| {
-            pending.with_backend(|all| Some(all.staged(&self.table, &key)?.map(<[u8]>::to_vec)))
-        });
-        staged.or_else(|| self.build.as_ref()?.changes.get(&number).cloned())
-    }
-
-    /// Parts need no validation at the commit: each change of a part also changes the head.
-    fn read(&self, id: u64, number: u32) -> Result<Option<Vec<u8>>, Error> {
-        if self.reads.replace(self.reads.get().saturating_add(1)) > READS_MAX && !may_block() {
-            return Err(Error::WouldBlock);
-        }
-        if let Some(pending) = self.pending(id, number) {
-            return Ok(pending);
-        }
-        let Some(id) = self.build.as_ref().map_or(Some(id), |build| build.base) else {
-            return Ok(None);
-        };
-        let key = part_key(id, number);
-        match (&self.frozen, &self.snapshot) {
-            (Some(frozen), _) => frozen.stored(&self.table, &key),
-            (_, Some(snapshot)) => {
-                Ok(self.table.at(snapshot).record(&key, may_block())?.map(|it| it.value().to_vec()))
-            }
-            _ => tables::get_with(&self.table, &key, <[u8]>::to_vec),
-        }
-    }
-}
-
-impl Source for Reader {
-    fn read(&self, id: u64, number: u32) -> collections::Result<Option<Vec<u8>>> {
-        let part = self.rows.as_ref().map_or(Ok(None), |rows| rows.read(id, number));
-        part.map_err(|error| collections::Error::Source(error.into()))
-    }
-
-    fn may_split(&self) -> bool {
-        self.may_split
-    }
-
-    fn secret(&self) -> u64 {
-        new_id()
-    }
-}
-
-fn new_id() -> u64 {
-    RandomState::new().hash_one(0).max(1)
-}
 
 impl View<'_> {
     /// Returns whether a value may get parts. They must lie on the shard of their head.
@@ -104,26 +30,26 @@ impl View<'_> {
                 || self.keyspace.may_extend().is_ok())
     }
 
-    fn rows(&self, id: u64) -> Result<Option<Rows>, Error> {
+    fn rows(&self, summary: Summary) -> Result<Option<Rows>, Error> {
         let Some(table) = self.keyspace.find(Slot::PARTS)? else { return Ok(None) };
-        let evaluation = &*self.evaluation;
+        let (evaluation, id) = (&*self.evaluation, summary.id);
         Ok(Some(Rows {
             table: table.cask.clone(),
+            summary,
             held: evaluation.held_parts(id),
             pending: evaluation.parts.first().map(|part| Rc::clone(&part.transaction)),
             build: evaluation.builds.iter().rfind(|build| build.id == id).cloned(),
-            frozen: evaluation.frozen.clone(),
-            snapshot: self.snapshot()?.cloned(),
-            reads: Cell::new(0),
+            stored: self.stored_rows()?,
+            fetched: Fetched::default(),
         }))
     }
 
     /// Returns the stored bytes of a value's parts, as [`size_of_parts`] does. Reads only the index.
     pub fn size_of_parts(&self, summary: Summary, looks_max: usize) -> Result<usize, Error> {
-        let Some(rows) = self.rows(summary.id)? else { return Ok(0) };
-        let stored = rows.build.as_ref().map_or(Some(summary.id), |build| build.base);
-        Ok(size_of_parts(summary, looks_max, |number| match rows.pending(summary.id, number) {
-            Some(part) => part.map_or(0, |part| part.len()),
+        let Some(rows) = self.rows(summary)? else { return Ok(0) };
+        let stored = rows.stored_id();
+        Ok(size_of_parts(summary, looks_max, |number| match rows.pending(number, <[u8]>::len) {
+            Some(len) => len.unwrap_or(0),
             None => stored.map_or(0, |id| rows.table.size_on_disk(part_key(id, number))),
         }))
     }
@@ -183,9 +109,9 @@ impl View<'_> {
 
     /// Opens a head that this view has read. Drop the collection before the commit.
     pub fn open_head<C: Collection>(&self, head: &[u8]) -> Result<C, CommandError> {
-        let source = match Summary::of(head)?.id {
-            0 => self.source_for_new(),
-            id => Rc::new(Reader { rows: self.rows(id)?, may_split: true }),
+        let source = match Summary::of(head)? {
+            Summary { id: 0, .. } => self.source_for_new(),
+            summary => Rc::new(Reader { rows: self.rows(summary)?, may_split: true }),
         };
         Ok(C::open(source, head)?)
     }
@@ -292,7 +218,7 @@ impl View<'_> {
     fn build(
         &mut self,
         key: &[u8],
-        Summary { id, extent, .. }: Summary,
+        summary @ Summary { extent, .. }: Summary,
         copies: bool,
         mut changes: Changes,
     ) -> Result<u64, CommandError> {
@@ -300,10 +226,10 @@ impl View<'_> {
             return Err(Error::WouldBlock.into());
         }
         let mut base = None;
-        if let Some(rows) = self.rows(id)?.filter(|_| copies) {
-            base = rows.build.as_ref().map_or(Some(id), |build| build.base);
+        if let Some(rows) = self.rows(summary)?.filter(|_| copies) {
+            base = rows.stored_id();
             for number in extent.numbers() {
-                if let Some(pending) = rows.pending(id, number) {
+                if let Some(pending) = rows.pending(number, <[u8]>::to_vec) {
                     changes.entry(number).or_insert(pending);
                 }
             }
