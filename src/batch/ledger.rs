@@ -5,6 +5,7 @@
 //! because an undo may need them.
 
 use super::{Batch, Operation};
+use crate::either::{AnyTable, any};
 use crate::options::WriteOptions;
 use slotcask_format::record::{deadline_extension, record_size};
 use slotcask_shard::{Error, Result};
@@ -64,6 +65,8 @@ pub(super) struct Ledger {
     all: Size,
     replaced: Size,
     level: Level,
+    /// Bytes by which the writes may exceed a batch before the commit.
+    excess: usize,
 }
 
 impl Operation {
@@ -108,11 +111,18 @@ impl Batch {
 
     /// Refuses a write if the last values of the transaction's keys would no longer fit into one batch.
     pub(super) fn check_size(&self, operation: &Operation) -> Result<()> {
-        let Some(Ledger { common, all, replaced, .. }) = &self.ledger else { return Ok(()) };
+        let Some(Ledger { common, all, replaced, excess, .. }) = &self.ledger else {
+            return Ok(());
+        };
         let freed = operation.replaces.map_or(0, |at| self.operations[at].size(common).records);
         let found = all.records - replaced.records - freed + operation.size(common).records;
         let max = self.store.batch_len_max;
-        if found > max { Err(Error::BatchTooLarge { found, max }) } else { Ok(()) }
+        if found > max + excess { Err(Error::BatchTooLarge { found, max }) } else { Ok(()) }
+    }
+
+    /// Lets the writes exceed a batch by `excess` bytes. The commit still refuses them then.
+    pub(crate) fn allow_excess(&mut self, excess: usize) {
+        self.ledger.iter_mut().for_each(|ledger| ledger.excess = excess);
     }
 
     /// Upper bounds on the bytes of the uncompressed records: of all writes, and of the last write to each key.
@@ -173,6 +183,11 @@ impl Batch {
     }
 
     fn compact(&mut self) {
+        self.retain(|_, _| true);
+    }
+
+    /// Drops the replaced writes since the newest open savepoint, and those whose table and key `is_kept` refuses.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&str, &[u8]) -> bool) {
         let first = self.ledger.as_ref().map_or(0, |ledger| ledger.level.first);
         let mut is_replaced = vec![false; self.operations.len() - first];
         let mut kept = Vec::new();
@@ -182,7 +197,9 @@ impl Batch {
             if let Some(at) = operation.replaces.and_then(|at| at.checked_sub(first)) {
                 is_replaced[at] = true;
             }
-            if !is_replaced[self.operations.len() - first] {
+            if !is_replaced[self.operations.len() - first]
+                && is_kept(any!(&operation.table, table => table.name()), &operation.key)
+            {
                 kept.push(operation);
             }
         }

@@ -72,6 +72,17 @@ impl TransactionBackend {
         self.batch.release(savepoint);
     }
 
+    /// Lets the writes exceed a batch by `excess` bytes. They must fit again before the commit.
+    pub fn allow_excess(&mut self, excess: usize) {
+        self.batch.allow_excess(excess);
+    }
+
+    /// Keeps, of the writes since the newest open savepoint, only the last one to each table and key that `is_kept` accepts.
+    pub fn retain(&mut self, is_kept: impl Fn(&str, &[u8]) -> bool) {
+        self.batch.retain(is_kept);
+        self.skipped.clear();
+    }
+
     /// Upper bound on the bytes of the records that a commit would write now.
     pub fn size(&mut self) -> usize {
         self.batch.settle();

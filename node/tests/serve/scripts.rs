@@ -236,7 +236,7 @@ fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
     for line in ["SET k first", "WATCH k", "MULTI"] {
         assert_eq!(client.ask(line), "OK");
     }
-    assert_eq!([client.ask("SET k stale"), client.ask("UNWATCH")], ["QUEUED"; 2]);
+    assert_eq!([client.ask("SET copy stale"), client.ask("UNWATCH")], ["QUEUED"; 2]);
     assert_eq!(eval(&mut client, script, &[], &[]), "QUEUED");
     client.send("EXEC");
     // The server keeps the script from its first run on, which follows the check of the watched keys.
@@ -245,7 +245,7 @@ fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
     assert_eq!(other.ask("SET k second"), "OK");
     other.ask("PSUBSCRIBE end");
     assert_eq!(client.text(), "nil");
-    assert_eq!(client.ask("GET k"), "'second'");
+    assert_eq!(client.ask("MGET k copy"), "['second' nil]");
 }
 
 #[test]

@@ -256,7 +256,12 @@ impl Buckets {
             bucket.extend(stored.entry(entry.key));
         }
         self.small = bucket;
-        if self.small.len() > self.small_max {
+        if self.small.len() > self.small_max { self.shorten_head(parts) } else { Ok(()) }
+    }
+
+    /// Moves the entries of the head into one bucket. The next change adapts the number of buckets.
+    pub(crate) fn shorten_head(&mut self, parts: &mut Parts) -> Result<()> {
+        if !self.small.is_empty() {
             (self.count, self.seed, self.size) = (1, parts.secret(), self.small.len());
             parts.add_bucket(0, std::mem::take(&mut self.small))?;
             self.widest = self.len;

@@ -90,6 +90,12 @@ pub trait Collection: Sized {
     /// Reads each part with [`Parts::reach`], and verifies all counts and orders.
     fn check_elements(&self, census: &mut Census) -> Result<()>;
 
+    /// Moves elements from the head into parts, although they fit. Later changes may bring them back. The collection must be
+    /// allowed to have parts. No-op for streams and strings.
+    fn shorten_head(&mut self) -> Result<()> {
+        Ok(())
+    }
+
     /// Creates a collection without elements.
     fn new(source: Rc<dyn Source>) -> Self {
         Self::empty(Parts::new(source))

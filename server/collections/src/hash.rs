@@ -86,6 +86,10 @@ impl<const IS_SET: bool> Collection for Fields<IS_SET> {
         &mut self.parts
     }
 
+    fn shorten_head(&mut self) -> Result<()> {
+        self.buckets.shorten_head(&mut self.parts)
+    }
+
     fn is_gone(&self) -> bool {
         self.is_empty()
     }

@@ -209,6 +209,17 @@ impl Collection for List {
         &mut self.parts
     }
 
+    fn shorten_head(&mut self) -> Result<()> {
+        for end in [End::Head, End::Tail] {
+            let edge = std::mem::take(&mut self.edges[end as usize]);
+            if edge.len > 0 {
+                let position = if end == End::Head { 0 } else { self.tree.len() };
+                self.tree.insert(&mut self.parts, position, &edge.node)?;
+            }
+        }
+        self.tree.shorten_head(&mut self.parts)
+    }
+
     fn is_gone(&self) -> bool {
         self.is_empty()
     }

@@ -238,6 +238,11 @@ impl Collection for SortedSet {
         &mut self.parts
     }
 
+    fn shorten_head(&mut self) -> Result<()> {
+        self.tree.shorten_head(&mut self.parts)?;
+        self.adapt_scores()
+    }
+
     fn is_gone(&self) -> bool {
         self.is_empty()
     }

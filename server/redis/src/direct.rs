@@ -50,7 +50,7 @@ impl Direct {
         Self { server: Arc::clone(server), client, session: Session::default() }
     }
 
-    /// Runs a command. Returns its encoded answer, or `None` if it would have to wait for another client.
+    /// Runs a command. Returns its encoded answer, or `None` if it would have to wait for anything but a lock.
     pub fn run(&mut self, words: &[&[u8]]) -> Option<Vec<u8>> {
         let (bytes, mut end) = (words.concat(), 0);
         let place = |word: &&[u8]| {
@@ -69,8 +69,15 @@ impl Direct {
             view: View::new(&self.server.keyspace, &mut evaluation),
             tally: &mut Tally::default(),
         };
+        let command = commands::find(arguments.get(0));
         let ran = lanes::run(|| {
-            commands::run(&mut context, commands::find(arguments.get(0)), arguments, true)
+            loop {
+                let ran = commands::run(&mut context, command, arguments, true);
+                match &mut context.session.lock {
+                    Some(lock) => lock.wait(),
+                    None => break ran,
+                }
+            }
         });
         matches!(ran, Ran::Done(_)).then(|| replies.buffer().to_vec())
     }

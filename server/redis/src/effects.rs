@@ -2,7 +2,9 @@
 //! after the commit. `PUBLISH` outside of a transaction never runs again, and sends its message at once.
 
 use crate::error::CommandError;
+use crate::waiters::wire::Notice;
 use slotcask_format::bytes::{Reader, Writer};
+use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 /// Maximum bytes of the messages that travel between members of a cluster.
@@ -95,4 +97,36 @@ pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Option<Kind>, &[u8], &[u8
         };
         Some((kind, reader.bytes().ok()?, reader.bytes().ok()?))
     })
+}
+
+/// As [`messages`], but with each wake-up only once. One calls all readers of its key, so a transaction of many `XADD` would
+/// otherwise cost its commands times these readers.
+pub fn without_repeated_wakes(bytes: &[u8]) -> impl Iterator<Item = (Option<Kind>, &[u8], &[u8])> {
+    // The first needs no allocation.
+    let (mut first, mut others) = (None, BTreeSet::new());
+    messages(bytes).filter(move |&(kind, key, text)| {
+        let is_wake = kind.is_none() && matches!(Notice::decode(key, text), Some(Notice::Wake(..)));
+        match first {
+            _ if !is_wake => true,
+            None => first.replace((key, text)).is_none(),
+            Some(first) => first != (key, text) && others.insert((key, text)),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_wakes_its_waiters_once_and_all_messages_stay() {
+        let mut effects = Effects::default();
+        for _ in 0..100 {
+            [(0, b"a"), (0, b"b"), (1, b"a")]
+                .iter()
+                .for_each(|it| effects.wake(it.0, it.1).unwrap());
+            effects.publish(Some(Kind::Channel), b"a", &[0]).unwrap();
+        }
+        assert_eq!(without_repeated_wakes(&effects.messages).count(), 3 + 100);
+    }
 }

@@ -15,6 +15,9 @@ const NODE_MAX: usize = 1024;
 /// A node that shrinks below this size joins a neighbour, if both fit into one node.
 const NODE_MIN: usize = NODE_MAX / 4;
 
+/// A root of this size in bytes is not worth a part.
+const SHORT_ROOT: usize = 128;
+
 /// The place of a change.
 #[derive(Debug, Clone, Copy)]
 pub enum Target<'a> {
@@ -92,6 +95,14 @@ impl Tree {
             self.height += 1;
         }
         Ok(())
+    }
+
+    /// Moves the root into parts, unless it is short.
+    pub(crate) fn shorten_head(&mut self, parts: &mut Parts) -> Result<()> {
+        let limits = std::mem::replace(&mut self.limits, (SHORT_ROOT, SHORT_ROOT));
+        let raised = self.raise(parts, None);
+        self.limits = limits;
+        raised
     }
 
     /// Replaces the root by its only child, if that is small.

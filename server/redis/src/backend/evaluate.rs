@@ -13,6 +13,7 @@ use crate::commands::waiting::Attempt;
 use crate::commands::{self, CommandError, Context, Session, dispatch, find};
 use crate::connection::client::Client;
 use crate::effects::Effects;
+use crate::error::WHAT_COUNTS;
 use crate::keyspace::view::{Evaluation, Scope, View};
 use crate::lanes;
 use crate::receipts;
@@ -334,8 +335,9 @@ impl<'a> Batch<'a> {
         // change of users needs the room of a whole entry, and later commands must see it.
         let changes_users = !session.changed_users.is_empty();
         let is_first = std::mem::take(&mut self.is_first);
+        let is_too_large = view.size() > self.room;
         if matches!(result, Err(CommandError::Paused))
-            || (view.has_builds() || changes_users) && !is_first
+            || (view.has_builds() || changes_users || is_too_large) && !is_first
         {
             view.undo(mark);
             replies.take_back();
@@ -345,16 +347,12 @@ impl<'a> Batch<'a> {
         if result.is_ok() && replies.is_too_long() {
             result = Err(CommandError::text(TOO_LONG));
         }
-        if view.size() > self.room {
-            if !mark.is_first() {
-                view.undo(mark);
-                replies.take_back();
-                self.tally = tally;
-                self.is_over = true;
-                return false;
-            }
+        if is_too_large && result.is_ok() {
+            result = view.spill(self.room).map_err(|error| view.explain(error));
+        }
+        if is_too_large && view.size() > self.room {
             let reason = format!("ERR a command of a cluster writes at most {} bytes", self.room);
-            result = Err(CommandError::Text(reason));
+            result = Err(CommandError::Text(format!("{reason}. {WHAT_COUNTS}")));
         }
         if let Err(error) = result {
             view.undo(mark);

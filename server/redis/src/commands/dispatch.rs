@@ -2,6 +2,7 @@
 //! [`call`] later runs them in one transaction, just like the commands of a script.
 
 use crate::commands::command::{Categories, Flags, Route, Special};
+use crate::commands::long::{self, Length};
 use crate::commands::modes::Muted;
 use crate::commands::{
     Command, CommandError, Context, acl, gate, monitor, round, subcommands, table, transaction,
@@ -9,6 +10,7 @@ use crate::commands::{
 };
 use crate::connection::answer_memory;
 use crate::keyspace::Touched;
+use crate::keyspace::locks::Mode;
 use crate::keyspace::view::Scope;
 use crate::lanes::{Lane, may_block};
 use crate::stats::calls::{CommandStats, Outcome};
@@ -20,7 +22,7 @@ use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Number of conflicts after which a command locks out other writers and runs alone.
+/// Number of conflicts after which a short command locks its keys.
 const CONFLICTS_MAX: usize = 4;
 
 /// The types that earlier releases lack.
@@ -39,6 +41,8 @@ pub enum Ran {
     /// The command must read the disk or wait for another command, but this thread must not block. The command had no
     /// effect, and must be rerun in this lane.
     MustBlock(Lane),
+    /// The command had no effect, and must be rerun when `Session::lock` is granted.
+    Locked,
     /// There is no memory for the answer, which needs this number of bytes. The command had no effect.
     NeedsMemory(usize),
     /// A blocking command has found nothing. It has no answer yet, and runs again after its pause.
@@ -117,7 +121,9 @@ fn run_command(
             let ran = evaluate(context, command, arguments, has_memory);
             let stop = match ran {
                 Err(CommandError::Store(Error::WouldBlock)) => {
-                    Some(Ran::MustBlock(command.lane_for_waits()))
+                    context.session.lock = context.view.take_lock();
+                    let waits = context.session.lock.as_mut().is_some_and(|it| !it.is_granted());
+                    Some(if waits { Ran::Locked } else { Ran::MustBlock(command.lane_for_waits()) })
                 }
                 Err(CommandError::AnswerMemory(size)) => Some(Ran::NeedsMemory(size)),
                 Err(CommandError::Paused) => Some(Ran::MustBlock(Lane::Pause)),
@@ -186,40 +192,56 @@ fn evaluate(
         // store.
         return Err(CommandError::text("ERR a command of a cluster has at most 23 MiB"));
     }
+    if let Some(lock) = context.session.lock.take() {
+        context.view.resume(lock);
+    }
+    let length = if may_block() { long::judge(context, command, arguments) } else { Length::Short };
+    if length == Length::LongWrite && !context.view.is_locked() {
+        let names = long::declared_keys(context, command, arguments);
+        if !names.is_empty() {
+            context.view.lock_keys(names);
+        }
+    }
     loop {
-        let turn = match conflicts {
-            ..CONFLICTS_MAX => None,
-            _ => Some(server.keyspace.exclude_writers()?),
-        };
-        let is_free = !std::mem::take(&mut must_block) && turn.is_none();
+        let mode = context.view.enter_lock()?;
+        let is_locked = mode >= Some(Mode::Keys);
+        // A snapshot of several shards may have only a part of a command's writes.
+        let has_snapshot = mode == Some(Mode::Keys)
+            || length == Length::LongRead
+            || conflicts > 1
+                && command.class == Class::Read
+                && server.keyspace.only_shard.is_some();
+        let is_first = conflicts == 0 && !is_locked && !has_snapshot;
+        let is_free = !std::mem::take(&mut must_block) && !is_locked;
         let in_turn = server.keyspace.turns.take(|| is_free && takes_turns(command, arguments))?;
         // A lane blocks between its turns.
         let may_block_next = in_turn.as_ref().is_some_and(|turn| turn.is_in_lane());
         // A multi-key read on one shard is atomic if the shard's sequence does not change during it. Otherwise the read
         // is retried, and validated by a commit.
-        let reads_all = command.reads_keys() && conflicts == 0;
+        let reads_all = command.reads_keys() && is_first;
         let shard = if reads_all { server.keyspace.only_shard } else { None };
         let before = shard.and_then(|shard| server.last_sequence(shard));
         // Without a commit, nothing validates the reads. They must then not overlap a batch, whose middle they could see.
         let batch_mark =
             || server.keyspace.store().batch_mark(server.keyspace.shard_of(arguments.get(1)));
-        let mark = (command.keys.0 == 1 && command.runs_again() && turn.is_none()).then(batch_mark);
+        let is_stable = is_locked || has_snapshot;
+        let mark = (command.keys.0 == 1 && command.runs_again() && !is_stable).then(batch_mark);
         let is_torn = || mark.is_some_and(|mark| mark % 2 == 1 || mark != batch_mark());
-        let reads_one = command.reads_one_key() && conflicts == 0;
+        let reads_one = command.reads_one_key() && is_first;
         let reads_directly = reads_one || before.is_some();
         let scope = if reads_directly { Scope::Read } else { Scope::Command };
-        context.view.restart(context.session.db, scope, turn.is_some());
+        context.view.restart(context.session.db, scope, mode == Some(Mode::All));
         context.view.set_writer(context.client.id);
-        // A snapshot of several shards may have only a part of a command's writes.
-        if conflicts > 1 && command.class == Class::Read && server.keyspace.only_shard.is_some() {
+        if has_snapshot {
             context.view.begin_snapshot()?;
         }
         let reading = match has_memory {
             true => None,
             false => answer_memory::take(context, command, arguments)?,
         };
-        match waiting::run(context, command, arguments).map_err(|error| context.view.explain(error))
-        {
+        let mut needs_all = false;
+        let ran = waiting::run(context, command, arguments).and_then(|()| context.view.fit());
+        match ran.map_err(|error| context.view.explain(error)) {
             _ if reads_one && is_torn() => conflicts += 1,
             Err(CommandError::WrongType | CommandError::NotAnInteger | CommandError::Text(_))
                 if conflicts < 2 && is_torn() =>
@@ -256,16 +278,22 @@ fn evaluate(
                             server.keyspace.turns.note_conflict();
                             conflicts += 1;
                         }
-                        Err(Error::Conflict) => conflicts = CONFLICTS_MAX,
+                        Err(Error::Conflict) => needs_all = true,
                         Err(Error::WouldBlock) if may_block_next => must_block = true,
                         Err(error) => return Err(error.into()),
                     }
                 }
             }
-            Err(CommandError::Store(Error::Conflict)) => conflicts = CONFLICTS_MAX,
+            Err(CommandError::Store(Error::Conflict)) => needs_all = true,
             Err(CommandError::Store(Error::WouldBlock)) if may_block_next => must_block = true,
             Err(CommandError::Collection(_)) => conflicts += 1,
             Err(error) => return Err(error),
+        }
+        if needs_all {
+            context.view.lock_all();
+        } else if !must_block && (conflicts >= CONFLICTS_MAX || context.view.needs_lock()) {
+            let names = long::declared_keys(context, command, arguments);
+            context.view.lock_keys(names);
         }
         context.replies.take_back();
         context.replies.begin();

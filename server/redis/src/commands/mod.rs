@@ -26,6 +26,7 @@ mod kill;
 mod latency;
 mod lcs;
 mod lists;
+mod long;
 mod long_double;
 mod modes;
 pub mod monitor;
@@ -67,6 +68,7 @@ use crate::commands::modes::Muted;
 use crate::commands::queue::Queue;
 use crate::commands::transaction::Watched;
 use crate::connection::client::Client;
+use crate::keyspace::locks::Lock;
 use crate::keyspace::view::View;
 use crate::lanes::may_block;
 use crate::monitor::Monitor;
@@ -96,6 +98,8 @@ pub struct Session {
     pub(crate) attempt: Option<Box<waiting::Attempt>>,
     /// The last command has called waiters. Later commands wait until these are served.
     pub(crate) hold: Option<Hold>,
+    /// The lock for which the command at the front of the input waits, or which it holds on its way to a lane.
+    pub(crate) lock: Option<Box<Lock>>,
     /// Commands for the leader of a cluster. Later commands wait for the answers.
     pub asked: Asked,
     /// The receipts of answers that have not reached the socket.
@@ -124,8 +128,7 @@ pub struct Session {
     /// Answers that the client does not want.
     pub muted: Muted,
     /// Scripts of the next command run as short ones also in a lane, until one proves slow. A slow script takes a
-    /// snapshot and locks out other writers for its commit, which sends their scripts into the lane too. If those counted
-    /// as slow, they would keep each other there.
+    /// snapshot and locks its keys.
     pub expects_short_scripts: bool,
 }
 

@@ -4,10 +4,9 @@
 use crate::commands::command::{Special, commands};
 use crate::commands::queue::Queue;
 use crate::commands::{Command, CommandError, Context, Done, Session, dispatch, table};
-use crate::keyspace::Keyspace;
 use crate::keyspace::absent::AbsentKey;
-use crate::keyspace::tables::Slot;
-use crate::lanes::Lane;
+use crate::keyspace::locks::Name;
+use crate::lanes::{Lane, may_block};
 use slotcask::Error;
 use slotcask_resp::Arguments;
 use std::collections::BTreeMap;
@@ -30,6 +29,9 @@ pub static COMMANDS: &[Command] = commands! { TRANSACTIONS:
 
 /// While the buffers of all clients are full, a client may not queue commands or watch keys beyond this size in bytes.
 const KEPT: usize = 64 << 10;
+
+/// A transaction with more commands runs in a lane.
+const SHORT_MAX: usize = 1024;
 
 /// Returns whether a command is queued instead of run.
 pub fn queues(session: &Session, command: &Command) -> bool {
@@ -138,6 +140,9 @@ fn run(context: &mut Context<'_>, queue: &Queue, watched: &Watched) -> Done {
         let reason = "EXECABORT Transaction discarded because of previous errors.";
         return Err(CommandError::text(reason));
     }
+    if queue.len() > SHORT_MAX && !may_block() {
+        return Err(Error::WouldBlock.into());
+    }
     context.view.join_transaction(false);
     // A long script reads a snapshot, which must begin before the commands in front of it.
     let is_script = |command: &Command| command.special == Special::Eval;
@@ -195,31 +200,27 @@ pub fn watch(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if context.session.queue.is_some() {
         return Err(CommandError::text("ERR WATCH inside MULTI is not allowed"));
     }
-    let Watched { keys, size } = &mut context.session.watched;
+    let (Watched { keys, size }, view) = (&mut context.session.watched, &mut context.view);
+    let keyspace = &context.server.keyspace;
     for key in arguments.from(1) {
         if *size > KEPT && context.server.clients.buffers.is_full() {
             return Err(CommandError::BuffersFull);
         }
-        if let Entry::Vacant(entry) = keys.entry((context.view.db(), key.to_vec())) {
-            entry.insert(see(&context.server.keyspace, context.view.slot()?, key)?);
-            *size += key.len() + size_of::<(Vec<u8>, Seen)>();
+        let Entry::Vacant(entry) = keys.entry((view.db(), key.to_vec())) else { continue };
+        let slot = view.slot()?;
+        let mut version = keyspace.version(slot, key)?;
+        if version.is_none() && !view.is_locked() {
+            // A commit in progress would not count its put of this key. Outwait it, and read the version again.
+            view.lock_keys(arguments.from(1).map(Name::of).collect());
+            view.enter_lock()?;
+            version = keyspace.version(slot, key)?;
         }
+        let absent = || Seen::Absent(keyspace.absent.watch(slot, key).into());
+        entry.insert(version.map_or_else(absent, Seen::Version));
+        *size += key.len() + size_of::<(Vec<u8>, Seen)>();
     }
     context.replies.ok();
     Ok(())
-}
-
-fn see(keyspace: &Keyspace, slot: Slot, key: &[u8]) -> Result<Seen, Error> {
-    if let Some(version) = keyspace.version(slot, key)? {
-        return Ok(Seen::Version(version));
-    }
-    let absent = keyspace.absent.watch(slot, key);
-    // Commits already in progress do not count puts of this key. Wait for them, and read the version again.
-    drop(keyspace.exclude_writers()?);
-    Ok(match keyspace.version(slot, key)? {
-        Some(version) => Seen::Version(version),
-        None => Seen::Absent(Arc::new(absent)),
-    })
 }
 
 /// `UNWATCH`.

@@ -193,7 +193,7 @@ impl Clients {
     /// called any.
     pub(crate) fn hear(&self, messages: &[u8]) -> bool {
         let mut has_called = false;
-        for (kind, channel, text) in effects::messages(messages) {
+        for (kind, channel, text) in effects::without_repeated_wakes(messages) {
             match kind {
                 Some(kind) => drop(self.channels.publish(kind, channel, text)),
                 None => {

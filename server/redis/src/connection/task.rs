@@ -58,6 +58,8 @@ enum Flow {
     Read(usize),
     /// Wait for a thread of this lane, because the next command may block.
     Enter(Lane),
+    /// Wait for `Session::lock`. Then run the next command in this lane, if any.
+    Lock(Option<Lane>),
     /// Wait for `Session::count`, `Session::asked`, `Session::blocked` or `Session::hold`.
     Count,
     /// Run no more commands, and close the connection after the answers.
@@ -210,7 +212,7 @@ impl Connection {
             session.unsent.confirm_last(&mut stream).await;
         }
         // These end now, although the socket may linger or wait for the next role to close it.
-        (session.feed, session.tracking) = (None, None);
+        (session.feed, session.tracking, session.lock) = (None, None, None);
         clients.buffers.count(&mut self.counted, 0);
         let unsent = std::mem::take(&mut outbox.sending);
         if is_there && stage.ending() != Ending::Not {
@@ -266,6 +268,13 @@ impl Connection {
                 if self.outbox.is_empty() && self.stream.is_flushed() {
                     return Ok(None);
                 }
+            }
+            // A connection that waits for anything else, such as its client, must not keep other writers waiting.
+            let awaits_thread = matches!(self.flow, Flow::Enter(lane) if lane != Lane::Pause)
+                && self.permit.is_some();
+            if self.session.lock.is_some() && !awaits_thread && !matches!(self.flow, Flow::Lock(_))
+            {
+                self.session.lock = None;
             }
             self.mark();
             let event = poll_fn(|context| self.poll(context)).await;

@@ -58,6 +58,11 @@ impl AbsentKeys {
 }
 
 impl AbsentKey {
+    /// The key.
+    pub fn key(&self) -> &[u8] {
+        &self.key.1
+    }
+
     /// Returns whether the key may have been put since the watch began. `all` is the set of the current store; the
     /// result is true if the store has been replaced since.
     pub fn was_put(&self, all: &Arc<AbsentKeys>) -> bool {

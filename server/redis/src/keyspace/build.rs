@@ -6,7 +6,7 @@
 use crate::keyspace::Keyspace;
 use crate::keyspace::owners::{owner_key, part_key};
 use crate::keyspace::tables::Slot;
-use slotcask::Error;
+use slotcask::{Durability, Error, WriteOptions};
 use slotcask_collections::Extent;
 use slotcask_format::mutants;
 use std::collections::BTreeMap;
@@ -14,6 +14,9 @@ use std::sync::Arc;
 
 /// Bytes of a record in addition to its key and value, at most.
 pub const RECORD_REST: usize = 72;
+
+/// Bytes of a batch on a single server. Other writes wait while one is applied and synced.
+const BATCH_SIZE: usize = 1 << 20;
 
 /// Parts by number, and `None` for deleted ones.
 pub type Changes = BTreeMap<u32, Option<Vec<u8>>>;
@@ -93,7 +96,7 @@ impl Building {
     /// Writes all rows to the store of a single server.
     pub fn write(&mut self, keyspace: &Keyspace) -> Result<(), Error> {
         loop {
-            let rows = self.next_rows(keyspace, keyspace.transaction_max() / 8)?;
+            let rows = self.next_rows(keyspace, BATCH_SIZE.min(keyspace.transaction_max() / 8))?;
             if rows.is_empty() {
                 return Ok(());
             }
@@ -101,7 +104,8 @@ impl Building {
             for (slot, key, value) in rows {
                 batch.put(&keyspace.existing(slot)?.cask, key, value)?;
             }
-            batch.commit()?;
+            // Otherwise the batches would queue up in the log, ahead of the syncs of other clients.
+            batch.commit_with(&WriteOptions::new().durability(Durability::Sync))?;
         }
     }
 }

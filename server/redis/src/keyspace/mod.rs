@@ -3,13 +3,14 @@
 //! Writes are buffered, so calls return once a write is accepted. [`Touched`] lists the shards that must be synced
 //! before the answer is sent.
 //!
-//! Writers run optimistically: a commit validates the keys that its command has read. A command locks out all other
-//! writers only if it conflicts repeatedly or reads all keys.
+//! Short writes run optimistically: a commit validates the keys that its command has read. A long command locks its keys.
+//! Only a command that lists, clears or swaps databases locks all keys.
 
 pub mod absent;
 pub mod build;
 mod feature;
 pub mod frozen;
+pub mod locks;
 pub mod maxmemory;
 pub mod owners;
 pub mod sweeper;
@@ -18,13 +19,14 @@ mod turns;
 pub mod view;
 
 use crate::keyspace::absent::AbsentKeys;
+use crate::keyspace::locks::Locks;
 use crate::keyspace::owners::Owners;
 use crate::keyspace::tables::{Mapping, Slot, Table};
 use crate::keyspace::turns::Turns;
 use crate::lanes::may_block;
 use crate::pubsub::audience::Audience;
 use crate::tracking::registry::Tracking;
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, MutexGuard};
 use slotcask::{CaskTable, Error, Expiry, Placement, Store, WriteOptions};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -33,7 +35,7 @@ use std::time::Duration;
 /// Maximum bytes of a transaction that fits into an entry of a cluster's log.
 const ENTRY_MAX: usize = 23 << 20;
 
-/// The tables, and the lock that excludes writers.
+/// The tables, and the locks of their keys.
 #[derive(Debug)]
 pub struct Keyspace {
     store: Store,
@@ -57,8 +59,7 @@ pub struct Keyspace {
     pub(crate) turns: Turns,
     /// The shard that holds all keys; `None` if they are spread over several.
     pub only_shard: Option<u32>,
-    /// Shared during each commit, exclusive during the evaluations that exclude other writers.
-    writers: RwLock<()>,
+    locks: Arc<Locks>,
     /// Held during each commit that publishes messages.
     publishers: Mutex<()>,
     /// Watched keys without a value.
@@ -73,7 +74,7 @@ pub struct Keyspace {
 #[derive(Debug, Clone, Copy)]
 pub struct Quiet(u64);
 
-/// Guard for a write. Dropping it ends the quiet period, so drop it before the writers' lock.
+/// Guard for a write. Dropping it ends the quiet period, so drop it before the locks of its keys.
 #[derive(Debug)]
 pub struct Writing<'a>(&'a AtomicU64);
 
@@ -210,7 +211,7 @@ impl Keyspace {
             tracking: Tracking::default(),
             turns: Turns::default(),
             only_shard,
-            writers: RwLock::new(()),
+            locks: Arc::default(),
             publishers: Mutex::new(()),
             absent: Arc::default(),
             spreading: AtomicUsize::new(0),
@@ -241,30 +242,8 @@ impl Keyspace {
         self.only_shard.unwrap_or_else(|| self.store.shard_of(key))
     }
 
-    /// Takes the writers' lock in shared mode for a commit. Waits while a command holds it exclusively.
-    ///
-    /// # Errors
-    /// [`Error::WouldBlock`] if this thread must not wait.
-    pub fn join_writers(&self) -> Result<RwLockReadGuard<'_, ()>, Error> {
-        match self.writers.try_read() {
-            None if may_block() => Ok(self.writers.read()),
-            entered => entered.ok_or(Error::WouldBlock),
-        }
-    }
-
-    /// Excludes other writers from an evaluation and its commit.
-    ///
-    /// # Errors
-    /// [`Error::WouldBlock`] if this thread must not wait.
-    pub fn exclude_writers(&self) -> Result<RwLockWriteGuard<'_, ()>, Error> {
-        match self.writers.try_write() {
-            None if may_block() => Ok(self.writers.write()),
-            excluded => excluded.ok_or(Error::WouldBlock),
-        }
-    }
-
     /// Serializes commits that publish messages, so that subscribers receive the messages in the order of the writes.
-    /// Take this lock after the writers' lock.
+    /// Take this lock after the locks of keys.
     ///
     /// # Errors
     /// [`Error::WouldBlock`] if this thread must not wait.
@@ -275,7 +254,7 @@ impl Keyspace {
         }
     }
 
-    /// Begins a write. The caller holds the writers' lock.
+    /// Begins a write. The caller may commit its keys.
     pub const fn writing(&self) -> Writing<'_> {
         Writing(&self.quiet)
     }
@@ -285,16 +264,9 @@ impl Keyspace {
         Quiet(self.quiet.fetch_or(1, Ordering::SeqCst) | 1)
     }
 
-    /// Excludes other writers, unless one has written since `quiet` began.
-    ///
-    /// # Errors
-    /// [`Error::WouldBlock`] if this thread must not wait.
-    pub fn exclude_if_quiet(
-        &self,
-        quiet: Quiet,
-    ) -> Result<Option<RwLockWriteGuard<'_, ()>>, Error> {
-        let lasts = || self.quiet.load(Ordering::SeqCst) == quiet.0;
-        Ok(lasts().then(|| self.exclude_writers()).transpose()?.filter(|_| lasts()))
+    /// Returns whether no write has ended since `quiet` began.
+    pub fn is_quiet(&self, quiet: Quiet) -> bool {
+        self.quiet.load(Ordering::SeqCst) == quiet.0
     }
 
     /// Begins a commit to several shards.

@@ -6,11 +6,11 @@
 //! Only [`View::put_last`] may write before the commit.
 //!
 //! An evaluation has one time, so no key expires between its reads. If a key that was read expires before the commit,
-//! the command runs again. An evaluation that locks out other writers cannot run again, so it reads a snapshot: expiry,
-//! eviction and replication continue meanwhile.
+//! the command runs again. An evaluation that has locked its keys reads a snapshot instead, and its commit validates
+//! nothing: expiry, eviction and replication continue meanwhile.
 //!
-//! A long script reads a snapshot too, without locking out anyone. Its reads are validated only if both the script and
-//! another client have written, so expiry alone never repeats it.
+//! A long script may use keys beyond its lock. Its reads are then validated, but only if both the script and another client
+//! have written, so expiry alone never repeats it.
 
 mod commit;
 mod databases;
@@ -18,9 +18,11 @@ mod events;
 mod excerpts;
 mod held;
 mod listing;
+mod locking;
 mod marks;
 mod parts;
 mod receipts;
+mod spill;
 mod sweep;
 
 pub use excerpts::LongValue;
@@ -31,6 +33,7 @@ use crate::error::CommandError;
 use crate::keyspace::absent::AbsentKey;
 use crate::keyspace::build::Build;
 use crate::keyspace::frozen::Frozen;
+use crate::keyspace::locks::{Lock, Name};
 use crate::keyspace::owners::Hint;
 use crate::keyspace::tables::{Mapping, Slot, Slots};
 use crate::keyspace::{Keyspace, Quiet, Touched, Until};
@@ -38,7 +41,7 @@ use crate::lanes::may_block;
 use crate::types::value::encode_string;
 use slotcask::{CaskTable, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
 use std::cell::{Cell, OnceCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -76,9 +79,14 @@ pub struct Evaluation {
     /// The client whose commands these are, on a single server.
     writer: Option<u64>,
     scope: Scope,
-    /// True if other writers are locked out until the commit, so that reads need no validation.
+    /// True if all other writers are locked out until the commit, so that reads need no validation.
     is_exclusive: bool,
-    /// The state that a long script reads, or an exclusive evaluation from its first read on.
+    /// The lock that is held or awaited. It outlasts [`View::restart`].
+    lock: Option<Box<Lock>>,
+    /// Keys beyond that lock, which the commit must lock too.
+    reached: BTreeSet<Name>,
+    needs_lock: bool,
+    /// The state that a long command reads, or an exclusive evaluation from its first read on.
     snapshot: OnceCell<Snapshot>,
     /// `Some` if the evaluation reads a snapshot while other writers continue. The period began before the snapshot.
     quiet: Option<Quiet>,
@@ -92,6 +100,10 @@ pub struct Evaluation {
     count: usize,
     /// The size in bytes that the transaction would have had with a write that was refused.
     refused_size: Option<usize>,
+    /// Bytes of all writes that a spill could take out of the batch, including replaced ones.
+    spillable: usize,
+    /// Bytes by which the writes may exceed a batch; 0 until they do.
+    excess: usize,
     effects: Effects,
     /// In a cluster: the snapshot of commands that only read.
     frozen: Option<Rc<Frozen>>,
@@ -140,7 +152,8 @@ impl<'a> View<'a> {
     /// Discards all reads and writes, and selects a database. If `is_exclusive` is set, the caller must lock out other
     /// writers until the commit.
     pub fn restart(&mut self, db: u8, scope: Scope, is_exclusive: bool) {
-        *self.evaluation = Evaluation { db, scope, is_exclusive, ..Evaluation::default() };
+        let lock = self.take_lock();
+        *self.evaluation = Evaluation { db, scope, is_exclusive, lock, ..Evaluation::default() };
     }
 
     /// Marks the evaluation as a transaction or script, whose commands take effect together. `is_write` tells whether
@@ -256,10 +269,14 @@ impl<'a> View<'a> {
         if let Some(held) = self.evaluation.held_value(slot, key) {
             return Ok(Some(held.to_vec()));
         }
-        match self.read(slot, key)? {
-            Some(pending) => pending.get(&table.cask, key).map_err(|it| self.repeat_if_over(it)),
-            None => Ok(None),
+        let Some(pending) = self.read(slot, key)? else { return Ok(None) };
+        let stored = pending.get(&table.cask, key).map_err(|it| self.repeat_if_over(it))?;
+        if stored.is_none() && self.evaluation.writer.is_none() {
+            // The sweeper must spare the parts of a key that has expired or was evicted under a lock: its holder writes the
+            // head again.
+            self.evaluation.reach(slot, key);
         }
+        Ok(stored)
     }
 
     /// Returns whether a key has a value.
@@ -330,7 +347,7 @@ impl<'a> View<'a> {
     /// the put takes effect at once, without copying the value.
     ///
     /// # Errors
-    /// As [`View::put`]. [`Error::WouldBlock`] as for [`View::commit`].
+    /// As [`View::put`].
     pub fn put_last(&mut self, key: &[u8], value: &[u8], until: Until) -> Result<(), CommandError> {
         let (keyspace, evaluation) = (self.keyspace, &mut *self.evaluation);
         let is_alone = evaluation.scope == Scope::Command
@@ -339,10 +356,12 @@ impl<'a> View<'a> {
             && evaluation.missing.get().is_empty()
             && evaluation.events.len() == 0
             && !keyspace.audience.wants_new_keys()
-            && !evaluation.is_exclusive;
+            && evaluation.lock.is_none();
         // An absolute expiry time may have passed, in which case `put` deletes the key.
-        if is_alone && !matches!(until, Until::At(_)) {
-            let _joined = keyspace.join_writers()?;
+        if is_alone
+            && !matches!(until, Until::At(_))
+            && let Some(_unlisted) = keyspace.locks.skip()
+        {
             let slot = keyspace.mapping()?.slot(evaluation.db);
             if let Some(table) = keyspace.find(slot)? {
                 let _writing = keyspace.writing();
@@ -413,13 +432,20 @@ impl<'a> View<'a> {
         key: &[u8],
         value: Option<(&[u8], WriteOptions)>,
     ) -> Result<(), Error> {
-        let part = self.part(key)?;
-        let staged = match &value {
-            Some((value, options)) => part.transaction.put_with(table, key, *value, options),
-            None => part.transaction.delete(table, key),
+        self.evaluation.spillable += spill::spillable(slot, value.map_or(0, |it| it.0.len()));
+        let staged = loop {
+            let part = self.part_of_row(slot, key)?;
+            let staged = match &value {
+                Some((value, options)) => part.transaction.put_with(table, key, *value, options),
+                None => part.transaction.delete(table, key),
+            };
+            part.has_writes |= staged.is_ok();
+            part.has_deletes |= value.is_none();
+            let Err(Error::BatchTooLarge { found, .. }) = staged else { break staged };
+            if let Err(error) = self.allow_excess(found) {
+                break Err(error);
+            }
         };
-        part.has_writes |= staged.is_ok();
-        part.has_deletes |= value.is_none();
         self.count_write(staged).map_err(|error| self.repeat_if_over(error))?;
         self.evaluation.staged.add(slot);
         if let Some(own) = self.evaluation.own.get_mut(&slot) {
@@ -428,7 +454,7 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// Returns the snapshot of a long script or an exclusive evaluation, and `None` for any other.
+    /// Returns the snapshot of a long command or an exclusive evaluation, and `None` for any other.
     fn snapshot(&self) -> Result<Option<&Snapshot>, Error> {
         let Evaluation { snapshot, is_exclusive, .. } = &*self.evaluation;
         if !is_exclusive || snapshot.get().is_some() {
@@ -447,7 +473,7 @@ impl<'a> View<'a> {
         if self.evaluation.held_value(slot, key).is_some() {
             self.stage_held()?;
         }
-        let part = self.part(key)?;
+        let part = self.part_of_row(slot, key)?;
         part.has_reads = true;
         Ok(Some(&part.transaction))
     }
@@ -457,6 +483,15 @@ impl<'a> View<'a> {
         let has_write =
             |it: &Part| it.transaction.with_backend(|all| all.staged(table, key).is_some());
         self.evaluation.is_emptied(slot) && !self.evaluation.parts.iter().any(has_write)
+    }
+
+    /// As [`View::part`], for a row that is about to be read or written.
+    #[inline]
+    fn part_of_row(&mut self, slot: Slot, key: &[u8]) -> Result<&mut Part, Error> {
+        if self.evaluation.quiet.is_some() {
+            self.evaluation.reach(slot, key);
+        }
+        self.part(key)
     }
 
     /// Returns the part for the shard of a key.

@@ -3,6 +3,7 @@
 //! The queues change while the leader evaluates a batch, so a called waiter's attempt runs in a later batch than the write
 //! that called it. They are not replicated: after an election, the members register their waiters with their old tickets.
 
+use crate::effects::without_repeated_wakes;
 use crate::keyspace::tables::DATABASES;
 use crate::waiters::queues::{Class, Interest, Queues, TURN, Ticket};
 use crate::waiters::wire::{Asking, Notice};
@@ -87,10 +88,14 @@ impl Led {
             return false;
         }
         let now = Instant::now();
-        Notice::all_in(messages).fold(false, |has_called, notice| match notice {
-            Notice::Wake(db, key) => self.queues.wake((db, key), |_| true, now) | has_called,
-            _ => has_called,
-        })
+        let wakes = without_repeated_wakes(messages).filter(|(kind, ..)| kind.is_none());
+        wakes.filter_map(|(_, key, text)| Notice::decode(key, text)).fold(
+            false,
+            |has_called, notice| match notice {
+                Notice::Wake(db, key) => self.queues.wake((db, key), |_| true, now) | has_called,
+                _ => has_called,
+            },
+        )
     }
 
     /// Takes the notices of new calls.

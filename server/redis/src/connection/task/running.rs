@@ -75,7 +75,7 @@ impl Connection {
         let needed = match self.flow {
             Flow::Read(_) if self.input.len() > KEPT => self.growth(),
             Flow::Run | Flow::Enter(_) => self.large_answer,
-            Flow::Read(_) | Flow::Count | Flow::Close | Flow::Leave => 0,
+            Flow::Read(_) | Flow::Lock(_) | Flow::Count | Flow::Close | Flow::Leave => 0,
         };
         let has_room = || self.overdraft.is_some() || self.clients.buffers.has_room_for(needed);
         if needed == 0 || has_room() { 0 } else { needed }
@@ -88,7 +88,7 @@ impl Connection {
             _ if self.input_ended => false,
             Flow::Close | Flow::Leave => false,
             Flow::Read(_) => true,
-            Flow::Run | Flow::Enter(_) | Flow::Count => {
+            Flow::Run | Flow::Enter(_) | Flow::Lock(_) | Flow::Count => {
                 self.input.len() < READ
                     || self.input.len() < self.clients.settings.answers_max
                         && self.clients.buffers.has_room_for_answers()
@@ -146,6 +146,7 @@ impl Connection {
                     };
                     if used + len < self.input.len()
                         && has_rounds
+                        && self.session.lock.is_none()
                         && command.is_some_and(|command| round::joins(command, len))
                         && round::is_possible(server, &self.session, lane)
                     {
@@ -218,6 +219,7 @@ impl Connection {
                     let shards = match commands::run(&mut context, command, arguments, has_memory) {
                         Ran::Done(shards) => shards,
                         Ran::MustBlock(lane) => break Flow::Enter(lane),
+                        Ran::Locked => break Flow::Lock(lane),
                         Ran::Blocked => {
                             self.session.pause_attempts(server);
                             break Flow::Count;
@@ -227,7 +229,7 @@ impl Connection {
                             break Flow::Run;
                         }
                     };
-                    self.large_answer = 0;
+                    (self.large_answer, self.session.lock) = (0, None);
                     self.session.end_wait(true);
                     self.session.expects_short_scripts = true;
                     self.session.tracked(command);

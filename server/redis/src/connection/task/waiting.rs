@@ -50,6 +50,12 @@ impl Connection {
             self.permit = None;
             return Poll::Ready(Ok(Event::Entered(lane, entered)));
         }
+        if let Flow::Lock(lane) = self.flow
+            && self.session.lock.as_mut().is_none_or(|lock| lock.poll(context.waker()).is_ready())
+        {
+            self.flow = lane.map_or(Flow::Run, Flow::Enter);
+            return Poll::Ready(Ok(Event::Answered));
+        }
         if let (Flow::Count, Some(count)) = (self.flow, &mut self.session.count)
             && let Poll::Ready(counted) = count.poll(context)
         {
@@ -182,7 +188,7 @@ impl Connection {
             {
                 (Phase::Working, now_ms)
             }
-            (None, Flow::Count | Flow::Enter(_)) => (Phase::Blocked, now_ms),
+            (None, Flow::Count | Flow::Enter(_) | Flow::Lock(_)) => (Phase::Blocked, now_ms),
             _ => (Phase::Working, now_ms),
         };
         self.client.mark(phase, since_ms);

@@ -26,8 +26,8 @@ impl View<'_> {
     /// only some shards' writes.
     ///
     /// # Errors
-    /// Errors of the table. [`Error::Conflict`] if the evaluation must be repeated with other writers locked out.
-    /// [`Error::WouldBlock`] if another evaluation has locked out writers, and this thread must not wait.
+    /// Errors of the table. [`Error::Conflict`] if the evaluation must be repeated with a lock of all keys.
+    /// [`Error::WouldBlock`] if it must be repeated when its lock is granted, or on a thread that may wait.
     pub fn commit(
         &mut self,
         is_write: bool,
@@ -52,13 +52,17 @@ impl View<'_> {
         if !self.stage_notes()? {
             return Ok(None);
         }
-        if self.evaluation.builds.is_empty() {
+        if self.evaluation.builds.is_empty() && self.evaluation.excess == 0 {
             return Ok(self.apply(deliver)?.then_some(shards));
+        }
+        // Builds cost too much to risk a conflict.
+        self.evaluation.needs_lock = true;
+        if !self.is_locked() {
+            return Ok(None);
         }
         let mut building = self.take_builds();
         building.write(self.keyspace)?;
-        // Another attempt costs too much to risk a second conflict.
-        if self.apply(deliver)? { Ok(Some(shards)) } else { Err(Error::Conflict) }
+        Ok(self.apply(deliver)?.then_some(shards))
     }
 
     /// Takes the builds, whose rows must be written before the commit.
@@ -95,7 +99,7 @@ impl View<'_> {
             std::mem::take(&mut self.evaluation.effects),
         );
         self.send_hints();
-        let Evaluation { cleared, is_exclusive, absent, quiet, swapped, .. } = &*self.evaluation;
+        let Evaluation { cleared, quiet, .. } = &*self.evaluation;
         let written = parts.iter().filter(|part| part.has_writes).count();
         let has_writes = !cleared.is_empty() || written > 0;
         let (keyspace, store) = (self.keyspace, self.keyspace.store());
@@ -103,13 +107,10 @@ impl View<'_> {
             // All reads belong to the moment of the snapshot.
             return Ok(true);
         }
-        // If no other client has written since the snapshot, the evaluation was as good as exclusive.
-        let alone = quiet.map(|quiet| keyspace.exclude_if_quiet(quiet)).transpose()?.flatten();
-        let is_exclusive = *is_exclusive || alone.is_some();
-        let excludes = !absent.is_empty() && !is_exclusive;
-        let joins = has_writes && !is_exclusive && !excludes;
-        let _excluded = excludes.then(|| keyspace.exclude_writers()).transpose()?;
-        let _joined = joins.then(|| keyspace.join_writers()).transpose()?;
+        // A command with a snapshot is long, and must not meet a second conflict.
+        self.evaluation.needs_lock |= quiet.is_some();
+        let Some(access) = self.access(&parts, has_writes)? else { return Ok(false) };
+        let Evaluation { cleared, is_exclusive, absent, swapped, .. } = &*self.evaluation;
         let _writing = has_writes.then(|| keyspace.writing());
         let is_announced = has_writes && !effects.is_empty();
         let _in_order = is_announced.then(|| keyspace.order_messages()).transpose()?;
@@ -122,7 +123,7 @@ impl View<'_> {
         let _spread = (!cleared.is_empty() || written > 1).then(|| keyspace.spread());
         // Reads of several shards are consistent only if no multi-shard commit is in progress and the validation below
         // succeeds.
-        if !has_writes && !is_exclusive && parts.len() > 1 && keyspace.is_spreading() {
+        if !has_writes && !access.is_alone && parts.len() > 1 && keyspace.is_spreading() {
             return Ok(false);
         }
         if !cleared.is_empty() {
@@ -138,14 +139,15 @@ impl View<'_> {
         }
         // Commit deletes last. If a rename's target shard refuses the value, the old key then still has it.
         parts.sort_by_key(|part| part.has_deletes);
-        if is_exclusive {
+        if access.is_alone {
             let written = parts.into_iter().filter(|part| part.has_writes);
             written.map(|part| Batch::from(part.into_transaction())).try_for_each(Batch::commit)?;
             swapped.inspect(|mapping| keyspace.note_mapping(*mapping));
         } else {
-            // A conflict on one shard cannot undo the writes to another, so rerun with other writers locked out.
+            // A conflict on one shard cannot undo the writes to another, so rerun with a lock of the keys.
             if has_writes && parts.len() > 1 && parts.iter().any(|part| part.has_reads) {
-                return Err(Error::Conflict);
+                self.evaluation.needs_lock = true;
+                return Ok(false);
             }
             for part in parts {
                 if !store.commit(part.into_transaction())? {

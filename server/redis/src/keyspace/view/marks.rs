@@ -77,16 +77,16 @@ impl View<'_> {
         staged
     }
 
-    /// Refuses a transaction as soon as its writes exceed the limit of a batch, without waiting for the commit. Also
+    /// Refuses a transaction as soon as its writes exceed a batch beyond what can spill, without waiting for the commit. Also
     /// refuses it if its uncompressed writes and its messages take twice as much memory.
     ///
     /// # Errors
     /// [`Error::BatchTooLarge`].
     pub fn check_memory(&self) -> Result<(), Error> {
-        let Evaluation { effects, refused_size, .. } = &*self.evaluation;
+        let Evaluation { effects, refused_size, excess, .. } = &*self.evaluation;
         let size = self.evaluation.live_size() + effects.size;
         let max = self.keyspace.store().batch_len_max();
-        let found = refused_size.or(Some(size).filter(|size| *size > 2 * max));
+        let found = refused_size.or(Some(size).filter(|size| *size > 2 * (max + excess)));
         found.map_or(Ok(()), |found| Err(Error::BatchTooLarge { found, max }))
     }
 

@@ -143,8 +143,10 @@ impl View<'_> {
                     "ERR an element, or an entry of a stream, must be smaller than 16 MiB, and so must the few members or field names that share a part: split it",
                 ));
             }
-            let is_build =
-                size_of_changes(&parts) > if before.is_some() { max / 4 * 3 } else { max / 8 };
+            // On a single server, so does a large change of most parts: other writers would wait for its one long commit.
+            let is_most = self.evaluation.writer.is_some() && 2 * parts.len() > summary.count;
+            let is_build = size_of_changes(&parts)
+                > if before.is_some() && !is_most { max / 4 * 3 } else { max / 8 };
             if is_build {
                 summary.id = self.build(key, summary, before.is_some(), parts)?;
                 Summary::set_id(&mut stored[begin..], summary.id);

@@ -1,0 +1,136 @@
+//! A transaction of short commands passes although the values that it changes exceed a batch of the log.
+
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, encode_line, run};
+use crate::replicated::{await_answer, follow, lead};
+
+/// Each template once for each number, which replaces `#`.
+fn each(count: usize, templates: &[&str]) -> Vec<String> {
+    let of = |at: usize| templates.iter().map(move |it| it.replace('#', &at.to_string()));
+    (0..count).flat_map(of).collect()
+}
+
+fn pipeline(client: &mut Client, commands: &[String]) -> Vec<String> {
+    client.raw(&commands.iter().flat_map(|it| encode_line(it)).collect::<Vec<_>>());
+    commands.iter().map(|_| client.text()).collect()
+}
+
+fn transaction(client: &mut Client, commands: &[String]) -> String {
+    assert_eq!(client.ask("MULTI"), "OK");
+    assert!(pipeline(client, commands).iter().all(|answer| answer == "QUEUED"));
+    client.ask("EXEC")
+}
+
+/// Creates a store whose batches have at most 256 KiB.
+fn create_small(db: &str) {
+    run(&["create", db, "--log-size", "2M", "--table", "keys", "--kind", "cask"], 0);
+}
+
+#[test]
+fn values_of_all_types_end_as_without_a_transaction() {
+    const COUNT: usize = 40;
+    let place = Place::new();
+    create_small(&place.db());
+    let (mut server, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
+    let follower = follow(place.path("follower").to_str().unwrap(), &replicate);
+    let mut client = server.client();
+    let elements = |count, each: &str| -> String {
+        (0..count).map(|at| format!(" {}{at:0100}", each.replace('%', &at.to_string()))).collect()
+    };
+    let fill = [
+        format!("HSET h#{}", elements(17, "f% ")),
+        format!("SADD s#{}", elements(17, "")),
+        format!("ZADD z#{}", elements(16, "% ")),
+        format!("ZADD y#{}", elements(60, "% ")),
+        format!("RPUSH l#{}", elements(17, "")),
+        format!("RPUSH m#{}", elements(40, "")),
+        format!("SET t# {:02000}", 0),
+        format!("SET u# {:020000}", 0),
+        format!("XADD x# 1-1{}", elements(12, "f% ")),
+        "EXPIREAT h# 99999999999".to_owned(),
+    ];
+    let change = [
+        "HINCRBY h# visits 1",
+        "SADD s# new",
+        "ZINCRBY z# 3.5 new",
+        "ZINCRBY y# 3.5 new",
+        "RPUSH l# new",
+        "LPUSH m# new",
+        "APPEND t# new",
+        "APPEND u# new",
+        "XADD x# 1-* f new",
+        "EXPIREAT t# 99999999998",
+        "COPY y# c# REPLACE",
+        "ZADD c# 1 own",
+        "RENAME m# n#",
+        "RENAME n# m#",
+    ];
+    let reads = each(
+        COUNT,
+        &[
+            "HGETALL h#",
+            "SORT_RO s# ALPHA",
+            "ZRANGE z# 0 -1 WITHSCORES",
+            "ZSCORE z# new",
+            "ZRANGE y# 0 -1 WITHSCORES",
+            "ZRANGE c# 0 -1",
+            "LRANGE l# 0 -1",
+            "LRANGE m# 0 -1",
+            "MGET t# u#",
+            "XRANGE x# - +",
+            "EXPIRETIME h#",
+            "EXPIRETIME t#",
+        ],
+    );
+    let (fill, change) = (each(COUNT, &fill.each_ref().map(String::as_str)), each(COUNT, &change));
+    for db in ["SELECT 0", "SELECT 1"] {
+        client.ask(db);
+        pipeline(&mut client, &fill);
+    }
+    let mut plain = server.client();
+    // The second transaction changes values that the first has left in parts.
+    for _ in 0..2 {
+        let expected = format!("[{}]", pipeline(&mut plain, &change).join(" "));
+        assert_eq!(transaction(&mut client, &change), expected);
+        assert!(pipeline(&mut client, &reads) == pipeline(&mut plain, &reads));
+    }
+    let expected = pipeline(&mut plain, &reads);
+    client.ask("SELECT 0");
+    assert_eq!(client.ask("SET end 1"), "OK");
+    await_answer(follower.address, "GET end", "'1'");
+    server.child.kill().unwrap();
+    server.ended();
+    let mut server = Server::start(&place.db(), &[]);
+    for mut client in [server.client(), follower.client()] {
+        client.ask("SELECT 1");
+        assert!(pipeline(&mut client, &reads) == expected);
+    }
+    server.signal("TERM");
+    server.ended();
+    run(&["check", &place.db()], 0);
+}
+
+#[test]
+fn too_many_keys_are_refused_with_advice_and_nothing_is_written() {
+    let place = Place::new();
+    create_small(&place.db());
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    let answer = transaction(&mut client, &each(1500, &[&format!("HSET h# f {:0300}", 0)]));
+    assert!(answer.starts_with("-ERR a batch or transaction of"), "{answer:.200}");
+    assert!(answer.contains("Each changed key counts") && answer.contains("without MULTI"));
+    assert_eq!(client.ask("DBSIZE"), ":0");
+}
+
+#[test]
+fn in_a_cluster() {
+    const COUNT: usize = 1700;
+    let trio = Trio::new();
+    let client = &mut trio.client(trio.leader(0));
+    pipeline(client, &each(COUNT, &["SETRANGE t# 15999 x"]));
+    let answer = transaction(client, &each(COUNT, &["APPEND t# y"]));
+    assert!(answer == format!("[{}]", [":16001"; COUNT].join(" ")), "{answer:.200}");
+    let ends = pipeline(client, &each(COUNT, &["GETRANGE t# -2 -1"]));
+    assert!(ends.iter().all(|end| end == "'xy'"));
+    trio.compare();
+}
