@@ -36,7 +36,7 @@
 //
 // 1. Settings and checks: `options`, `expiry`, `stats`, `error_fuse`, `reentry`, `guard`, `pool`.
 // 2. The open store: `store`, `ticket`, `snapshot`, and the writes of all tables, `write` and `conditional`.
-// 3. Tables of bytes: `table`, `cask`, `large`, `either`, `view`, `ordered`, `live`, `watch`, and their common methods, `api`.
+// 3. Tables of bytes: `table`, `cask`, `large`, `either`, `view`, `ordered`, `live`, `watch`, `observe`, and their common methods, `api`.
 // 4. Atomic writes: `reads`, `batch`, `transact`.
 // 5. Typed tables and coordination: `map`, `fixed_map`, `lease`, `lock`.
 // 6. Shared with clusters: `backing`, and on it `index`, `queue`, `migrate`.
@@ -74,6 +74,8 @@ mod live;
 mod lock;
 mod map;
 mod migrate;
+#[doc(hidden)]
+pub mod observe;
 mod options;
 mod ordered;
 mod pool;

@@ -379,6 +379,7 @@ pub const TARGETS: &[Target] = &[
     listed!("forwarded", server::forwarded),
     listed!("notes", server::notes),
     listed!("receipt", server::receipt),
+    listed!("bookmark", server::bookmark),
     listed!("user_row", server::user_row),
     listed!("user_file", server::user_file),
     listed!("inspected", inspected::inspected),

@@ -95,16 +95,6 @@ impl CaskTable {
         }
     }
 
-    /// Sets the bytes outside of the group that the eviction of `key` frees. 0 releases its former bytes.
-    pub fn set_attached(&self, key: &[u8], bytes: u64) {
-        let route = self.route(key);
-        let Some(group) = self.keydir(route.shard).group() else { return };
-        let old = group.members().attach((self.shared.id, route.hash), bytes);
-        if bytes == 0 {
-            group.release(old);
-        }
-    }
-
     /// Returns whether the policy finds a row to evict in some group, and in each group that exceeds its limit.
     #[must_use]
     pub fn has_victims(&self) -> bool {

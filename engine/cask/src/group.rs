@@ -1,51 +1,19 @@
 //! Cache tables of one shard that share a size limit and a clock, so that eviction can compare their rows.
 //!
 //! A row may have *attached* bytes in another table, which the owner of the group deletes some time after the row's
-//! removal. They count against the limit until that removal, and are *released* from then on.
+//! removal. They count against the limit until that removal. The table's [`Observer`](crate::Observer) knows them.
 
-use crate::hash::KeyHash;
 use crate::recency::{START, STEPS};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicU64};
-
-/// A table, and the hash of a key.
-type Row = (u32, KeyHash);
-
-/// Rows with at least this many attached bytes are ranked by them.
-const RANKED_MIN: u64 = 16 << 10;
 
 /// The tables of a [`CacheGroup`].
 #[derive(Debug, Default)]
 pub struct GroupMembers {
     /// Table ids.
     pub tables: BTreeSet<u32>,
-    /// Estimates of the attached bytes.
-    attached: BTreeMap<Row, u64>,
-    ranked: BTreeSet<(u64, Row)>,
-}
-
-impl GroupMembers {
-    /// The attached bytes of a row, if it has any.
-    #[must_use]
-    pub fn attached(&self, row: Row) -> Option<u64> {
-        self.attached.get(&row).copied()
-    }
-
-    /// Sets the attached bytes of a row, and returns the former ones.
-    pub fn attach(&mut self, row: Row, bytes: u64) -> u64 {
-        let old = self.attached.remove(&row).unwrap_or(0);
-        self.ranked.remove(&(old, row));
-        self.attached.extend((bytes > 0).then_some((row, bytes)));
-        self.ranked.extend((bytes >= RANKED_MIN).then_some((bytes, row)));
-        old
-    }
-
-    /// The rows with the most attached bytes, in descending order.
-    pub fn heaviest(&self) -> impl Iterator<Item = Row> {
-        self.ranked.iter().rev().map(|(_, row)| *row)
-    }
 }
 
 /// The shared state of the tables.
@@ -56,9 +24,7 @@ pub struct CacheGroup {
     size_max: AtomicU64,
     /// Upper bound on the size of all rows: puts raise it, and only a recount lowers it.
     size: AtomicU64,
-    /// Attached bytes, including all that were ever released.
     attached: AtomicU64,
-    released: AtomicU64,
     now: AtomicU16,
     /// Bytes of new rows since the last tick.
     inserted: AtomicU64,
@@ -66,9 +32,9 @@ pub struct CacheGroup {
 
 impl Default for CacheGroup {
     fn default() -> Self {
-        let (members, size, attached, released, inserted) = Default::default();
+        let (members, size, attached, inserted) = Default::default();
         let (size_max, now) = (u64::MAX.into(), START.into());
-        Self { members, size_max, size, attached, released, now, inserted }
+        Self { members, size_max, size, attached, now, inserted }
     }
 }
 
@@ -105,25 +71,17 @@ impl CacheGroup {
     #[must_use]
     #[inline]
     pub fn attached(&self) -> u64 {
-        self.attached.load(Acquire).saturating_sub(self.released())
+        self.attached.load(Relaxed)
     }
 
-    /// Sum of the attached bytes of all rows that were ever removed.
-    #[must_use]
-    #[inline]
-    pub fn released(&self) -> u64 {
-        self.released.load(Acquire)
+    /// Subtracts the attached bytes of a row that has lost them.
+    pub(crate) fn release(&self, bytes: u64) {
+        let _ = self.attached.fetch_update(Relaxed, Relaxed, |all| Some(all.saturating_sub(bytes)));
     }
 
-    /// Records the attached bytes of a row, after its removal.
-    pub fn release(&self, bytes: u64) {
-        self.released.fetch_add(bytes, Release);
-    }
-
-    /// Sets the attached bytes of all rows, as of the time when [`CacheGroup::released`] returned `released`.
-    pub fn set_attached(&self, bytes: u64, released: u64) {
-        let before = self.attached.swap(bytes + released, Release);
-        if (bytes + released).saturating_sub(before) > self.size_max() / STEPS {
+    /// Sets the attached bytes of all rows.
+    pub fn set_attached(&self, bytes: u64) {
+        if bytes.saturating_sub(self.attached.swap(bytes, Relaxed)) > self.size_max() / STEPS {
             self.now.fetch_add(1, Relaxed);
         }
     }
@@ -132,7 +90,7 @@ impl CacheGroup {
     #[inline]
     pub fn cap_attached(&self, bytes: u64) {
         if self.attached() > bytes {
-            self.attached.fetch_min(bytes + self.released(), Release);
+            self.attached.fetch_min(bytes, Relaxed);
         }
     }
 

@@ -9,13 +9,14 @@ use crate::eviction::{CacheLimits, Eviction, Limited};
 use crate::group::CacheGroup;
 use crate::hash::{KeyHash, STRIPE_BITS, STRIPES};
 use crate::location::Location;
+use crate::observer::Observer;
 use crate::ordered::{Ordered, OrderedState};
 use crate::stripe::{Room, Stripe, pieces_for, pieces_grown};
 use parking_lot::RwLock;
 use slotcask_io::{NoMemory, Words};
 use slotcask_ordered::Row;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// The keydir of a cask table on one shard; it stores hashes instead of keys. Reads and changes lock one of 1024
@@ -30,6 +31,9 @@ pub struct Keydir {
     changes: Changes,
     /// Set for tables that serve as caches.
     limited: OnceLock<Box<Limited>>,
+    observer: RwLock<Option<Arc<dyn Observer>>>,
+    /// Spares the writers of other tables that lock.
+    is_observed: AtomicBool,
 }
 
 /// Maximum number of rows for which usage stamps are preallocated. More are allocated as the table
@@ -89,7 +93,42 @@ impl Keydir {
         let words = Words::new(huge_pages);
         let (len, changes) = (AtomicU64::new(0), Changes::default());
         let limited = OnceLock::new();
-        Self { stripes, words, len, ordered, changes, limited }
+        let (observer, is_observed) = Default::default();
+        Self { stripes, words, len, ordered, changes, limited, observer, is_observed }
+    }
+
+    /// Replaces the observer.
+    pub fn observe(&self, observer: Option<Arc<dyn Observer>>) {
+        let mut own = self.observer.write();
+        self.is_observed.store(observer.is_some(), Ordering::SeqCst);
+        *own = observer;
+    }
+
+    /// Tells the observer of a put, before [`Keydir::put`].
+    #[inline]
+    pub fn announce(&self, hash: KeyHash, key: &[u8], value: &[u8]) {
+        self.report(move |observer| observer.put(hash, key, value, &|| self.get(hash).is_some()));
+    }
+
+    #[inline]
+    fn report(&self, change: impl FnOnce(&dyn Observer) -> u64) {
+        if self.is_observed.load(Ordering::Relaxed) {
+            self.report_observed(change);
+        }
+    }
+
+    #[cold]
+    fn report_observed(&self, change: impl FnOnce(&dyn Observer) -> u64) {
+        let released = self.observer.read().as_deref().map_or(0, change);
+        if let Some(group) = self.group().filter(|_| released > 0) {
+            group.release(released);
+        }
+    }
+
+    /// The attached bytes of a row, if the observer knows of any.
+    #[must_use]
+    pub fn attached(&self, hash: KeyHash) -> Option<u64> {
+        self.observer.read().as_ref()?.attached(hash)
     }
 
     /// Counter that grows with each change.
@@ -189,6 +228,7 @@ impl Keydir {
         self.changes.resize(old, None);
         if old.is_some() {
             self.len.fetch_sub(1, Ordering::Relaxed);
+            self.report(move |observer| observer.removed(hash));
         }
         old
     }
@@ -213,6 +253,7 @@ impl Keydir {
             Some(rows) => rows.clear(|| self.clear_stripes()),
             None => self.clear_stripes(),
         }
+        self.report(|observer| observer.cleared());
     }
 
     fn clear_stripes(&self) {

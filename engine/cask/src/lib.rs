@@ -25,6 +25,7 @@ mod load_pages;
 mod location;
 mod merge;
 mod moves;
+mod observer;
 mod ordered;
 mod output;
 mod recency;
@@ -59,6 +60,7 @@ pub use merge::{
     ENTRIES_PER_TOMBSTONE, Input, Limits, Merge, Merged, Other, SortedLimits, Vanished, View,
 };
 pub use moves::{Move, Moves, MovesRead};
+pub use observer::Observer;
 pub use ordered::{Moment, Ordered, Removal};
 pub use output::Output;
 pub use record::{CachedRecord, RecordImage};

@@ -17,7 +17,7 @@ pub const BLOCK_LEN_MAX: usize = 2 << 30;
 /// Items between two reports of progress.
 pub const STEP_LEN: u64 = 4096;
 
-/// Most items in one command. Only the first command for a key refuses repeated members.
+/// Most items in a small piece. Only the first command for a key refuses repeated members.
 pub const PIECE_LEN: usize = 1000;
 
 /// The contents of a dump.

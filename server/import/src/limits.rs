@@ -11,6 +11,10 @@ const DATABASES: u64 = 16;
 const STRING_LEN_MAX: usize = 512 << 20;
 const ROW_MAX: usize = 16 << 20;
 
+/// Maximum bytes of a large piece: for a single server, and for a cluster, whose commands have at most 23 MiB.
+const LARGE_PIECE_MAX: usize = 32 << 20;
+const CLUSTER_PIECE_MAX: usize = 22 << 20;
+
 /// Bytes that a row, transaction or command needs besides its key and its items, at most.
 const REST: usize = 1024;
 
@@ -25,6 +29,7 @@ pub struct Limits {
     unsplit: Option<usize>,
     transaction: usize,
     request: usize,
+    is_cluster: bool,
     /// Bytes of a key and of a value in the table of database 0.
     table: (usize, usize),
     /// The reason why the target takes only strings and short lists in database 0.
@@ -59,12 +64,19 @@ impl Limits {
             unsplit: usize::try_from(*unsplit).ok(),
             transaction: size(transaction),
             request: size(request),
+            is_cluster: target.info("cluster")?.iter().any(|(name, _)| name == "raft_role"),
             table: (size(key), size(value)),
             no_types: match reason {
                 Reply::Bulk(text) => Some(String::from_utf8_lossy(text).into_owned()),
                 _ => None,
             },
         })
+    }
+
+    /// Maximum bytes of a large piece.
+    pub fn large_piece_max(&self) -> usize {
+        let max = if self.is_cluster { CLUSTER_PIECE_MAX } else { LARGE_PIECE_MAX };
+        max.min(self.request.saturating_sub(REST))
     }
 
     /// Fails if the target could refuse a key.

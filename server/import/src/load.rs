@@ -2,18 +2,33 @@
 //!
 //! A value that fits one piece is one `RESTORE`. A larger one grows under a temporary name, by `SLOTCASK.EXTEND`, and is
 //! renamed when it is whole. That name expires, so a killed import leaves it only for a while.
+//!
+//! The members of a set, hash or sorted set fall into random rows, so a piece rewrites up to one row for each member, and
+//! at most the whole value. Such a value therefore grows by **large pieces**, for as long as those cost less.
 
 use crate::check::{self, PIECE_LEN};
 use crate::progress::step;
 use crate::target::Target;
 use crate::{Error, Progress, Stage, replay};
-use slotcask_rdb::{Consumer, Group, Item, Key, PayloadWriter, StreamState, Version};
+use slotcask_rdb::{Consumer, Group, Item, Key, Kind, PayloadWriter, StreamState, Version};
 use std::fs::File;
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// A piece ends when it has this many bytes.
+/// A small piece ends when it has this many bytes.
 pub const PIECE_SIZE: usize = 256 << 10;
+
+/// Most items in a large piece. This limits the memory and the time that the target needs for it.
+const LARGE_PIECE_LEN: usize = 2 << 20;
+
+/// Number of large pieces after which a rewrite of the value costs about as much as a row for each member of a piece.
+const LARGE_PIECES: usize = 4;
+
+/// Items of a larger average size nearly fill their rows, and stay in small pieces.
+const ITEM_SIZE_MAX: usize = 256;
+
+/// Upper bound on the bytes of an item in a payload, besides [`Item::size`].
+const ITEM_REST: usize = 10;
 
 /// Longest string that is one piece.
 pub const WHOLE_STRING_MAX: usize = 8 << 20;
@@ -87,7 +102,8 @@ pub fn write(
     fill: impl FnOnce(&mut Value<'_>) -> Result<(), Error>,
 ) -> Result<bool, Error> {
     let piece = PayloadWriter::new(key.kind, Version::V11);
-    let mut value = Value { target, key, piece, len: 0, state: None, is_large: false };
+    let mut value =
+        Value { target, key, piece, len: 0, sent: (0, 0), state: None, is_large: false };
     let written = fill(&mut value).and_then(|()| value.finish());
     if value.is_large && !matches!(written, Ok(true) | Err(Error::Lost(..))) {
         // If this fails, the name expires.
@@ -103,6 +119,8 @@ pub struct Value<'a> {
     piece: PayloadWriter,
     /// Number of items in the piece.
     len: usize,
+    /// Number of the items in earlier pieces, and their bytes.
+    sent: (usize, usize),
     /// The counters of a stream. All pieces after its entries repeat them.
     state: Option<StreamState>,
     /// A piece was sent to the temporary name.
@@ -130,14 +148,28 @@ impl Value<'_> {
 
     /// Adds an item that counts as `len`, after sending the piece if it is full.
     fn add(&mut self, item: Item<'_>, len: usize) -> Result<(), Error> {
-        if self.len > 0
-            && (self.len + len > PIECE_LEN || self.piece.size() + item.size() > PIECE_SIZE)
-        {
-            self.send_piece()?;
+        let (new_len, new_size) = (self.len + len, self.piece.size() + item.size());
+        if self.len > 0 && (new_len > PIECE_LEN || new_size > PIECE_SIZE) {
+            if !self.fits_large_piece(new_len, new_size + ITEM_REST) {
+                self.send_piece()?;
+            } else if new_len.is_multiple_of(PIECE_LEN) {
+                self.target.keep_alive()?;
+            }
         }
         self.piece.push(item);
         self.len += len;
         Ok(())
+    }
+
+    /// The first piece is always small, because the check of the dump has looked for repeated members only there.
+    fn fits_large_piece(&self, len: usize, size: usize) -> bool {
+        let ((sent_len, sent_size), size_max) = (self.sent, self.target.large_piece_max);
+        matches!(self.key.kind, Kind::Set | Kind::Hash | Kind::SortedSet)
+            && self.is_large
+            && len <= LARGE_PIECE_LEN
+            && size <= size_max.min(len * ITEM_SIZE_MAX)
+            && sent_len < LARGE_PIECES * LARGE_PIECE_LEN
+            && sent_size < LARGE_PIECES * size_max
     }
 
     /// A large group is split. Each of its parts has its own piece, because a piece names a group only once.
@@ -161,6 +193,7 @@ impl Value<'_> {
     fn take_piece(&mut self) -> Vec<u8> {
         let mut next = PayloadWriter::new(self.key.kind, Version::V11);
         self.state.into_iter().for_each(|state| next.push(Item::State(state)));
+        self.sent = (self.sent.0 + self.len, self.sent.1 + self.piece.size());
         self.len = 0;
         std::mem::replace(&mut self.piece, next).finish()
     }

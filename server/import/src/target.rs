@@ -22,11 +22,20 @@ pub struct Target {
     unanswered: VecDeque<(u64, Vec<u8>, Vec<u8>)>,
     /// Number of these commands that are not sent yet.
     unsent: usize,
+    /// Maximum bytes of a large piece.
+    pub large_piece_max: usize,
 }
 
 impl Target {
-    pub const fn new(connection: Connection) -> Self {
-        Self { connection, database: 0, selected: None, unanswered: VecDeque::new(), unsent: 0 }
+    pub const fn new(connection: Connection, large_piece_max: usize) -> Self {
+        Self {
+            connection,
+            database: 0,
+            selected: None,
+            unanswered: VecDeque::new(),
+            unsent: 0,
+            large_piece_max,
+        }
     }
 
     pub const fn database(&self) -> u64 {

@@ -4,6 +4,7 @@
 use crate::acl::user::{Parsing, User};
 use crate::acl::{file, rows};
 use crate::backend::format::{self, Answer, Kind};
+use crate::keyspace::sweeper::bookmark::Bookmark;
 use crate::pubsub::notes;
 use crate::receipts::row::Receipt;
 use crate::types::value::{self, Value};
@@ -71,6 +72,12 @@ pub fn receipt(data: &[u8]) -> bool {
     assert!(elements.into_iter().all(|element| row.add(element)));
     assert_eq!(row.finish().as_deref(), Some(data));
     true
+}
+
+/// The bookmark of the sweeper. It has only one encoding.
+#[must_use]
+pub fn bookmark(data: &[u8]) -> bool {
+    Bookmark::decode(data).inspect(|bookmark| assert_eq!(bookmark.encode(), data)).is_some()
 }
 
 /// Asserts that the row of a user gives the same user.

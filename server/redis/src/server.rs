@@ -11,6 +11,7 @@ use crate::effects::{Kind, add_message};
 use crate::error::CommandError;
 use crate::host::Host;
 use crate::keyspace::maxmemory::Room;
+use crate::keyspace::tables::Slot;
 use crate::keyspace::{Keyspace, sweeper};
 use crate::lanes::{Lane, may_block};
 use crate::pubsub::listener::Listener;
@@ -21,7 +22,7 @@ use parking_lot::Mutex;
 use slotcask::{CaskTable, ShardStats};
 use slotcask_raft::Cluster;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::channel;
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -73,8 +74,7 @@ pub struct Server {
     pub(crate) run_id: String,
     /// Writes may have to wait for room in the log once the count of received bytes reaches this value.
     backpressure_from: AtomicU64,
-    /// Dropping the sender stops the thread.
-    sweeper: Mutex<Option<(Sender<sweeper::Request>, JoinHandle<()>)>>,
+    sweeper: Mutex<Option<JoinHandle<()>>>,
     /// The task for the receipts of a cluster.
     receipts: OnceLock<AbortHandle>,
 }
@@ -127,10 +127,10 @@ impl Server {
         }
         server.keyspace.audience.configure(&server);
         if is_writable {
-            let ((stop, stopped), own, runtime) = (channel(), Arc::clone(&server), runtime.clone());
+            let (own, runtime) = (Arc::clone(&server), runtime.clone());
             let thread = std::thread::Builder::new().name("sweeper".to_owned());
-            let thread = thread.spawn(move || sweeper::run(&own, &runtime, &stopped));
-            *server.sweeper.lock() = Some((stop, thread.inspect_err(|_| server.stop())?));
+            let thread = thread.spawn(move || sweeper::run(&own, &runtime));
+            *server.sweeper.lock() = Some(thread.inspect_err(|_| server.stop())?);
         }
         if let Some(cluster) = server.cluster.clone() {
             let task = receipts::run(Arc::downgrade(&server), cluster, clients.waiters.clone());
@@ -159,19 +159,28 @@ impl Server {
     }
 
     /// As [`Server::is_out_of_memory`], but first waits if eviction is far behind. Keys that the policy spares could
-    /// otherwise fill more than the limit before the last victim is gone. The caller holds no lock.
+    /// otherwise fill more than the limit before the last victim is gone. Before a refusal, it also counts the parts of the
+    /// latest removals. The caller holds no lock.
     pub(crate) fn stays_out_of_memory(&self) -> Result<bool, slotcask::Error> {
-        match self.is_writable.then(|| self.clients.maxmemory.room(&self.keyspace)) {
-            Some(Room::Behind) if !may_block() => Err(slotcask::Error::WouldBlock),
-            Some(Room::Behind) => {
-                let (request, done) = channel();
-                // A sweeper that has stopped drops the request, which ends the wait.
-                drop(self.sweeper.lock().as_ref().map(move |(requests, _)| requests.send(request)));
-                let _ = done.recv_timeout(EVICTED_WITHIN);
-                Ok(self.is_out_of_memory())
-            }
-            room => Ok(room == Some(Room::None)),
+        let (keyspace, owners) = (&self.keyspace, &self.keyspace.owners);
+        let room = match self.is_writable.then(|| self.clients.maxmemory.room(keyspace)) {
+            None | Some(Room::Enough) => return Ok(false),
+            Some(room) => room,
+        };
+        let parts = keyspace.find(Slot::PARTS)?.filter(|parts| !parts.cask.is_empty());
+        if room == Room::None && (parts.is_none() || owners.is_garbage_current()) {
+            return Ok(self.is_out_of_memory());
         }
+        if !may_block() {
+            return Err(slotcask::Error::WouldBlock);
+        }
+        if room == Room::Behind || !owners.is_loaded() {
+            let (request, done) = channel();
+            owners.ask(request);
+            let _ = done.recv_timeout(EVICTED_WITHIN);
+        }
+        parts.inspect(|parts| owners.weigh(&parts.cask, true));
+        Ok(self.is_out_of_memory())
     }
 
     /// Runs a request of the server itself on the cluster's leader. Blocks until the answer, or until the server stops.
@@ -269,8 +278,8 @@ impl Server {
             self.clients.waiters.receipts.drain();
             task.abort();
         }
-        if let Some((stop, thread)) = self.sweeper.lock().take() {
-            drop(stop);
+        if let Some(thread) = self.sweeper.lock().take() {
+            self.keyspace.owners.stop();
             // A panic was logged when it happened.
             let _ = thread.join();
         }

@@ -315,6 +315,9 @@ impl ShardGuard<'_> {
         let (sequence, epoch) = (self.log_change((table, SLOT_NONE), change, flags), self.epoch());
         let Change { kind, key, value, expires_ms: deadline_ms, .. } = *change;
         let is_put = kind == RecordKind::Put;
+        if is_put {
+            keydir.announce(hash, key, value);
+        }
         self.written = self.written.max(if is_put { Written::CaskPut } else { Written::Removal });
         let state = self.state();
         state.usage.add(&Listed { table, kind, sequence, epoch, hashes: &[hash], deadline_ms, at });

@@ -9,9 +9,6 @@ use std::sync::Arc;
 /// Minimum number of victims that each table proposes.
 const PROPOSED_MIN: u64 = 8;
 
-/// An eviction looks for deleted rows among the heaviest ones, until it has found this many that still exist.
-const HEAVIEST: usize = 16;
-
 /// A table with rows that the policy may evict.
 struct Member {
     table: u32,
@@ -69,11 +66,8 @@ impl Shard {
         group: &CacheGroup,
         eviction: Eviction,
     ) -> Result<Fill, WriteBlocked> {
-        let mut all = group.members();
+        let all = group.members();
         let (members, mut rows, size) = self.recount(group, &all, eviction);
-        if group.excess() > 0 {
-            self.release_deleted(group, &mut all);
-        }
         if group.excess() == 0 {
             return Ok(Fill::Within);
         }
@@ -82,7 +76,7 @@ impl Shard {
         let count = wanted.div_ceil(average).clamp(PROPOSED_MIN, AT_ONCE as u64) as usize;
         let mut chosen = vec![Vec::new(); members.len()];
         for (victim, member) in self.propose(&members, eviction, count) {
-            let attached = all.attached((members[member].table, victim.hash));
+            let attached = members[member].keydir.attached(victim.hash);
             // As in a single table, the last row stays, because it was just written. Attached bytes could grow forever.
             if wanted == 0 || rows <= 1 && attached.is_none() {
                 break;
@@ -97,34 +91,10 @@ impl Shard {
         for (Member { table, keydir, .. }, victims) in
             members.iter().zip(chosen).filter(|it| !it.1.is_empty())
         {
-            let removed = self.remove_victims((*table, keydir), &victims);
-            for Victim { hash, .. } in victims {
-                // A row stays if it was written meanwhile, or if the log has no room.
-                if all.attached((*table, hash)).is_some() && keydir.get(hash).is_none() {
-                    group.release(all.attach((*table, hash), 0));
-                }
-            }
-            removed?;
+            self.remove_victims((*table, keydir), &victims)?;
         }
         self.recount(group, &all, eviction);
         Ok(if group.excess() > 0 { Fill::Over } else { Fill::Within })
-    }
-
-    /// Releases the attached bytes of heavy rows that are gone. The owner of the group notices such rows only later, and
-    /// their bytes would cost other rows until then.
-    fn release_deleted(&self, group: &CacheGroup, all: &mut GroupMembers) {
-        let (mut deleted, mut found, guard) = (Vec::new(), 0, self.lock());
-        for (table, hash) in all.heaviest() {
-            match guard.state_ref().casks.get(&table).and_then(|keydir| keydir.get(hash)) {
-                None => deleted.push((table, hash)),
-                Some(_) => found += 1,
-            }
-            if found == HEAVIEST {
-                break;
-            }
-        }
-        drop(guard);
-        deleted.into_iter().for_each(|row| group.release(all.attach(row, 0)));
     }
 
     /// Returns up to `count` victims in order, each with the index of its table.

@@ -122,12 +122,13 @@ pub struct Storing {
 }
 
 impl Storing {
-    /// Stores the users, unless the store has some, or the last attempt was a moment ago.
-    pub fn attempt(&mut self, server: &Server, runtime: &Handle) {
+    /// Stores the users, unless the store has some, or the last attempt was a moment ago. Returns whether they were
+    /// still missing.
+    pub fn attempt(&mut self, server: &Server, runtime: &Handle) -> bool {
         let users = &server.clients.users;
-        let Some(initial) = users.applying().filter(|_| !users.are_stored()) else { return };
+        let Some(initial) = users.applying().filter(|_| !users.are_stored()) else { return false };
         if self.attempted_at.is_some_and(|at| at.elapsed() < ATTEMPT_EVERY) {
-            return;
+            return true;
         }
         if let Err(error) = store(server, runtime, &initial.text) {
             self.failures = self.failures.saturating_add(1);
@@ -136,6 +137,7 @@ impl Storing {
             }
         }
         self.attempted_at = Some(Instant::now());
+        true
     }
 }
 

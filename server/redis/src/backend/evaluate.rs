@@ -143,7 +143,7 @@ impl Application for Evaluator {
         }
         let reads = |it| Route::of(it) != Route::Batch || reading::has_no_writes(&server, it);
         if head.kind.watches()
-            || matches!(head.kind, Kind::Sweep(_) | Kind::Verdicts(_))
+            || matches!(head.kind, Kind::Sweep(_) | Kind::Verdicts(_) | Kind::Bookmark(_))
             || !commands.iter(request).all(reads)
         {
             return None;
@@ -281,6 +281,9 @@ impl<'a> Batch<'a> {
             Kind::Renew(_) => {
                 replies.error("TRYAGAIN the leader has not renewed the receipts");
                 done = 1;
+            }
+            Kind::Bookmark(row) => {
+                done = self.call(&mut replies, |context| context.view.put_bookmark(row)).into();
             }
             Kind::Sweep(sweeps) => {
                 let sweep = |context: &mut Context<'_>| {

@@ -66,6 +66,8 @@ pub enum Kind {
     Verdicts(Vec<(Id, Verdict)>),
     /// Restarts the time of receipts, beside the log.
     Renew(Vec<Id>),
+    /// Writes the sweeper's bookmark, or deletes it if the row is empty.
+    Bookmark(Vec<u8>),
 }
 
 /// Versions of watched keys, as reported by one leader process.
@@ -99,7 +101,7 @@ impl Kind {
     pub fn watches(&self) -> bool {
         match self {
             Self::Each | Self::Sweep(_) | Self::Attempt(_) | Self::Settle => false,
-            Self::Verdicts(_) | Self::Renew(_) => false,
+            Self::Verdicts(_) | Self::Renew(_) | Self::Bookmark(_) => false,
             Self::Exec(watched) => !watched.keys.is_empty(),
             Self::Watch => true,
         }
@@ -160,6 +162,7 @@ impl Head {
                 out.u8(10).u32(ids.len() as u32);
                 ids.iter().for_each(|id| _ = out.raw(&id.to_le_bytes()));
             }
+            Kind::Bookmark(row) => drop(out.u8(11).bytes(row)),
             Kind::Settle => drop(out.u8(7)),
             Kind::Sweep(sweeps) => {
                 out.u8(5).u32(sweeps.len() as u32);
@@ -245,6 +248,7 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
         }
         6 => Kind::Attempt(Asking::read(&mut reader)?),
         7 => Kind::Settle,
+        11 => Kind::Bookmark(reader.bytes()?.to_vec()),
         8 => {
             let receipt = Some(Id::from_le_bytes(reader.array()?));
             let confirms = Some(Id::from_le_bytes(reader.array()?)).filter(|id| *id != 0);
@@ -322,7 +326,8 @@ mod tests {
             Kind::Attempt(Asking { receipt: Some(2), confirms: Some(1), ..Asking::default() });
         let verdicts = Kind::Verdicts(vec![(1, Verdict::Confirm), (2, Verdict::Expire)]);
         let (exec, renew) = (Kind::Exec(watched.clone()), Kind::Renew(vec![3, 4]));
-        let kinds = [Kind::Each, exec, Kind::Watch, sweep, pop, verdicts, renew];
+        let kinds =
+            [Kind::Each, exec, Kind::Watch, sweep, pop, verdicts, renew, Kind::Bookmark(vec![1])];
         let callers = [(None, 0), (Some(3), 0), (None, 7), (Some(3), u64::MAX)];
         for (kind, (db, user)) in kinds.iter().flat_map(|it| callers.map(|by| (it.clone(), by))) {
             let head = Head { resp3: true, db, user, kind };

@@ -53,7 +53,7 @@ pub struct Building {
 impl Building {
     /// Begins to write builds.
     pub fn new(keyspace: &Keyspace, builds: Vec<Arc<Build>>) -> Self {
-        keyspace.owners.building.lock().extend(builds.iter().map(|build| build.id));
+        keyspace.owners.begin_builds(builds.iter().map(|build| build.id));
         Self { builds, owners: Arc::clone(&keyspace.owners), next: (0, 0) }
     }
 
@@ -112,7 +112,6 @@ impl Building {
 
 impl Drop for Building {
     fn drop(&mut self) {
-        let mut building = self.owners.building.lock();
-        self.builds.iter().for_each(|build| _ = building.remove(&build.id));
+        self.owners.end_builds(self.builds.iter().map(|build| build.id));
     }
 }

@@ -1,7 +1,7 @@
 //! `maxmemory` and `maxmemory-policy`: the size limit of the served keys, and the eviction policy.
 //!
 //! The tables of all databases form one cache group, in which puts evict the coldest keys. Parts are attached bytes of
-//! their heads: the sweeper reports their sizes, and deletes them after a removal. Commands that need memory are
+//! their heads: the sweeper reports their sizes, and they stop counting when their head goes. Commands that need memory are
 //! refused under `noeviction`, or when the policy finds no key to evict.
 
 use crate::keyspace::Keyspace;
@@ -92,37 +92,19 @@ pub enum Room {
     None,
 }
 
-/// The state at the start of a pass of the sweeper.
-#[derive(Debug, Clone, Copy)]
-pub struct Mark {
-    parts: u64,
-    released: u64,
-}
-
-impl Mark {
-    /// Returns `None` if the server has never had a limit with eviction.
-    pub fn of(keyspace: &Keyspace) -> Option<Self> {
-        // Only a keyspace with one shard has parts.
-        let released = keyspace.table().cache_groups().next()?.released();
-        Some(Self { parts: keyspace.size_of_parts(), released })
-    }
-}
-
 /// The settings, which persist over changes of the server's role.
 #[derive(Debug)]
 pub struct MaxMemory {
     /// Maximum size of the keys; 0 for no limit.
     size: AtomicU64,
     policy: Mutex<Policy>,
-    /// The released bytes of the cache group whose parts are known to be deleted.
-    swept: AtomicU64,
 }
 
 impl MaxMemory {
     /// Begins with the settings of the command line.
     pub fn new(size: u64, policy: Policy) -> Self {
         warn_if_tiny(size);
-        Self { size: size.into(), policy: policy.into(), swept: 0.into() }
+        Self { size: size.into(), policy: policy.into() }
     }
 
     /// Maximum size of the keys; 0 for no limit.
@@ -140,12 +122,14 @@ impl MaxMemory {
         warn_if_tiny(size);
         self.size.store(size, Ordering::Relaxed);
         self.apply(keyspace, false);
+        keyspace.owners.ring();
     }
 
     /// Changes the policy. If `maxmemory` is not set, a table that was created as a cache keeps its own maximum size.
     pub fn set_policy(&self, policy: Policy, keyspace: &Keyspace) {
         *self.policy.lock() = policy;
         self.apply(keyspace, true);
+        keyspace.owners.ring();
     }
 
     /// Puts all tables under `maxmemory`, if that is set.
@@ -156,13 +140,14 @@ impl MaxMemory {
     }
 
     /// Counts the parts against the limit, and evicts keys until it holds.
-    ///
-    /// The sweeper must have deleted the parts of all keys that were gone at `mark`. They would cost further keys.
-    pub fn settle(&self, keyspace: &Keyspace, mark: Mark) {
+    pub fn settle(&self, keyspace: &Keyspace) {
         let table = keyspace.table();
+        // Only a keyspace with one shard has parts.
         let Some(group) = table.cache_groups().next() else { return };
-        group.set_attached(mark.parts.min(keyspace.size_of_parts()), mark.released);
-        self.swept.store(mark.released, Ordering::Relaxed);
+        // Under the lock of the list, no key can lose its parts between the count and its use.
+        let parts = keyspace.size_of_parts();
+        let count = || group.set_attached(parts.saturating_sub(keyspace.owners.garbage()));
+        keyspace.owners.with(|_| count()).unwrap_or_else(count);
         let is_over = || table.cache_groups().any(|group| group.excess() > 0);
         (0..EVICTIONS_MAX).all(|_| is_over() && table.make_room());
     }
@@ -204,9 +189,10 @@ impl MaxMemory {
             return Room::Enough;
         }
         let group = keyspace.table().cache_groups().next();
-        // A pass of the sweeper is long after a flush. The parts that it has deleted so far must cost no keys.
-        group.inspect(|group| group.cap_attached(keyspace.size_of_parts()));
-        let size = keyspace.size().max(ROW_MIN);
+        let parts = || keyspace.size_of_parts().saturating_sub(keyspace.owners.garbage());
+        // A removal has released only the last estimate of its parts.
+        group.inspect(|group| group.cap_attached(parts()));
+        let size = keyspace.live_size().max(ROW_MIN);
         if size <= max {
             return Room::Enough;
         }
@@ -219,10 +205,7 @@ impl MaxMemory {
             // Without keys, all parts wait for the sweeper. A limit below the smallest row leaves no room even then.
             return if !evicts && max < ROW_MIN { Room::None } else { Room::Enough };
         }
-        let unswept =
-            group.map_or(0, |it| it.released().saturating_sub(self.swept.load(Ordering::Relaxed)));
-        match size.saturating_sub(unswept).saturating_sub(max) {
-            0 => Room::Enough,
+        match size - max {
             _ if !evicts || !keyspace.table().has_victims() => Room::None,
             excess if excess > max / SLACK_PART => Room::Behind,
             _ => Room::Enough,

@@ -7,10 +7,12 @@
 //!
 //! Expiry, eviction and `SET` remove a head without reading it. The owner row lets the sweeper find its parts.
 
+mod list;
+
+pub use list::{Doubts, Owners, summary_of};
+
 use crate::keyspace::tables::Slot;
-use parking_lot::Mutex;
 use slotcask_collections::{Extent, Summary};
-use std::collections::BTreeSet;
 
 /// The key of a part.
 pub fn part_key(id: u64, number: u32) -> [u8; 12] {
@@ -24,7 +26,7 @@ pub fn part_key(id: u64, number: u32) -> [u8; 12] {
 const PART_SIZE: usize = 600;
 
 /// Returns the bytes of a value's parts: exactly if it has up to `looks_max` numbers, and otherwise from that many.
-/// `size_of` returns the size of the part with a number, or 0.
+/// `size_of` returns the size of the part with a number, or 0. A count of 0 stands for an unknown one.
 pub fn size_of_parts(summary: Summary, looks_max: usize, size_of: impl Fn(u32) -> usize) -> usize {
     let len = summary.extent.nodes as usize + summary.extent.buckets as usize;
     let step = len.div_ceil(looks_max).max(1);
@@ -35,6 +37,7 @@ pub fn size_of_parts(summary: Summary, looks_max: usize, size_of: impl Fn(u32) -
     let (found, sum) = sizes.fold((0, 0), |(found, sum), size| (found + 1, sum + size));
     match step {
         1 => sum,
+        _ if summary.count == 0 => sum.saturating_mul(step),
         _ => sum.checked_div(found).unwrap_or(PART_SIZE).saturating_mul(summary.count),
     }
 }
@@ -63,6 +66,11 @@ pub struct Owner<'a> {
 }
 
 impl<'a> Owner<'a> {
+    /// The summary of the value with this id, with an unknown count.
+    pub const fn summary(&self, id: u64) -> Summary {
+        Summary { id, extent: self.extent, count: 0 }
+    }
+
     /// Encodes the row.
     pub fn encode(&self) -> Vec<u8> {
         let Extent { nodes, buckets } = self.extent.rounded();
@@ -77,21 +85,4 @@ impl<'a> Owner<'a> {
             [*nodes, *buckets].map(|it| u32::from_le_bytes(it).min(u32::MAX / 2));
         Some(Self { extent: Extent { nodes, buckets }, slot: Slot::of_keys(*slot), key })
     }
-}
-
-/// A key that has got or lost the parts with an id.
-#[derive(Debug, Clone)]
-pub struct Hint {
-    pub slot: Slot,
-    pub key: Box<[u8]>,
-    pub id: u64,
-}
-
-/// The messages of writers to the sweeper.
-#[derive(Debug, Default)]
-pub struct Owners {
-    /// Hints of commits, which may have failed or be in progress.
-    pub hints: Mutex<Vec<Hint>>,
-    /// Ids whose parts are being written, and whose head is still missing.
-    pub building: Mutex<BTreeSet<u64>>,
 }

@@ -1,250 +1,356 @@
 //! Deletes the parts that no head names, and counts the others against `maxmemory`.
 //!
-//! The sweeper of the server that leads knows all keys with parts, from their owner rows and the hints of writers. It
-//! watches the index for such keys that vanish or change their size, and then reads their heads. It reads all owner rows
-//! again when it begins to lead, and every [`RELOAD_EVERY`]. A crash only delays it. Followers apply its deletes.
+//! The sweeper of the server that leads works off a [list](crate::keyspace::owners::Owners) of suspects: it reads their
+//! heads, and sweeps those without one. Its [`bookmark`] carries the list over a stop, a crash and a change of leader.
+//! Without a usable bookmark, all values are suspects once. Followers apply its deletes.
+
+pub mod bookmark;
 
 use crate::acl::initial::Storing;
 use crate::backend::format::{self, Head, Kind};
 use crate::error::CommandError;
-use crate::keyspace::maxmemory::Mark;
-use crate::keyspace::owners::{Hint, Owner, owner_id, owner_key, part_key, size_of_parts};
-use crate::keyspace::tables::Slot;
+use crate::keyspace::Keyspace;
+use crate::keyspace::owners::{Owner, owner_id, owner_key, summary_of};
+use crate::keyspace::tables::{Slot, Slots};
 use crate::keyspace::view::{Evaluation, Sweep, View};
 use crate::lanes;
+use crate::receipts::row as receipt;
 use crate::server::Server;
-use crate::types::value::Value;
+use bookmark::{Bookmark, Work};
 use slotcask::{CaskTable, Error, Snapshot};
-use slotcask_collections::Summary;
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound::{Excluded, Unbounded};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Pause after a step with work, in which more work gathers.
+const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
-/// This finds the parts of a head that a string of about the same size has replaced.
-const RELOAD_EVERY: Duration = Duration::from_secs(600);
+/// Pause after a failure.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// A hint precedes its commit, so its key is looked at again after this time.
-const AGAIN_AFTER: Duration = Duration::from_secs(2);
+/// Longest sleep, after which the sweeper notices a change of leader. It is also the shortest time between bookmarks.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Maximum number of keys that one look compares with the index.
-const KEYS_MAX: usize = 10_000;
+/// Maximum number of suspects that one step reviews, and of ids in a bookmark.
+const SUSPECTS_MAX: usize = 2048;
 
-/// Maximum number of ids in one step.
+/// Maximum number of ids that one step sweeps.
 const IDS_MAX: usize = 256;
 
-/// Number of parts from which the size of a key is estimated.
-const LOOKS_MAX: usize = 256;
-
-/// Asks for a pass at once. The sweeper drops it after the evictions of that pass.
-pub type Request = Sender<()>;
-
-type Key = (Slot, Box<[u8]>);
-
-/// A key with parts.
-#[derive(Debug, Default)]
-struct Known {
-    ids: Vec<u64>,
-    /// The size of the head in the index at the last look; 0 before the first.
-    size: usize,
-}
-
-#[derive(Debug, Default)]
+/// The state of the sweeper while its server leads.
+#[derive(Debug)]
 struct Sweeper {
-    /// The term and the time of the last reading of all owner rows.
-    loaded: Option<(Option<u64>, Instant)>,
-    known: BTreeMap<Key, Known>,
-    /// The last key of the previous look, while a pass over `known` is incomplete.
-    cursor: Option<Key>,
-    /// The shard's last sequence when the last pass began.
-    sequence: Option<(u32, u64)>,
-    /// The state of the cache when it began.
-    mark: Option<Mark>,
-    /// The requests for the current pass, and for the next one.
-    requests: [Vec<Request>; 2],
-    again: VecDeque<(Instant, Hint)>,
+    meta: CaskTable,
+    parts: CaskTable,
+    /// The tables that report to the list.
+    observed: Slots,
     /// Ids whose key has no head that names them.
-    suspects: VecDeque<(u64, Sweep)>,
+    orphans: BTreeMap<u64, Sweep>,
+    /// The store's last sequence at which no new bookmark is needed.
+    bookmarked: Option<u64>,
+    bookmarked_at: Instant,
 }
 
-/// Runs until the sender of `requests` is dropped. This thread also stores the initial users.
-pub fn run(server: &Server, runtime: &Handle, requests: &Receiver<Request>) {
-    let (mut sweeper, mut pause, mut users) = (Sweeper::default(), LOOK_EVERY, Storing::default());
-    loop {
-        match requests.recv_timeout(pause) {
-            Err(RecvTimeoutError::Disconnected) => return,
-            first => sweeper.requests[1].extend(first.into_iter().chain(requests.try_iter())),
+/// Runs until [`Owners::stop`](crate::keyspace::owners::Owners::stop). This thread also stores the initial users.
+pub fn run(server: &Server, runtime: &Handle) {
+    let (mut sweeper, mut users) = (None, Storing::default());
+    let (owners, mut pause) = (&server.keyspace.owners, Duration::ZERO);
+    while let Some(requests) = owners.wait(pause, pause == IDLE_PAUSE) {
+        let lacks_users = users.attempt(server, runtime);
+        pause = lanes::run(|| step(&mut sweeper, server, runtime)).unwrap_or_else(|error| {
+            tracing::debug!(%error, "the parts of removed keys cannot be deleted now");
+            RETRY_PAUSE
+        });
+        drop(requests);
+        if lacks_users {
+            pause = pause.min(BUSY_PAUSE);
         }
-        users.attempt(server, runtime);
-        pause = match lanes::run(|| sweeper.step(server, runtime)) {
-            Ok(true) => Duration::ZERO,
-            Ok(false) => LOOK_EVERY,
-            Err(error) => {
-                tracing::debug!(%error, "the parts of removed keys cannot be deleted now");
-                sweeper.requests = Default::default();
-                10 * LOOK_EVERY
-            }
-        };
+    }
+    if let Some(mut sweeper) = sweeper {
+        // A member that stops has no leader to ask. Its successor reads the log.
+        if server.cluster.is_none() {
+            lanes::run(|| sweeper.save(server, runtime));
+        }
+        sweeper.end(&server.keyspace);
+    }
+}
+
+/// Returns the pause before the next step.
+fn step(
+    sweeper: &mut Option<Sweeper>,
+    server: &Server,
+    runtime: &Handle,
+) -> Result<Duration, CommandError> {
+    let (keyspace, maxmemory) = (&server.keyspace, &server.clients.maxmemory);
+    // A table may have been created during a change of the settings.
+    maxmemory.cover(keyspace);
+    if !server.leads() {
+        sweeper.take().inspect(|sweeper| sweeper.end(keyspace));
+    } else if sweeper.is_none() {
+        *sweeper = Sweeper::begin(server)?;
+    }
+    match sweeper {
+        Some(sweeper) => sweeper.step(server, runtime),
+        None => {
+            maxmemory.settle(keyspace);
+            Ok(IDLE_PAUSE)
+        }
     }
 }
 
 impl Sweeper {
-    /// Returns whether the next step should follow at once.
-    fn step(&mut self, server: &Server, runtime: &Handle) -> Result<bool, CommandError> {
-        let (keyspace, maxmemory, now) =
-            (&server.keyspace, &server.clients.maxmemory, Instant::now());
-        if self.is_between_passes() {
-            // A table may have been created during a change of the settings.
-            maxmemory.cover(keyspace);
-            // The mark precedes the hints, so that the pass finds the keys of all parts that it counts.
-            let before = std::mem::replace(&mut self.mark, Mark::of(keyspace));
-            if before.is_none() && self.mark.is_some() {
-                // The new cache group needs the sizes of all keys.
-                self.loaded = None;
-            }
-            self.requests[0] = std::mem::take(&mut self.requests[1]);
-        }
-        let hints = std::mem::take(&mut *keyspace.owners.hints.lock());
-        let (Some(meta), true) = (keyspace.find(Slot::META)?, server.leads()) else {
-            self.mark.inspect(|mark| maxmemory.settle(keyspace, *mark));
-            *self = Self::default();
-            return Ok(false);
+    /// Takes over the work of the last leader. Returns `None` if no value can have parts yet.
+    fn begin(server: &Server) -> Result<Option<Self>, Error> {
+        let keyspace = &server.keyspace;
+        let (Some(meta), Some(parts), Some(_)) =
+            (keyspace.find(Slot::META)?, keyspace.find(Slot::PARTS)?, keyspace.only_shard)
+        else {
+            return Ok(None);
         };
-        let is_due = |at| now > at + RELOAD_EVERY && self.cursor.is_none();
-        if self.loaded.is_none_or(|(term, at)| term != server.term() || is_due(at)) {
-            self.load(&meta.cask)?;
-            self.loaded = Some((server.term(), now));
-        }
-        for hint in hints {
-            self.again.push_back((now + AGAIN_AFTER, hint.clone()));
-            self.add(hint);
-        }
-        while self.again.front().is_some_and(|(at, _)| *at <= now) {
-            self.again.pop_front().into_iter().for_each(|(_, hint)| self.add(hint));
-        }
-        if self.suspects.is_empty() {
-            self.look(server)?;
-        }
-        let count = self.suspects.len().min(IDS_MAX);
-        if count > 0 {
-            sweep(server, runtime, &mut self.suspects.make_contiguous()[..count])?;
-            for (id, sweep) in self.suspects.drain(..count).rev().collect::<Vec<_>>() {
-                let row = if sweep == Sweep::Alive {
-                    meta.cask.get(owner_key(id)).unwrap_or(None)
-                } else {
-                    None
-                };
-                if let Some(Owner { slot, key, .. }) = row.as_deref().and_then(Owner::decode) {
-                    // The key has a new name, or its build has not ended.
-                    self.again.push_back((now + AGAIN_AFTER, Hint { slot, key: key.into(), id }));
-                } else if let Sweep::From(_) = sweep {
-                    self.suspects.push_front((id, sweep));
-                }
+        let mut sweeper = Self {
+            meta: meta.cask.clone(),
+            parts: parts.cask.clone(),
+            observed: Slots::default(),
+            orphans: BTreeMap::new(),
+            bookmarked: None,
+            bookmarked_at: Instant::now(),
+        };
+        // The observers come first, so that they or the log have each change.
+        keyspace.owners.reset(true);
+        sweeper.observe(keyspace).inspect_err(|_| sweeper.end(keyspace))?;
+        let sequence = last_sequence(server);
+        let Work { suspects, mut doubts, has_receipts, has_changes } =
+            Work::find(server, &meta.cask);
+        sweeper.bookmarked = sequence.filter(|_| !has_changes && !doubts.is_due);
+        keyspace.owners.with(|list| {
+            list.suspects.extend(suspects);
+            list.has_old_receipts = Some(has_receipts);
+            doubts.extend(list.doubts.take().unwrap_or_default());
+            list.doubts = Some(doubts);
+        });
+        Ok(Some(sweeper))
+    }
+
+    fn end(&self, keyspace: &Keyspace) {
+        let tables = self.observed.iter().filter_map(|slot| keyspace.find(slot).ok()?);
+        tables.for_each(|table| table.cask.observe(None));
+        keyspace.owners.reset(false);
+    }
+
+    /// Observes new tables. Their first heads are suspects, by their owner rows or their former keys.
+    fn observe(&mut self, keyspace: &Keyspace) -> Result<(), Error> {
+        for slot in Slot::all_of_keys().chain([Slot::META]) {
+            if !self.observed.has(slot)
+                && let Some(table) = keyspace.find(slot)?
+            {
+                table.cask.observe(Some(&keyspace.owners.observer(slot)));
+                self.observed.add(slot);
             }
         }
-        if self.is_between_passes() {
-            self.mark.inspect(|mark| maxmemory.settle(keyspace, *mark));
-            self.requests[0].clear();
-            return Ok(!self.requests[1].is_empty());
+        Ok(())
+    }
+
+    fn step(&mut self, server: &Server, runtime: &Handle) -> Result<Duration, CommandError> {
+        let (keyspace, maxmemory) = (&server.keyspace, &server.clients.maxmemory);
+        let (owners, weighs) = (&keyspace.owners, maxmemory.size() > 0);
+        let is_over_limit = weighs && keyspace.size() > maxmemory.size();
+        self.observe(keyspace)?;
+        let found = owners.with(|list| {
+            list.weighs = weighs;
+            (list.has_work(), list.doubts.as_ref().is_some_and(|it| it.is_due || is_over_limit))
+        });
+        let (has_work, must_load) = found.unwrap_or_default();
+        if must_load {
+            self.load(keyspace)?;
         }
-        let is_over_limit = || (1..keyspace.size()).contains(&maxmemory.size());
-        Ok(!self.suspects.is_empty() || is_over_limit())
+        let reviewed = self.review(keyspace);
+        if weighs {
+            [false, true].into_iter().for_each(|is_garbage| owners.weigh(&self.parts, is_garbage));
+        }
+        // Eviction needs the bytes of each victim.
+        if owners.is_loaded() {
+            maxmemory.settle(keyspace);
+        }
+        let has_orphans = !self.orphans.is_empty();
+        self.sweep(server, runtime)?;
+        let has_more = reviewed? || !self.orphans.is_empty();
+        if self.bookmarked_at.elapsed() >= IDLE_PAUSE {
+            self.save(server, runtime);
+        }
+        Ok(match has_more {
+            true => Duration::ZERO,
+            false if has_work || has_orphans => BUSY_PAUSE,
+            false => IDLE_PAUSE,
+        })
     }
 
-    fn is_between_passes(&self) -> bool {
-        self.cursor.is_none() && self.suspects.is_empty()
-    }
-
-    /// Adds the ids of all owner rows.
-    fn load(&mut self, meta: &CaskTable) -> Result<(), Error> {
-        for row in meta.iter() {
-            match row {
-                Ok((key, row)) => {
-                    if let Some((id, owner)) = owner_id(&key).zip(Owner::decode(&row)) {
-                        self.add(Hint { slot: owner.slot, key: owner.key.into(), id });
-                    }
-                }
+    /// Links the keys of all owner rows, without reading their heads.
+    fn load(&self, keyspace: &Keyspace) -> Result<(), Error> {
+        let (owners, mut has_receipts) = (&keyspace.owners, false);
+        for row in self.meta.iter() {
+            let (key, row) = match row {
+                _ if owners.is_stopped() => return Ok(()),
                 Err(error) if error.is_corruption() => {
                     tracing::warn!(%error, "an owner row is damaged, so its parts stay: run slotcask check");
+                    continue;
                 }
-                Err(error) => return Err(error),
+                row => row?,
+            };
+            has_receipts |= receipt::id_of(&key).is_some();
+            if let Some((id, owner)) = owner_id(&key).zip(Owner::decode(&row)) {
+                let table = keyspace.find(owner.slot)?.filter(|_| self.observed.has(owner.slot));
+                let has_head = table.is_some_and(|table| table.cask.size_on_disk(owner.key) > 0);
+                let row = (owner.slot, self.meta.hash_of(owner.key));
+                owners.with(|list| list.load(row, owner.summary(id), has_head));
             }
         }
+        owners.with(|list| {
+            list.has_old_receipts = Some(has_receipts);
+            list.doubts.take()
+        });
         Ok(())
     }
 
-    /// Adds an id, and makes the next pass read the head of its key.
-    fn add(&mut self, Hint { slot, key, id }: Hint) {
-        let known = self.known.entry((slot, key)).or_default();
-        if !known.ids.contains(&id) {
-            known.ids.push(id);
+    /// Reads the heads of some suspects. Returns whether it has left others.
+    fn review(&mut self, keyspace: &Keyspace) -> Result<bool, Error> {
+        let (owners, room) = (&keyspace.owners, SUSPECTS_MAX.saturating_sub(self.orphans.len()));
+        let taken = owners.with(|list| {
+            let ids = Vec::from_iter(std::iter::from_fn(|| list.suspects.pop_first()).take(room));
+            (ids, !list.suspects.is_empty())
+        });
+        let (ids, has_more) = taken.unwrap_or_default();
+        if ids.is_empty() {
+            return Ok(has_more);
         }
-        (known.size, self.sequence) = (0, None);
+        // A snapshot's reads do not count as uses for eviction.
+        let reviewed = keyspace.store().snapshot().and_then(|snapshot| {
+            let mut first_error = Ok(has_more);
+            for &id in &ids {
+                match self.review_one(keyspace, &snapshot, id) {
+                    Ok(()) => {}
+                    // The parts of a damaged head stay until its key changes.
+                    Err(error) if error.is_corruption() => _ = owners.with(|list| list.forget(id)),
+                    Err(error) => first_error = first_error.and(Err(error)),
+                }
+            }
+            first_error
+        });
+        reviewed.inspect_err(|_| _ = owners.with(|list| list.suspects.extend(ids)))
     }
 
-    /// Continues the pass over the known keys, unless nothing was written since the last one.
-    fn look(&mut self, server: &Server) -> Result<(), Error> {
-        let keyspace = &server.keyspace;
-        if self.cursor.is_none() {
-            let sequence = keyspace.only_shard.and_then(|shard| server.last_sequence(shard));
-            if std::mem::replace(&mut self.sequence, sequence) == sequence && sequence.is_some() {
+    /// Links a suspect to its head, or adds it to the orphans.
+    fn review_one(&mut self, keyspace: &Keyspace, at: &Snapshot, id: u64) -> Result<(), Error> {
+        let owners = &keyspace.owners;
+        if owners.is_building(id) || self.orphans.contains_key(&id) {
+            return Ok(());
+        }
+        let row = self.meta.at(at).get(owner_key(id))?;
+        let Some(owner) = row.as_deref().and_then(Owner::decode) else {
+            owners.with(|list| list.forget(id));
+            return Ok(());
+        };
+        let head = match keyspace.find(owner.slot)? {
+            Some(_) if !self.observed.has(owner.slot) => {
+                owners.with(|list| list.suspects.insert(id));
                 return Ok(());
             }
-        }
-        let parts = keyspace.find(Slot::PARTS)?.filter(|_| self.mark.is_some());
-        let begin = self.cursor.take().map_or(Unbounded, Excluded);
-        let (mut snapshot, mut unused) = (None::<Snapshot>, Vec::new());
-        for (at, (name, known)) in self.known.range_mut((begin, Unbounded)).enumerate() {
-            let table = keyspace.find(name.0)?.map(|table| &table.cask);
-            let size = table.map_or(0, |table| table.size_on_disk(&name.1));
-            if size == 0 || size != known.size {
-                let head = match (table.filter(|_| size > 0), &mut snapshot) {
-                    (None, _) => Ok(None),
-                    // A snapshot's reads do not count as uses for eviction.
-                    (Some(table), Some(snapshot)) => table.at(snapshot).get(&name.1),
-                    (Some(table), none) => {
-                        table.at(none.insert(keyspace.store().snapshot()?)).get(&name.1)
+            Some(table) => table.cask.at(at).get(owner.key)?,
+            None => None,
+        };
+        let row = (owner.slot, self.meta.hash_of(owner.key));
+        match head.as_deref().and_then(summary_of).filter(|summary| summary.id == id) {
+            Some(summary) => {
+                owners.with(|list| {
+                    if list.row_of(id) != Some(row) {
+                        list.link(row, summary);
+                        // The key may have changed since the snapshot, while it had no link.
+                        list.suspects.insert(id);
                     }
-                };
-                // If the head cannot be read now, its parts stay.
-                if let Ok(head) = head {
-                    if let Some((table, parts)) = table.zip(parts) {
-                        let attached = head.as_deref().map_or(0, |it| attached(&parts.cask, it));
-                        table.set_attached(&name.1, attached);
-                    }
-                    let id = head.map_or(0, |head| Value::id_of(&head));
-                    self.suspects.extend(
-                        known.ids.extract_if(.., |it| *it != id).map(|it| (it, Sweep::From(0))),
-                    );
-                    known.size = size;
-                }
-                if known.ids.is_empty() {
-                    unused.push(name.clone());
-                }
+                });
             }
-            if at == KEYS_MAX {
-                self.cursor = Some(name.clone());
-                break;
+            None => {
+                owners.with(|list| list.discard(id, Some(owner.summary(id))));
+                self.orphans.insert(id, Sweep::From(0));
             }
         }
-        unused.iter().for_each(|name| drop(self.known.remove(name)));
         Ok(())
+    }
+
+    /// Deletes some parts of the orphans.
+    fn sweep(&mut self, server: &Server, runtime: &Handle) -> Result<(), CommandError> {
+        let mut sweeps = Vec::from_iter(self.orphans.iter().take(IDS_MAX).map(|(a, b)| (*a, *b)));
+        if sweeps.is_empty() {
+            return Ok(());
+        }
+        commit_sweeps(server, runtime, &mut sweeps)?;
+        server.keyspace.owners.with(|list| {
+            for (id, sweep) in sweeps {
+                match (self.orphans.remove(&id), sweep) {
+                    (_, Sweep::Gone) => list.forget(id),
+                    // The key has a new name, or its build has just ended.
+                    (_, Sweep::Alive) => _ = list.suspects.insert(id),
+                    (before, Sweep::From(_)) => {
+                        self.orphans.insert(id, sweep);
+                        if before != Some(sweep) {
+                            list.discard(id, None);
+                        }
+                    }
+                }
+            }
+        });
+        Ok(())
+    }
+
+    /// Writes a bookmark if the store has changed. A store without parts needs none.
+    fn save(&mut self, server: &Server, runtime: &Handle) {
+        let keyspace = &server.keyspace;
+        let Some(sequence) = last_sequence(server).filter(|it| Some(*it) != self.bookmarked) else {
+            return;
+        };
+        let row = if self.parts.is_empty() {
+            if self.meta.size_on_disk(bookmark::KEY) == 0 {
+                return;
+            }
+            Vec::new()
+        } else {
+            // The place and the count precede the ids, so that those cover all earlier changes.
+            let (place, keys) = (bookmark::place(server, sequence), bookmark::count_keys(keyspace));
+            let (Some(place), Some(mut ids)) = (place, keyspace.owners.pending(SUSPECTS_MAX))
+            else {
+                return;
+            };
+            ids.extend(self.orphans.keys());
+            let has_receipts = keyspace.owners.may_have_receipts().unwrap_or(true);
+            Bookmark { has_receipts, keys, place, ids }.encode()
+        };
+        let written = commit_bookmark(server, runtime, row);
+        // After a failure, the older bookmark stays true. A full disk gets no further attempt until it takes a write.
+        self.bookmarked = match written {
+            Ok(()) if server.cluster.is_none() => Some(sequence + 1),
+            _ => last_sequence(server),
+        };
+        self.bookmarked_at = Instant::now();
     }
 }
 
-/// Estimates the bytes of the parts of a stored value.
-fn attached(parts: &CaskTable, stored: &[u8]) -> u64 {
-    let Value::Head(_, head) = Value::decode(stored) else { return 0 };
-    let summary = Summary::of(head).unwrap_or_default();
-    size_of_parts(summary, LOOKS_MAX, |number| parts.size_on_disk(part_key(summary.id, number)))
-        as u64
+fn last_sequence(server: &Server) -> Option<u64> {
+    Some(server.last_sequence(server.keyspace.only_shard?)?.1)
+}
+
+/// Writes the bookmark, or deletes it if `row` is empty.
+fn commit_bookmark(server: &Server, runtime: &Handle, row: Vec<u8>) -> Result<(), CommandError> {
+    if let Some(cluster) = &server.cluster {
+        let request = Head { kind: Kind::Bookmark(row), ..Head::default() }.encode();
+        return server.ask_leader(cluster, runtime, request).map(drop);
+    }
+    let mut evaluation = Evaluation::default();
+    let mut view = View::new(&server.keyspace, &mut evaluation);
+    view.put_bookmark(&row)?;
+    Ok(view.commit(true, drop).map(drop)?)
 }
 
 /// Commits one step of these sweeps. After a conflict, their states stay.
-fn sweep(
+fn commit_sweeps(
     server: &Server,
     runtime: &Handle,
     sweeps: &mut [(u64, Sweep)],

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `NAME`, `NAME.db1` to `NAME.db15` | the keys of a database |
 //! | `NAME.parts` | the parts of large values. It exists before any of the other new tables or types is written |
-//! | `NAME.meta` | an owner row for each large value, the map of databases after a `SWAPDB`, notes of keyspace events, and receipts of blocking pops |
+//! | `NAME.meta` | an owner row for each large value, the map of databases after a `SWAPDB`, notes of keyspace events, receipts of blocking pops, and the sweeper's bookmark |
 //!
 //! All but the first are created at their first write.
 
@@ -224,7 +224,9 @@ impl Keyspace {
             cask.set_limits(cask.limits().eviction(self.table().limits().eviction));
             cask.join_cache_groups(self.table());
         }
-        Ok(self.tables[at].get_or_init(|| Table::new(cask)))
+        let table = self.tables[at].get_or_init(|| Table::new(cask));
+        self.owners.ring();
+        Ok(table)
     }
 
     /// The current map of databases.
@@ -252,6 +254,11 @@ impl Keyspace {
     pub fn size(&self) -> u64 {
         let tables = Slot::all_of_keys().filter_map(|slot| self.find(slot).ok()?);
         tables.map(|table| table.cask.size()).sum::<u64>() + self.size_of_parts()
+    }
+
+    /// As [`Keyspace::size`], without the parts that wait for the sweeper.
+    pub(crate) fn live_size(&self) -> u64 {
+        self.size().saturating_sub(self.owners.garbage().min(self.size_of_parts()))
     }
 
     pub(super) fn size_of_parts(&self) -> u64 {

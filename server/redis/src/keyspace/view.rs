@@ -34,7 +34,6 @@ use crate::keyspace::absent::AbsentKey;
 use crate::keyspace::build::Build;
 use crate::keyspace::frozen::Frozen;
 use crate::keyspace::locks::{Lock, Name};
-use crate::keyspace::owners::Hint;
 use crate::keyspace::tables::{Mapping, Slot, Slots};
 use crate::keyspace::{Keyspace, Quiet, Touched, Until};
 use crate::lanes::may_block;
@@ -73,7 +72,6 @@ pub struct Evaluation {
     is_round: bool,
     held: Option<Box<held::Held>>,
     builds: Vec<Arc<Build>>,
-    hints: Vec<Hint>,
     /// Keyspace events, in the order of the writes.
     events: events::Events,
     /// The client whose commands these are, on a single server.

@@ -1,6 +1,7 @@
 //! Finds the tables that belong together, and removes the parts of keys that a verb has removed.
 
 use crate::keyspace::owners::{Owner, owner_id, part_key};
+use crate::keyspace::sweeper::bookmark;
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
 use crate::pubsub::notes;
 use slotcask::{CaskTable, Durability, Error, Store, WriteOptions};
@@ -131,6 +132,9 @@ impl Family {
                 parts.delete_with(part_key(id, number), &buffered())?;
             }
             meta.delete_with(key, &buffered())?;
+        }
+        if parts.is_empty() {
+            meta.delete_with(bookmark::KEY, &buffered())?;
         }
         self.store.sync()
     }

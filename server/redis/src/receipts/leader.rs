@@ -2,6 +2,7 @@
 //! are compared.
 
 use crate::backend::format::Answer;
+use crate::keyspace::owners::Owners;
 use crate::keyspace::tables::Slot;
 use crate::receipts::{Id, LOOK_EVERY, RETURN_AFTER, VERDICTS_MAX, Verdict, row, send};
 use crate::server::Server;
@@ -26,13 +27,15 @@ pub struct Ledger {
     term: u64,
     /// When each receipt was first seen, or last renewed.
     seen: HashMap<Id, Instant>,
+    /// A receipt was forgotten since the last reading of all receipts.
+    has_forgotten: bool,
 }
 
 impl Ledger {
     /// Restarts the time of receipts, which need not exist yet.
     pub fn note(&mut self, term: u64, ids: impl IntoIterator<Item = Id>) {
         if term > self.term {
-            *self = Self { term, seen: HashMap::new() };
+            *self = Self { term, ..Self::default() };
         }
         let now = Instant::now();
         self.seen.extend(ids.into_iter().map(|id| (id, now)));
@@ -40,6 +43,7 @@ impl Ledger {
 
     pub fn forget(&mut self, id: Id) {
         self.seen.remove(&id);
+        self.has_forgotten = true;
     }
 
     pub fn has_expired(&self, term: u64, id: Id) -> bool {
@@ -76,6 +80,16 @@ async fn settled(server: &Weak<Server>, cluster: &Cluster) -> Option<CaskTable> 
     cluster.settle().await.ok().map(|_| meta)
 }
 
+/// Asks the sweeper, whose bookmark may spare a reading of all owner rows.
+fn may_have_receipts(owners: &Owners) -> bool {
+    if owners.may_have_receipts().is_none() {
+        let (request, done) = std::sync::mpsc::channel();
+        owners.ask(request);
+        let _ = done.recv_timeout(LOOK_EVERY);
+    }
+    owners.may_have_receipts().unwrap_or(true)
+}
+
 fn stored_ids(meta: &CaskTable) -> Option<Vec<Id>> {
     let mut ids = Vec::new();
     for found in meta.iter() {
@@ -97,7 +111,8 @@ pub(super) async fn expire(server: Weak<Server>, link: (&Cluster, &Waiters)) {
         let before = Instant::now();
         tokio::time::sleep(LOOK_EVERY).await;
         let Some(term) = cluster.leads_in() else { continue };
-        let is_current = |(of, at): (u64, Instant)| of == term && at.elapsed() < RELOAD_EVERY;
+        let is_due = |at: Instant| at.elapsed() >= RELOAD_EVERY && ledger.lock().has_forgotten;
+        let is_current = |(of, at): (u64, Instant)| of == term && !is_due(at);
         loaded = loaded.filter(|it| is_current(*it) && before.elapsed() < PAUSED_FROM);
         let expired = ledger.lock().expired();
         if loaded.is_some() && expired.is_empty() {
@@ -105,7 +120,14 @@ pub(super) async fn expire(server: Weak<Server>, link: (&Cluster, &Waiters)) {
         }
         let Some(meta) = settled(&server, cluster).await else { continue };
         if loaded.is_none() {
-            if let Ok(Some(ids)) = tokio::task::spawn_blocking(move || stored_ids(&meta)).await {
+            let Some(owners) = server.upgrade().map(|it| Arc::clone(&it.keyspace.owners)) else {
+                return;
+            };
+            ledger.lock().has_forgotten = false;
+            let load = move || {
+                if may_have_receipts(&owners) { stored_ids(&meta) } else { Some(Vec::new()) }
+            };
+            if let Ok(Some(ids)) = tokio::task::spawn_blocking(load).await {
                 ledger.lock().note(term, ids);
                 loaded = Some((term, Instant::now()));
             }

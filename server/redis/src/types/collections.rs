@@ -113,7 +113,7 @@ impl View<'_> {
     fn write<C: Type>(
         &mut self,
         key: &[u8],
-        mut collection: C,
+        collection: C,
         until: Option<Until>,
         event: &str,
     ) -> Result<(), CommandError> {
@@ -126,7 +126,6 @@ impl View<'_> {
         let Some(stored) = collection.as_items(event)? else {
             return self.put_collection(key, collection, until);
         };
-        self.hint(key, collection.parts().id())?;
         self.put_or_replace(key, &stored, until)
     }
 }

@@ -67,15 +67,7 @@ impl View<'_> {
 
     /// Takes the builds, whose rows must be written before the commit.
     pub fn take_builds(&mut self) -> Building {
-        let building = Building::new(self.keyspace, std::mem::take(&mut self.evaluation.builds));
-        self.send_hints();
-        building
-    }
-
-    fn send_hints(&mut self) {
-        if !self.evaluation.hints.is_empty() {
-            self.keyspace.owners.hints.lock().extend(self.evaluation.hints.iter().cloned());
-        }
+        Building::new(self.keyspace, std::mem::take(&mut self.evaluation.builds))
     }
 
     /// Commits, and tells trackers before any other client hears of the writes.
@@ -98,7 +90,6 @@ impl View<'_> {
             std::mem::take(&mut self.evaluation.parts),
             std::mem::take(&mut self.evaluation.effects),
         );
-        self.send_hints();
         let Evaluation { cleared, quiet, .. } = &*self.evaluation;
         let written = parts.iter().filter(|part| part.has_writes).count();
         let has_writes = !cleared.is_empty() || written > 0;
@@ -180,7 +171,6 @@ impl View<'_> {
     /// # Errors
     /// If a value cannot be read whose expiry time is kept.
     pub fn take_writes(&mut self, room: usize) -> Result<WriteSet, Error> {
-        self.send_hints();
         let (evaluation, mut writes) = (std::mem::take(&mut *self.evaluation), WriteSet::new());
         for slot in evaluation.cleared.iter() {
             writes.clear(self.keyspace.existing(slot)?.cask.name());

@@ -6,7 +6,7 @@ use super::{Scope, View};
 use crate::error::CommandError;
 use crate::keyspace::Until;
 use crate::keyspace::build::{Build, Changes, size_of_changes};
-use crate::keyspace::owners::{Hint, Owner, owner_key, part_key, size_of_parts};
+use crate::keyspace::owners::{Owner, owner_key, part_key, size_of_parts};
 use crate::keyspace::tables::Slot;
 use crate::lanes::may_block;
 use crate::types::value::{self, Value};
@@ -160,9 +160,6 @@ impl View<'_> {
                 self.put_owner(key, summary)?;
             }
         }
-        if old_id != summary.id {
-            self.hint(key, old_id)?;
-        }
         self.put_or_replace(key, &stored, until)
     }
 
@@ -203,17 +200,7 @@ impl View<'_> {
 
     fn put_owner(&mut self, key: &[u8], summary: Summary) -> Result<(), CommandError> {
         let owner = Owner { extent: summary.extent, slot: self.slot()?, key }.encode();
-        self.stage(Slot::META, &owner_key(summary.id), Some((&owner, WriteOptions::new())))?;
-        Ok(self.hint(key, summary.id)?)
-    }
-
-    /// Tells the sweeper that a key gets or loses the parts with an id, unless that is 0.
-    pub fn hint(&mut self, key: &[u8], id: u64) -> Result<(), Error> {
-        if id != 0 {
-            let slot = self.slot()?;
-            self.evaluation.hints.push(Hint { slot, key: key.into(), id });
-        }
-        Ok(())
+        self.stage(Slot::META, &owner_key(summary.id), Some((&owner, WriteOptions::new())))
     }
 
     /// Adds a build with these changes, and returns its id. With `copies`, it also has the other parts of `summary.id`.

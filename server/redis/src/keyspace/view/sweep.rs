@@ -4,9 +4,10 @@ use super::View;
 use crate::error::CommandError;
 use crate::keyspace::build::RECORD_REST;
 use crate::keyspace::owners::{Owner, owner_key, part_key};
+use crate::keyspace::sweeper::bookmark;
 use crate::keyspace::tables::Slot;
 use crate::types::value::Value;
-use slotcask::Error;
+use slotcask::{Error, WriteOptions};
 use slotcask_collections::Extent;
 use slotcask_format::mutants;
 
@@ -55,10 +56,15 @@ impl View<'_> {
             return Ok(Err(Sweep::Gone));
         };
         // A build that ends after this look changes the owner row.
-        let is_building = self.keyspace.owners.building.lock().contains(&id);
+        let is_building = self.keyspace.owners.is_building(id);
         let is_alive =
             is_building || self.stored_in(slot, key)?.is_some_and(|it| Value::id_of(&it) == id);
         Ok(if is_alive { Err(Sweep::Alive) } else { Ok(extent) })
+    }
+
+    /// Writes the sweeper's bookmark, or deletes it if `row` is empty.
+    pub fn put_bookmark(&mut self, row: &[u8]) -> Result<(), CommandError> {
+        self.stage(Slot::META, bookmark::KEY, (!row.is_empty()).then(|| (row, WriteOptions::new())))
     }
 
     /// Deletes some parts of the ids that no head names, and then their owner rows. Advances the states.
