@@ -101,7 +101,7 @@ impl Lock {
             if left().is_zero() {
                 return Err(Error::TimedOut { accepted: false });
             }
-            if !waiter.is_first() {
+            if !waiter.must_watch() {
                 while !waiter.wait_turn(left().min(IN_LINE_MAX)) && !left().is_zero() {}
             } else if store.leases.expire(usize::MAX)? == 0 {
                 store.leases.lessor()?.wait_gone(gone, left().min(LOOK_EVERY));

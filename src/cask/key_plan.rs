@@ -145,7 +145,7 @@ impl Draft {
     fn advance(&mut self, keydir: &Keydir, keys: usize) {
         (self.credit, self.changes) = (self.credit + keys as i64, keydir.changes());
         let mut places = Vec::new();
-        while self.credit > 0 && self.stripes < HINT_STRIPES as u16 {
+        while self.credit > 0 && self.stripes < HINT_STRIPES {
             places.clear();
             keydir.places_of(self.stripes, &mut places);
             places.dedup_by_key(|(_, stored)| cell_of(*stored));
@@ -226,7 +226,7 @@ impl Plans {
             return self.newest().is_some();
         }
         self.draft.get_or_insert_default().advance(keydir, keys);
-        let Some(draft) = self.draft.take_if(|draft| draft.stripes == HINT_STRIPES as u16) else {
+        let Some(draft) = self.draft.take_if(|draft| draft.stripes == HINT_STRIPES) else {
             return false;
         };
         let (changes, begin) =
@@ -262,7 +262,10 @@ impl Plans {
             }
             let is_unused =
                 |it: &Kept| it.scans == 0 || now_ms.saturating_sub(it.used_ms) > IDLE_MS;
-            let Some(unused) = self.kept.iter().position(is_unused) else { return false };
+            // A table that has shrunk must not stay with its one large plan.
+            let Some(unused) = self.kept.iter().position(is_unused) else {
+                return self.kept.len() < 2;
+            };
             self.kept.remove(unused);
         }
     }

@@ -6,6 +6,7 @@ use crate::cask::shared::{CaskRoute, CaskTable};
 use slotcask_cask::{CacheKey, CachedRecord, KeyHash, Location};
 use slotcask_io::side_by_side;
 use slotcask_shard::Result;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Maximum number of threads. Each thread gets at least `READS_MIN` reads.
 const THREADS_MAX: usize = 8;
@@ -69,7 +70,7 @@ impl CaskTable {
                 None => wanted.push(Wanted { route, at, number }),
             }
         }
-        for (number, record) in self.read_all(wanted, (GAP_MAX, usize::MAX))? {
+        for (number, record) in self.read_all(wanted, (GAP_MAX, usize::MAX, usize::MAX))? {
             // Another key may have the same hash.
             let is_it = record.key() == keys[number].as_ref();
             values[number] = is_it.then(|| record.value().to_vec());
@@ -107,7 +108,7 @@ impl CaskTable {
         if size >= CHECKED_FROM {
             slotcask_io::check_memory("records that are read together", 2 * size as u64)?;
         }
-        for (number, record) in self.read_all(wanted, (GAP_SHORT, reads_max))? {
+        for (number, record) in self.read_all(wanted, (GAP_SHORT, reads_max, size_max))? {
             if record.key() == keys[number].as_ref() {
                 f(number, record);
             }
@@ -124,11 +125,12 @@ impl CaskTable {
     }
 
     /// Reads records, with one read for those that lie at most `gap` bytes apart. Returns them with the indexes of their
-    /// keys, or none if that takes more than `reads_max` reads.
+    /// keys, or none if that takes more than `reads_max` reads. Stops after `size_max` bytes of values, which compression
+    /// may have hidden.
     fn read_all(
         &self,
         mut wanted: Vec<Wanted>,
-        (gap, reads_max): (u64, usize),
+        (gap, reads_max, size_max): (u64, usize, usize),
     ) -> Result<Vec<(usize, CachedRecord)>> {
         wanted.sort_unstable_by_key(|wanted| (wanted.route.shard, wanted.at));
         let (reads, mut found) = (reads_of(&wanted, gap), Vec::with_capacity(wanted.len()));
@@ -139,14 +141,21 @@ impl CaskTable {
         let each = wanted.len().div_ceil(threads).max(1);
         let shards = wanted.chunk_by(|a, b| a.route.shard == b.route.shard);
         let parts = shards.flat_map(|of_shard| of_shard.chunks(each)).collect();
-        for part in side_by_side(parts, |part| self.read_part(part, gap)) {
+        let size = AtomicUsize::new(0);
+        let has_room = |len| size.fetch_add(len, Relaxed).saturating_add(len) <= size_max;
+        for part in side_by_side(parts, |part| self.read_part(part, gap, has_room)) {
             found.append(&mut part?);
         }
         Ok(found)
     }
 
     /// Reads records of one shard. Returns them with the indexes of their keys.
-    fn read_part(&self, part: &[Wanted], gap: u64) -> Result<Vec<(usize, CachedRecord)>> {
+    fn read_part(
+        &self,
+        part: &[Wanted],
+        gap: u64,
+        has_room: impl Fn(usize) -> bool,
+    ) -> Result<Vec<(usize, CachedRecord)>> {
         let Some(first) = part.first() else { return Ok(Vec::new()) };
         let (shard, hash_seed) = (first.route.shard, self.store.hash_seed);
         let mut by_hash: Vec<(KeyHash, Location, usize)> =
@@ -164,6 +173,9 @@ impl CaskTable {
             let first = by_hash.partition_point(|(known, ..)| *known < hash);
             let same = by_hash[first..].iter().take_while(|(known, ..)| *known == hash);
             found.extend(same.map(|(.., number)| (*number, record.clone())));
+            if !has_room(record.value().len()) {
+                break;
+            }
         }
         Ok(found)
     }

@@ -169,7 +169,8 @@ impl LargeTable {
     }
 
     /// The number of puts minus the number of deletes that the table holds. It includes rows that
-    /// were overwritten, have expired or lie in a deleted range, until a merge drops them.
+    /// were overwritten, have expired or lie in a deleted range or a long run of deleted keys, until a
+    /// merge drops them.
     #[must_use]
     pub fn estimated_len(&self) -> u64 {
         self.shared.estimated_len()

@@ -64,7 +64,7 @@ pub async fn wait_for_lock<R: Backing, H: Send + 'static>(
                     Some(Attempt::Lost) => {}
                     Some(Attempt::Unanswered) | None => break,
                 }
-                if !waiter.is_first() {
+                if !waiter.must_watch() {
                     continue 'line;
                 }
                 if !std::future::poll_fn(|context| poll_free(&mut changes, context)).await {

@@ -39,6 +39,8 @@ struct State {
     /// `None` outside of the line.
     ticket: Option<u64>,
     is_first: bool,
+    /// The future has lost its place, and watches without a line.
+    is_alone: bool,
     /// `None` for a thread.
     waker: Option<Waker>,
     /// Time of the first wake-up since the last poll.
@@ -62,8 +64,10 @@ impl Waiter {
         Arc::clone(&self.0)
     }
 
-    pub(crate) fn is_first(&self) -> bool {
-        self.0.state.lock().is_first
+    /// True for the first of the line, and for a future that has lost its place.
+    pub(crate) fn must_watch(&self) -> bool {
+        let state = self.0.state.lock();
+        state.is_first || state.is_alone
     }
 
     /// Joins the line unless it is in it, and blocks until it is the first. Returns false after `timeout`.
@@ -110,7 +114,7 @@ impl Place {
     fn join(self: &Arc<Self>) {
         let lines = &mut *self.pool.lines.lock();
         let state = &mut *self.state.lock();
-        if state.ticket.is_none() {
+        if state.ticket.is_none() && !state.is_alone {
             lines.tickets += 1;
             (state.ticket, state.is_first) =
                 (Some(lines.tickets), lines.of(self.lane).next().is_none());
@@ -142,14 +146,17 @@ impl Place {
 
     /// Takes the place from a future that is not polled. Its whole executor may be blocked, so the others get their time
     /// to answer together, and not one after another.
-    fn give_up(&self) {
+    fn give_up(self: Arc<Self>) {
         let lines = self.pool.lines.lock();
         let others = lines.of(self.lane).skip(1);
         let asked: Vec<_> =
             others.take_while(|it| it.state.lock().woken.is_none()).cloned().collect();
         drop(lines);
         asked.into_iter().for_each(Wake::wake);
+        self.state.lock().is_alone = true;
         self.leave();
+        // A poll at this moment may have found the future still in the line.
+        self.wake();
     }
 
     fn set_alarm(self: &Arc<Self>, woken: Duration) {

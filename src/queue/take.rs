@@ -239,7 +239,7 @@ impl<V: Value, R: Backing> Queue<V, R> {
                 continue;
             }
             let waiter = waiter.get_or_insert_with(|| pool.waiter(queue.lane()));
-            let Some(changes) = watcher.as_mut().filter(|_| waiter.is_first()) else {
+            let Some(changes) = watcher.as_mut().filter(|_| waiter.must_watch()) else {
                 watcher = None;
                 if waiter.wait_turn(until.saturating_sub(pool.now())) {
                     watcher = Some(queue.watch()?);
@@ -305,7 +305,7 @@ impl<V: Value, R: Backing> Queue<V, R> {
             if look.next_ms <= look.now_ms {
                 continue;
             }
-            let Some(changes) = watcher.as_mut().filter(|_| waiter.is_first()) else {
+            let Some(changes) = watcher.as_mut().filter(|_| waiter.must_watch()) else {
                 watcher = None;
                 let turn = async {
                     waiter.turn().await;

@@ -19,6 +19,8 @@ pub struct Dead {
     pub bytes: u64,
     /// The time at which more rows have expired, in milliseconds since 1970.
     pub next_ms: Option<u64>,
+    /// Number of range marks that the estimate has visited.
+    pub marks: u64,
 }
 
 /// The rows of a memtable, judged by a sample.
@@ -80,6 +82,7 @@ impl Part {
         Dead {
             bytes: on_disk.saturating_add(covered).min(layers.bytes()) + in_memory.unwrap_or(0),
             next_ms: expiries.get(expiries.len() / 2).copied(),
+            marks: marks.len() as u64,
         }
     }
 }

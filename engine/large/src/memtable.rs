@@ -113,7 +113,8 @@ impl Memtable {
     }
 
     /// Marks a gap: a range that had no live row at a moment of this memtable. No-op if the range
-    /// has a later mark, or if the marks would grow beyond `bytes_max`. Returns the added bytes.
+    /// has a later mark, or if the marks would grow beyond `bytes_max`. A gap at an end of the table
+    /// replaces the previous one, so it has no such limit. Returns the added bytes.
     pub(crate) fn mark_gap(&self, span: KeySpan, moment: &Moment, bytes_max: u64) -> u64 {
         let (rows, mut sequence) = (&mut *self.rows.write(), 0);
         let is_newest = rows.marks.all((&span, 0), &mut |mark| {
@@ -123,9 +124,10 @@ impl Memtable {
         if !is_newest {
             return 0;
         }
+        let is_at_end = span.start.is_empty() || span.end.is_none();
         let marks = rows.marks.with(Mark { span, below: moment.end, sequence });
         let (old, new, before) = (rows.marks.bytes(), marks.bytes(), self.bytes());
-        if new <= old.max(bytes_max) {
+        if is_at_end || new <= old.max(bytes_max) {
             rows.set_marks(marks);
             self.bytes.store(if before == 0 { 0 } else { before - old + new }, Relaxed);
         }

@@ -250,9 +250,12 @@ impl RecordDeadlines {
         }
         let deadlines = self.tables.entry(table).or_default();
         deadlines.now_ms = self.now_ms;
+        let leases = deadlines.leased.len();
         deadlines.add(deadline_ms, at);
         if let Some(lease) = LeaseId::of_deadline(deadline_ms) {
-            self.leased.insert((lease, table));
+            if deadlines.leased.len() > leases {
+                self.leased.insert((lease, table));
+            }
         } else if deadline_ms < deadlines.queued_ms {
             deadlines.requeue(table, &mut self.queue);
         }

@@ -72,10 +72,10 @@ impl Shard {
         let share = (u128::from(rate) * passed.as_micros() / 1_000_000).min(u128::from(CHUNK));
         cursor.credit = (cursor.credit + share as u64).min(CHUNK);
         let credit = cursor.credit;
-        let (part, _) = self.scrub_from(&mut upkeep, &mut cursor, credit)?;
-        cursor.credit = credit.saturating_sub(part.bytes);
+        let scrubbed = self.scrub_from(&mut upkeep, &mut cursor, credit);
+        cursor.credit = scrubbed.as_ref().map_or(0, |(part, _)| credit.saturating_sub(part.bytes));
         upkeep.scrub = cursor;
-        Ok(())
+        scrubbed.map(drop)
     }
 
     /// Checks up to `bytes` of whole pages from `cursor` on. Also returns whether the last page of the last table was
@@ -87,7 +87,7 @@ impl Shard {
         bytes: u64,
     ) -> Result<(ScrubReport, bool)> {
         let mut report = ScrubReport::default();
-        let first = cursor.table;
+        let (first, mut opened) = (cursor.table, Ok(()));
         let ended = loop {
             // No checkpoint is running, because the upkeep lock is held.
             let (table, reader) = {
@@ -119,7 +119,12 @@ impl Shard {
             if !fits(report.bytes) {
                 break false;
             }
-            reader.open().map_err(|error| Error::of_fixed(error, self.id(), ""))?;
+            opened = reader.open().map(drop).map_err(|error| Error::of_fixed(error, self.id(), ""));
+            if opened.is_err() {
+                // The other tables get their turn, and the damage found so far is repaired.
+                (cursor.table, cursor.page) = (table + 1, 0);
+                break false;
+            }
             while cursor.page < reader.pages && fits(report.bytes) {
                 let page = cursor.page;
                 cursor.page += 1;
@@ -160,6 +165,6 @@ impl Shard {
             // Repaired at once, because after a crash the next opening would refuse the damaged page.
             self.checkpoint(upkeep, &mut || self.between())?;
         }
-        Ok((report, ended))
+        opened.map(|()| (report, ended))
     }
 }

@@ -1,6 +1,5 @@
 //! An import writes a large value about once.
 
-use crate::clusters::Trio;
 use crate::common::{Place, Server, run};
 use crate::sweeping::io_count;
 
@@ -40,11 +39,11 @@ fn a_set_a_hash_a_sorted_set_and_a_list_are_written_about_once() {
 
 /// The set needs all large pieces, and small ones after them. Its last member is a repeated one.
 #[test]
-fn large_pieces_fit_the_requests_of_a_cluster() {
-    let (place, trio) =
-        (Place::new(), Trio::with(&["--request-max", "400K", "--cluster-heartbeat", "500ms"]));
+fn large_pieces_fit_the_requests_of_the_target() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &["--request-max", "400K"]);
     let item = |number: u32| format!("\x3f{:063}", number % 29_999).into_bytes();
     let file = dump(&place, 2, 30_000, item);
-    run(&["redis", "import", &file, &trio.servers[1].address.to_string()], 0);
-    assert_eq!(trio.client(1).ask("SCARD k"), ":29999");
+    run(&["redis", "import", &file, &server.address.to_string()], 0);
+    assert_eq!(server.client().ask("SCARD k"), ":29999");
 }

@@ -1,8 +1,14 @@
 //! A transaction of short commands passes although the values that it changes exceed a batch of the log.
 
-use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, encode_line, run};
+use crate::power_cuts::{Running, open};
 use crate::replicated::{await_answer, follow, lead};
+use slotcask::Store;
+use slotcask_io::{SimDisk, SimOptions};
+use slotcask_raft::cluster::{Application, Evaluated};
+use slotcask_raft::store::{Head, Write, WriteSet, Writes};
+use slotcask_redis::{Backend, Evaluator};
+use tokio::runtime::Runtime;
 
 /// Each template once for each number, which replaces `#`.
 fn each(count: usize, templates: &[&str]) -> Vec<String> {
@@ -122,15 +128,38 @@ fn too_many_keys_are_refused_with_advice_and_nothing_is_written() {
     assert_eq!(client.ask("DBSIZE"), ":0");
 }
 
+/// Applies the writes of an entry, as a member does.
+fn apply(store: &Store, writes: WriteSet) {
+    let (entry, mut table) = (writes.encode(Head::default()), None);
+    for write in Writes::decode(&entry).unwrap().writes {
+        match (write, &table) {
+            (Write::Table(name), _) => table = Some(store.cask(name).unwrap()),
+            (Write::Put { key, value, .. }, Some(table)) => table.put(key, value).unwrap(),
+            (other, _) => panic!("{other:?}"),
+        }
+    }
+}
+
 #[test]
-fn in_a_cluster() {
-    const COUNT: usize = 1700;
-    let trio = Trio::new();
-    let client = &mut trio.client(trio.leader(0));
-    pipeline(client, &each(COUNT, &["SETRANGE t# 15999 x"]));
-    let answer = transaction(client, &each(COUNT, &["APPEND t# y"]));
-    assert!(answer == format!("[{}]", [":16001"; COUNT].join(" ")), "{answer:.200}");
-    let ends = pipeline(client, &each(COUNT, &["GETRANGE t# -2 -1"]));
-    assert!(ends.iter().all(|end| end == "'xy'"));
-    trio.compare();
+fn a_cluster_shows_all_writes_with_the_last_of_several_entries() {
+    const ROOM: usize = 20 << 10;
+    let (store, runtime) = (open(&SimDisk::new(SimOptions::default())), Runtime::new().unwrap());
+    let mut running = Running::start(&store, Backend::Local(None), &runtime);
+    running.ask(&format!("APPEND tables {:020000}", 0));
+    each(50, &[&format!("HSET h# f {:01000}", 0)]).iter().for_each(|it| drop(running.ask(it)));
+    let mut request = vec![0, 1, 3, 0, 0, 0];
+    for word in ["EVAL", "for i = 0, 49 do redis.call('hincrby', 'h' .. i, 'n', 1) end", "0"] {
+        request.extend((word.len() as u32).to_le_bytes().iter().chain(word.as_bytes()));
+    }
+    let (evaluator, requests) = (Evaluator::default(), [request.into()]);
+    evaluator.serve(&running.0);
+    let is_last = |_: &usize| {
+        let Evaluated { answers, writes } = evaluator.run(&store, &requests, ROOM);
+        assert!(writes.size() <= ROOM);
+        apply(&store, writes);
+        let expected = if answers.is_empty() { "nil" } else { "'1'" };
+        each(50, &["HGET h# n"]).iter().for_each(|it| assert_eq!(running.ask(it), expected));
+        !answers.is_empty()
+    };
+    assert!((0..20).find(is_last) > Some(1));
 }

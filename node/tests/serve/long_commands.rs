@@ -19,7 +19,7 @@ fn blocked(client: &mut Client) -> usize {
 }
 
 /// Runs `during` while a script has locked the key `k`. The script then ends with `end`. Returns its answer.
-fn while_locked(server: &Server, end: &str, during: impl FnOnce(&mut Client)) -> String {
+pub fn while_locked(server: &Server, end: &str, during: impl FnOnce(&mut Client)) -> String {
     let (mut holder, mut client, is_locked) =
         (server.client(), server.client(), AtomicBool::new(false));
     let script = format!("while redis.call('pubsub', 'numpat') == 0 do end {end}");

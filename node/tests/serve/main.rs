@@ -83,6 +83,7 @@ mod status;
 mod stored_types;
 mod streams;
 mod sweeping;
+mod sweeping_beside;
 mod switchover;
 mod targets;
 mod tls;

@@ -42,16 +42,18 @@ fn read_at_rest(server: &Server) -> u64 {
 }
 
 fn fill(client: &mut Client) {
-    let script = format!("for~i=1,{LISTS}~do~redis.call('rpush',i,('x'):rep({LIST_SIZE}))~end");
-    assert_eq!(client.ask(&format!("EVAL {script} 0")), "nil");
+    // Small commands keep the entries of a cluster short.
+    for key in 1..=LISTS {
+        assert_eq!(client.ask(&format!("RPUSH {key} {}", "x".repeat(LIST_SIZE))), ":1");
+    }
 }
 
-fn info(client: &mut Client, name: &str) -> usize {
+pub fn info(client: &mut Client, name: &str) -> usize {
     let text = client.ask("INFO");
     text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap()
 }
 
-fn size(client: &mut Client) -> usize {
+pub fn size(client: &mut Client) -> usize {
     info(client, "used_memory_dataset")
 }
 
@@ -67,7 +69,7 @@ fn stop(mut server: Server) {
 
 /// Returns the bytes of the keys of a stopped store with lists.
 fn filled(place: &Place) -> usize {
-    let server = Server::start(&place.db(), &["--script-time", "1m"]);
+    let server = Server::start(&place.db(), &[]);
     fill(&mut server.client());
     let filled = size(&mut server.client());
     read_at_rest(&server);
@@ -181,8 +183,9 @@ fn a_promoted_follower_sweeps_for_its_killed_leader() {
 
 #[test]
 fn a_new_leader_of_a_cluster_reads_nothing_and_sweeps() {
-    let mut trio = Trio::with(&["--script-time", "1m", "--cluster-heartbeat", "500ms"]);
+    let mut trio = Trio::with(&["--cluster-heartbeat", "500ms"]);
     let leader = trio.leader(0);
+    wait_for("the new types", || (trio.client(leader).ask("HSET hash f v") == ":1").then_some(()));
     fill(&mut trio.client(leader));
     let filled = size(&mut trio.client(leader));
     let mut applied = (0, 0);

@@ -11,9 +11,8 @@ const DATABASES: u64 = 16;
 const STRING_LEN_MAX: usize = 512 << 20;
 const ROW_MAX: usize = 16 << 20;
 
-/// Maximum bytes of a large piece: for a single server, and for a cluster, whose commands have at most 23 MiB.
+/// Maximum bytes of a large piece.
 const LARGE_PIECE_MAX: usize = 32 << 20;
-const CLUSTER_PIECE_MAX: usize = 22 << 20;
 
 /// Bytes that a row, transaction or command needs besides its key and its items, at most.
 const REST: usize = 1024;
@@ -73,10 +72,10 @@ impl Limits {
         })
     }
 
-    /// Maximum bytes of a large piece.
+    /// Maximum bytes of a large piece. A cluster gets none: all its writes would wait, and a long entry can cost its
+    /// leader the lead.
     pub fn large_piece_max(&self) -> usize {
-        let max = if self.is_cluster { CLUSTER_PIECE_MAX } else { LARGE_PIECE_MAX };
-        max.min(self.request.saturating_sub(REST))
+        if self.is_cluster { 0 } else { LARGE_PIECE_MAX.min(self.request.saturating_sub(REST)) }
     }
 
     /// Fails if the target could refuse a key.

@@ -26,10 +26,12 @@ pub enum Lane {
     Scripts,
     /// Commands that wait for the end of `CLIENT PAUSE`. They hold no thread while they wait.
     Pause,
+    /// Lends a thread to the holder of the lock of all keys, which must not queue in its own lane while all writers wait.
+    Reserve,
 }
 
 /// Number of threads by lane, in the order of [`Lane`].
-const THREADS: [usize; 6] = [32, 4, 64, 8, 16, 32];
+const THREADS: [usize; 7] = [32, 4, 64, 8, 16, 32, 2];
 
 thread_local! {
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };

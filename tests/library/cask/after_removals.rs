@@ -1,8 +1,8 @@
 //! An idle store frees the disk space of deleted and cleared rows, and of dropped tables, also after a reopening.
 
 use crate::common::{ROOT, crash, tiny};
-use slotcask::{CaskOptions, Durability, Store, TableOptions};
-use slotcask_io::sim::{SimClock, env_of};
+use slotcask::{CaskOptions, Durability, Error, Store, TableOptions};
+use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,6 +87,8 @@ fn space_returns(is_fixed: bool) {
             if end != "stay" {
                 world.disk = crash(&world.disk);
                 store = world.open();
+                // Watchers and followers get a minute to resume.
+                (0..12).for_each(|_| _ = world.wait(&store));
             }
             let size = world.wait(&store);
             if size > 2 << 20 {
@@ -130,4 +132,51 @@ fn overwrites_and_few_deletes_leave_the_log_to_its_readers() {
     table.delete([0; 4]).unwrap();
     world.wait(&store);
     assert_eq!(store.stats().unwrap().shards[0].checkpoints, 0);
+}
+
+#[test]
+fn an_opening_leaves_the_log_to_readers_that_come_within_a_minute() {
+    let mut world = World::new();
+    let store = world.open();
+    fill_and_remove!(store, store.cask("t"), false, Removal::Clear);
+    world.disk = crash(&world.disk);
+    let store = world.open();
+    (0..11).for_each(|_| assert!(world.wait(&store) > 3 << 20));
+}
+
+#[test]
+fn space_returns_after_a_failed_checkpoint() {
+    let world = World::new();
+    let store = world.open();
+    let options = TableOptions::fixed(4, VALUE.len());
+    fill_and_remove!(store, store.create_table("t", &options), true, Removal::Deletes);
+    world.disk.inject(no_descriptors());
+    for _ in 0..5 {
+        world.clock.advance(Duration::from_secs(1));
+        while store.poll().unwrap_or(false) {}
+    }
+    world.disk.clear_faults();
+    let sizes = [(); 8].map(|()| world.wait(&store));
+    assert!(sizes[7] < 2 << 20, "{sizes:?}");
+}
+
+#[test]
+fn a_lack_of_descriptors_deletes_no_history() {
+    let world = World::new();
+    let options = tiny(1).segment_size(1 << 20).log_size(16 << 20).history_size(8 << 20);
+    let store = options.open_in(env_of(1, &world.disk), ROOT).unwrap();
+    let table = store.create_table("t", TableOptions::fixed(4, VALUE.len())).unwrap();
+    table.put([0; 4], VALUE).unwrap();
+    store.rotate().unwrap();
+    store.checkpoint().unwrap();
+    let history = || store.stats().unwrap().shards[0].history_bytes;
+    let before = history();
+    world.disk.inject(no_descriptors());
+    let refused = (1..ROWS).find_map(|key| table.put(key.to_be_bytes(), VALUE).err());
+    assert!(matches!(refused, Some(Error::DiskFull { .. })), "{refused:?}");
+    assert!(before > 0 && history() == before);
+}
+
+fn no_descriptors() -> Fault {
+    Fault::forever(OpFilter::Kind(OpKind::Open), 0, FaultError::Emfile).on_path("table-")
 }

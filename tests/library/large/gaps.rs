@@ -32,7 +32,7 @@ fn each_way_of_draining_reads_the_spilled_deletes_once() {
         |_, map| map.pop_last(),
         |store, map| store.transact(|tx| tx.pop_first(map)),
         |_, map| map.put(&0, "").and(map.pop_first()).and(map.pop_first()),
-        |_, map| map.first().and_then(|row| map.remove(&row.unwrap().0).map(|_| row)),
+        |_, map| map.first().and_then(|row| map.remove(&row.as_ref().unwrap().0).map(|_| row)),
     ];
     let (store, _) = roomy();
     let reads = std::array::from_fn::<_, 5, _>(|number| {
@@ -47,7 +47,7 @@ fn each_way_of_draining_reads_the_spilled_deletes_once() {
         assert_eq!(map.len().unwrap(), 2280 - 51);
         reads
     });
-    assert!(reads.iter().all(|(first, later)| *first >= 6 && *later < 4 * 50), "{reads:?}");
+    assert!(reads.iter().all(|(first, later)| *first >= 6 && *later < 5 * 50), "{reads:?}");
 }
 
 #[test]

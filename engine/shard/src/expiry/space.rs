@@ -75,8 +75,8 @@ pub struct Freeing {
     /// Start of the current interval, and the log position at that time.
     since: Duration,
     position: u64,
-    /// The removals from before the opening were counted.
-    has_begun: bool,
+    /// Set once the removals from before the opening are counted. Until this time, they wait for readers of the log.
+    found_wait: Option<Duration>,
     /// Number of expired rows when memory was last freed.
     expired_for_memory: u64,
     /// The removals when disk space was last freed.
@@ -119,10 +119,11 @@ impl Shard {
     /// lock.
     pub(crate) fn free_removed(&self, upkeep: &mut Upkeep) -> Result<bool> {
         let now = self.env.clock.monotonic();
-        if !std::mem::replace(&mut upkeep.freeing.has_begun, true) {
-            // Watchers and followers get an interval to arrive.
-            upkeep.freeing.since = now;
-            self.count_found();
+        if upkeep.freeing.found_wait.is_none() {
+            // Watchers and followers get time to arrive.
+            let wait =
+                if self.count_found() >= REMOVED_MIN { READERS_DELAY } else { Duration::ZERO };
+            (upkeep.freeing.since, upkeep.freeing.found_wait) = (now, Some(now + wait));
         }
         if now < upkeep.freeing.since + INTERVAL {
             return Ok(false);
@@ -138,7 +139,9 @@ impl Shard {
             freeing.expired_for_memory = removed.expired;
         }
         let has_slots = freeing.has_kept_slots && !self.lock().state_ref().has_snapshots();
+        let is_early = removed.expired == 0 && Some(now) < freeing.found_wait;
         if !(removed.is_beyond(freeing.freed) || has_slots)
+            || is_early
             || upkeep.merge.is_some()
             || !self.may_empty_log()
         {
@@ -159,11 +162,18 @@ impl Shard {
         let delay = if self.has_log_readers() { READERS_DELAY } else { Duration::ZERO };
         let closed = freeing.closed.take_if(|(since, _)| now >= *since + delay);
         let Some((_, removed)) = closed.filter(|_| is_due) else { return Ok(false) };
-        (freeing.freed, freeing.is_merging) = (removed, true);
-        freeing.has_kept_slots = self.lock().state_ref().keeps_free_slots();
+        let has_kept_slots = self.lock().state_ref().keeps_free_slots();
         self.shrink_keydirs();
-        self.checkpoint_or_wait(upkeep, &mut || self.between())?;
-        Ok(true)
+        freeing.is_merging = true;
+        let done = self.checkpoint_or_wait(upkeep, &mut || self.between());
+        // After a failure, the removals stay due.
+        match done {
+            Ok(true) => {
+                (upkeep.freeing.freed, upkeep.freeing.has_kept_slots) = (removed, has_kept_slots)
+            }
+            _ => upkeep.freeing.is_merging = false,
+        }
+        done
     }
 
     /// Shrinks the slot files and the files of the log, if [`Shard::free_removed`] has emptied the log. Called when no merge is due.
@@ -201,8 +211,8 @@ impl Shard {
         (guard.position(), Removed { expired, bytes: state.usage.removed_bytes })
     }
 
-    /// Counts the removals from before the opening that the replay of the log does not show.
-    fn count_found(&self) {
+    /// Counts the removals from before the opening that the replay of the log does not show. Returns the bytes of all.
+    fn count_found(&self) -> u64 {
         let mut guard = self.lock();
         let floor = guard.segments().next().map_or(u64::MAX, |(_, first)| first.max(1));
         let state = guard.state();
@@ -214,6 +224,7 @@ impl Shard {
                 && state.tables.iter().flatten().all(|table| table.is_small());
         state.usage.removed_bytes +=
             state.unneeded_slot_bytes() + u64::from(was_cleared || was_dropped) * REMOVED_MIN;
+        state.usage.removed_bytes
     }
 
     /// True if watchers or followers may read the log.

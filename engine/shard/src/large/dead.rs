@@ -64,6 +64,8 @@ impl Removals {
 struct Counted {
     examined: u64,
     new: u64,
+    /// An examination visits all range marks, so the next one waits a millisecond for each.
+    not_before_ms: u64,
 }
 
 /// The estimates of dead rows in memtables. Used under the upkeep lock.
@@ -94,7 +96,7 @@ impl DeadRows {
         counted.new += if removals == Removals::ANY { 0 } else { removals };
         if removals == Removals::ANY || counted.new > counted.examined / GROWTH_PART {
             counted.examined += std::mem::take(&mut counted.new);
-            self.agenda.set(table, Some(0));
+            self.agenda.set(table, Some(counted.not_before_ms));
         }
     }
 
@@ -137,7 +139,9 @@ impl Shard {
             }
         }
         if rows.dead_bytes >= least && rows.dead_bytes >= self.bytes_per_commit() {
-            let guard = self.lock();
+            let mut guard = self.lock();
+            // The log may still have these rows.
+            guard.state().usage.removed_bytes += rows.dead_bytes;
             let parts = &guard.state_ref().large.parts;
             let dead = std::mem::take(&mut rows.dead).into_keys();
             // A failing spill must not leave ever more frozen memtables.
@@ -157,6 +161,9 @@ impl Shard {
                 rows.counted.remove(&table);
             }
             let dead = part.map(|part| part.dead(now_ms)).unwrap_or_default();
+            if let Some(counted) = rows.counted.get_mut(&table) {
+                counted.not_before_ms = now_ms + dead.marks;
+            }
             rows.set_dead(table, dead.bytes);
             rows.agenda.set(table, dead.next_ms);
             self.flush_between();

@@ -75,6 +75,8 @@ impl Shard {
             }
         }
         if !spills.is_empty() {
+            // A reader may have marked a gap of expired rows since the spills began.
+            let now_ms = self.timer.now_ms(&self.env).max(now_ms);
             let edits = spills.iter().map(|(table, part, spill)| {
                 let Spill { era, memtables, .. } = *spill;
                 let layers = Box::new(|layers: &_| spill.on(layers));

@@ -33,7 +33,7 @@ const ALONG_SEGMENTS_MAX: u64 = 8;
 /// A choice visits all data files. The next one waits until this many bytes have died for each file.
 const DIED_PER_FILE: u64 = 256;
 
-/// What the rounds of upkeep remember about the data files, so that they need not visit them.
+/// Facts about the data files, which save rounds of upkeep from visiting them.
 #[derive(Debug, Default)]
 pub struct Choice {
     /// The last choice, if it selected no file.

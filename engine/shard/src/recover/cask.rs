@@ -106,8 +106,9 @@ impl CaskRedo {
         for (table, keydir) in loaded.keydirs {
             redo.keydirs.insert(table, Arc::new(keydir));
         }
+        let states: BTreeMap<_, _> = data.iter().map(|state| (state.generation, *state)).collect();
         for (generation, (file, found)) in loaded.files {
-            if let Some(state) = manifest.data.iter().find(|state| state.generation == generation) {
+            if let Some(state) = states.get(&generation) {
                 redo.files.push((*state, file));
             }
             redo.usage.set(

@@ -13,6 +13,8 @@ const SINGLE_MAX: u32 = 4;
 /// A window has this many times the buckets of the visit so far. The order of the buckets is not that of the files, so
 /// each large window reads all of them. Few visits end early.
 const GROWTH: u32 = 16;
+/// A window ends after this many bytes of buckets.
+const WINDOW_SIZE_MAX: usize = 32 << 20;
 
 /// Maximum number of buckets or values in a window.
 const WINDOW_MAX: u32 = 128 << 10;
@@ -88,7 +90,16 @@ impl Buckets {
             let numbers: Vec<_> = (index..index + len).map(Parts::bucket).collect();
             end = index + parts.fetch(&numbers) as u32;
         }
-        (index..end).map(|index| self.bucket(parts, index)).collect()
+        let (mut buckets, mut size) = (Vec::new(), 0);
+        for index in index..end {
+            if size > WINDOW_SIZE_MAX && !self.is_ordered() {
+                break;
+            }
+            let bucket = self.bucket(parts, index)?;
+            size += bucket.len();
+            buckets.push(bucket);
+        }
+        Ok(buckets)
     }
 
     /// Fetches the buckets of many keys together, and with `has_values` the parts of their values.

@@ -82,12 +82,16 @@ fn lists_and_long_strings() {
 
 #[test]
 fn sorted_sets() {
+    // Redis defines ranges of names only for equal scores. With others, each step of a binary search descends the tree.
+    compare::<SortedSet>(
+        |it, at| it.put(&word(at), 0.0).map(drop),
+        &[("count by name", |it, at| it.count_before(&word(at), true).map(drop))],
+    );
     compare::<SortedSet>(
         |it, at| it.put(&word(at), at as f64).map(drop),
         &[
             ("rank", |it, at| it.rank(&word(at)).map(drop)),
             ("count", |it, at| it.count_below(at as f64, true).map(drop)),
-            ("count by name", |it, at| it.count_before(&word(at), true).map(drop)),
             ("put", |it, at| it.put(&word(at), 0.5).map(drop)),
             ("remove", |it, at| it.remove(&word(at + 1)).map(drop)),
             ("pop", |it, _| it.remove_range(0..1)),

@@ -149,7 +149,7 @@ pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let has_type = wanted.is_none_or(|name| Kind::ALL.iter().any(|kind| is(name, kind.name())));
     // The start of a value does not tell whether a short list is complete. A pending write has no such start.
     let is_unsure = Cell::new(context.view.is_in_transaction());
-    let keeps = |start: Option<&[u8]>| match (wanted, start.map(Value::decode)) {
+    let keeps = |start: Option<&[u8]>| match (wanted, start.and_then(Value::of_start)) {
         (None, _) => true,
         (Some(name), Some(Value::List(_) | Value::Unreadable(_))) if !is(name, "list") => false,
         (Some(name), Some(value @ (Value::String(_) | Value::Head(..)))) => {

@@ -236,9 +236,11 @@ impl Connection {
             match self.flow {
                 Flow::Run if self.has_room() => self.flow = self.answer(None),
                 Flow::Enter(lane) if self.permit.is_none() && self.has_room() => {
-                    match self.stage.lanes.try_enter(lane) {
+                    let is_urgent = lane != Lane::Pause && self.locks_all_keys();
+                    let pool = if is_urgent { Lane::Reserve } else { lane };
+                    match self.stage.lanes.try_enter(pool) {
                         Some(permit) => return self.send().map(|()| Some((lane, permit))),
-                        None => self.permit = Some(self.stage.lanes.enter(lane, &self.stage.drain)),
+                        None => self.permit = Some(self.stage.lanes.enter(pool, &self.stage.drain)),
                     }
                 }
                 _ => {}

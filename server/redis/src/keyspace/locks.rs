@@ -155,6 +155,11 @@ impl Locks {
         self.unlisted.try_read().filter(|_| self.exclusive.load(Ordering::SeqCst) == 0)
     }
 
+    /// Returns whether a short write of a key would have to wait now.
+    pub fn is_taken(self: &Arc<Self>, name: Name) -> bool {
+        self.skip().is_none() && !self.request(Mode::Shared, vec![name]).is_granted()
+    }
+
     /// Asks for a lock. [`Mode::All`] needs no names.
     pub fn request(self: &Arc<Self>, mode: Mode, mut names: Vec<Name>) -> Lock {
         names.extend((mode != Mode::Keys).then_some(COMMITS));

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-/// Pause after a step with work, in which more work gathers.
+/// Pause after a step with work, in which more work gathers, and after a step without progress.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Pause after a failure.
@@ -46,6 +46,8 @@ struct Sweeper {
     observed: Slots,
     /// Ids whose key has no head that names them.
     orphans: BTreeMap<u64, Sweep>,
+    /// The next step begins at this orphan, so that none holds up the others.
+    next_id: u64,
     /// The store's last sequence at which no new bookmark is needed.
     bookmarked: Option<u64>,
     bookmarked_at: Instant,
@@ -112,6 +114,7 @@ impl Sweeper {
             parts: parts.cask.clone(),
             observed: Slots::default(),
             orphans: BTreeMap::new(),
+            next_id: 0,
             bookmarked: None,
             bookmarked_at: Instant::now(),
         };
@@ -163,6 +166,7 @@ impl Sweeper {
         if must_load {
             self.load(keyspace)?;
         }
+        owners.suspect_cleared();
         let reviewed = self.review(keyspace);
         if weighs {
             [false, true].into_iter().for_each(|is_garbage| owners.weigh(&self.parts, is_garbage));
@@ -172,8 +176,8 @@ impl Sweeper {
             maxmemory.settle(keyspace);
         }
         let has_orphans = !self.orphans.is_empty();
-        self.sweep(server, runtime)?;
-        let has_more = reviewed? || !self.orphans.is_empty();
+        let has_advanced = self.sweep(server, runtime)?;
+        let has_more = reviewed? || has_advanced && !self.orphans.is_empty();
         if self.bookmarked_at.elapsed() >= IDLE_PAUSE {
             self.save(server, runtime);
         }
@@ -211,7 +215,7 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Reads the heads of some suspects. Returns whether it has left others.
+    /// Reads the heads of some suspects. Returns whether it has taken some and left others.
     fn review(&mut self, keyspace: &Keyspace) -> Result<bool, Error> {
         let (owners, room) = (&keyspace.owners, SUSPECTS_MAX.saturating_sub(self.orphans.len()));
         let taken = owners.with(|list| {
@@ -220,7 +224,7 @@ impl Sweeper {
         });
         let (ids, has_more) = taken.unwrap_or_default();
         if ids.is_empty() {
-            return Ok(has_more);
+            return Ok(false);
         }
         // A snapshot's reads do not count as uses for eviction.
         let reviewed = keyspace.store().snapshot().and_then(|snapshot| {
@@ -276,13 +280,15 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Deletes some parts of the orphans.
-    fn sweep(&mut self, server: &Server, runtime: &Handle) -> Result<(), CommandError> {
-        let mut sweeps = Vec::from_iter(self.orphans.iter().take(IDS_MAX).map(|(a, b)| (*a, *b)));
-        if sweeps.is_empty() {
-            return Ok(());
-        }
+    /// Deletes some parts of the orphans. Returns whether any sweep has advanced.
+    fn sweep(&mut self, server: &Server, runtime: &Handle) -> Result<bool, CommandError> {
+        let orphans = self.orphans.range(self.next_id..).chain(self.orphans.range(..self.next_id));
+        let mut sweeps = Vec::from_iter(orphans.take(IDS_MAX).map(|(a, b)| (*a, *b)));
+        let passed = if self.orphans.len() > IDS_MAX { sweeps.last() } else { sweeps.first() };
+        let Some((passed, _)) = passed else { return Ok(false) };
+        self.next_id = passed.wrapping_add(1);
         commit_sweeps(server, runtime, &mut sweeps)?;
+        let has_advanced = sweeps.iter().any(|(id, sweep)| self.orphans.get(id) != Some(sweep));
         server.keyspace.owners.with(|list| {
             for (id, sweep) in sweeps {
                 match (self.orphans.remove(&id), sweep) {
@@ -298,7 +304,7 @@ impl Sweeper {
                 }
             }
         });
-        Ok(())
+        Ok(has_advanced)
     }
 
     /// Writes a bookmark if the store has changed. A store without parts needs none.
@@ -323,7 +329,7 @@ impl Sweeper {
             let has_receipts = keyspace.owners.may_have_receipts().unwrap_or(true);
             Bookmark { has_receipts, keys, place, ids }.encode()
         };
-        let written = commit_bookmark(server, runtime, row);
+        let written = commit_bookmark(server, runtime, &self.meta, row);
         // After a failure, the older bookmark stays true. A full disk gets no further attempt until it takes a write.
         self.bookmarked = match written {
             Ok(()) if server.cluster.is_none() => Some(sequence + 1),
@@ -338,18 +344,26 @@ fn last_sequence(server: &Server) -> Option<u64> {
 }
 
 /// Writes the bookmark, or deletes it if `row` is empty.
-fn commit_bookmark(server: &Server, runtime: &Handle, row: Vec<u8>) -> Result<(), CommandError> {
+fn commit_bookmark(
+    server: &Server,
+    runtime: &Handle,
+    meta: &CaskTable,
+    row: Vec<u8>,
+) -> Result<(), CommandError> {
     if let Some(cluster) = &server.cluster {
         let request = Head { kind: Kind::Bookmark(row), ..Head::default() }.encode();
         return server.ask_leader(cluster, runtime, request).map(drop);
     }
-    let mut evaluation = Evaluation::default();
-    let mut view = View::new(&server.keyspace, &mut evaluation);
-    view.put_bookmark(&row)?;
-    Ok(view.commit(true, drop).map(drop)?)
+    // No command reads this row, so its write takes no lock, and ends no quiet period.
+    if row.is_empty() {
+        meta.delete(bookmark::KEY)?;
+    } else {
+        meta.put(bookmark::KEY, row)?;
+    }
+    Ok(())
 }
 
-/// Commits one step of these sweeps. After a conflict, their states stay.
+/// Commits one step of these sweeps. After a conflict, or if a key has just been locked, their states stay.
 fn commit_sweeps(
     server: &Server,
     runtime: &Handle,
@@ -359,8 +373,10 @@ fn commit_sweeps(
         let (mut evaluation, mut next) = (Evaluation::default(), sweeps.to_vec());
         let mut view = View::new(&server.keyspace, &mut evaluation);
         view.sweep(&mut next)?;
-        if view.commit(true, drop)?.is_some() {
-            sweeps.copy_from_slice(&next);
+        match view.commit(true, drop) {
+            Ok(Some(_)) => sweeps.copy_from_slice(&next),
+            Ok(None) | Err(Error::WouldBlock) => {}
+            Err(error) => return Err(error.into()),
         }
         return Ok(());
     };

@@ -130,6 +130,12 @@ impl fmt::Display for Unreadable {
 pub struct Items<'a>(&'a [u8]);
 
 impl<'a> Value<'a> {
+    /// Decodes the start of a stored value, which has passed no checksum. `None` if it may be a damaged mark.
+    pub fn of_start(start: &'a [u8]) -> Option<Self> {
+        let same = MARK.iter().zip(start).filter(|(a, b)| a == b).count();
+        (!(MARK.len() / 2..MARK.len()).contains(&same)).then(|| Self::decode(start))
+    }
+
     /// Decodes a stored value.
     pub fn decode(stored: &'a [u8]) -> Self {
         match stored.strip_prefix(MARK) {
@@ -244,5 +250,13 @@ mod tests {
         let item = vec![0; LIST_MAX - 4];
         assert!(encode_list(ListWrite::Lset, [&item[..]]).is_some());
         assert_eq!(encode_list(ListWrite::Lset, [&item[..], b""]), None);
+    }
+
+    #[test]
+    fn a_start_with_a_damaged_mark_is_no_string() {
+        let mut start = [&MARK[..], &[1]].concat();
+        start[3] ^= 1;
+        assert!(Value::of_start(&start).is_none());
+        assert!(matches!(Value::of_start(&[0xff; 17]), Some(Value::String(_))));
     }
 }

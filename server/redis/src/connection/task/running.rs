@@ -8,6 +8,7 @@ use crate::connection::client::Phase;
 use crate::connection::loading;
 use crate::connection::outbox::{Batch, Claim};
 use crate::keyspace::Touched;
+use crate::keyspace::locks::Mode;
 use crate::keyspace::view::{Evaluation, View};
 use crate::lanes::Lane;
 use crate::server::Server;
@@ -96,14 +97,21 @@ impl Connection {
         }
     }
 
+    /// Returns whether the next command has the lock of all keys.
+    pub(super) fn locks_all_keys(&self) -> bool {
+        self.session.lock.as_ref().is_some_and(|lock| lock.mode() == Mode::All)
+    }
+
     /// Runs received commands until there are enough answers to send. `lane` is the lane of this thread, if any.
     pub(super) fn answer(&mut self, lane: Option<Lane>) -> Flow {
         self.client.mark(Phase::Working, self.clients.now_ms());
         let (mut used, mut tally) = (0, Tally::default());
         let (mut claims, mut prefetched) = (Claims::default(), 0);
         let mut has_rounds = true;
+        // A thread of the reserve runs only one command.
+        let is_reserve = lane.is_some() && self.locks_all_keys();
         let flow = loop {
-            if self.replies.len() >= SEND_AT {
+            if self.replies.len() >= SEND_AT || is_reserve && used > 0 {
                 break Flow::Run;
             }
             if prefetched == 0

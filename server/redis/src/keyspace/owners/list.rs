@@ -10,13 +10,14 @@
 //! Observers take the lock under the shard lock, so its holder never calls the store.
 
 use super::{Owner, owner_id, part_key, size_of_parts};
-use crate::keyspace::tables::{Slot, Slots};
+use crate::keyspace::tables::{DATABASES, Slot, Slots};
 use crate::receipts::row as receipt;
 use crate::types::value::Value;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use slotcask::CaskTable;
 use slotcask::observe::{ByHash, KeyHash, Observer};
 use slotcask_collections::{Kind, Summary};
+use std::collections::hash_map::IntoValues;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,8 +28,11 @@ use std::time::Duration;
 /// estimate costs other keys.
 const LOOKS_MAX: [usize; 2] = [256, 4096];
 
-/// Number of maps for the links. The growth of a single one would stall writers.
+/// Number of maps for the links of a table. The growth of a single one would stall writers.
 const MAPS: usize = 64;
+
+/// Number of links of a cleared table that are undone under one hold of the lock.
+const UNLINKS_MAX: usize = 256;
 
 /// Offset of the tag in a value with the type mark.
 const TAG_AT: usize = 16;
@@ -39,11 +43,27 @@ pub type Request = Sender<()>;
 /// A key, by its table and its hash.
 pub type Row = (Slot, KeyHash);
 
+/// The links of one table of keys.
+#[derive(Debug)]
+struct Links {
+    maps: [HashMap<Row, u64, ByHash>; MAPS],
+    /// Bytes of the linked values.
+    bytes: u64,
+    /// Number of earlier clears of the table.
+    clears: u64,
+}
+
+impl Links {
+    fn new(clears: u64) -> Self {
+        Self { maps: std::array::from_fn(|_| HashMap::default()), bytes: 0, clears }
+    }
+}
+
 /// A value with parts.
 #[derive(Debug, Default)]
 struct Known {
-    /// The key of its head; `None` if its parts count as garbage.
-    row: Option<Row>,
+    /// The key of its head, and [`Links::clears`] at that time. Without a key, or after a clear, its parts count as garbage.
+    link: Option<(Row, u64)>,
     /// Its count is 0 if no head has told it.
     summary: Summary,
     /// Estimated bytes of the parts.
@@ -73,7 +93,10 @@ impl Doubts {
 /// The state of a server that leads.
 #[derive(Debug)]
 pub struct List {
-    links: [HashMap<Row, u64, ByHash>; MAPS],
+    /// By the number of the table.
+    tables: Vec<Links>,
+    /// The ids that cleared tables had, and that are not suspects yet.
+    cleared: Vec<IntoValues<Row, u64>>,
     values: BTreeMap<u64, Known>,
     /// Ids whose heads must be read.
     pub suspects: BTreeSet<u64>,
@@ -94,7 +117,8 @@ pub struct List {
 impl List {
     fn new() -> Self {
         Self {
-            links: std::array::from_fn(|_| HashMap::default()),
+            tables: (0..DATABASES).map(|_| Links::new(0)).collect(),
+            cleared: Vec::new(),
             values: BTreeMap::new(),
             suspects: BTreeSet::new(),
             unweighed: Default::default(),
@@ -107,30 +131,50 @@ impl List {
         }
     }
 
+    fn table(&mut self, slot: Slot) -> &mut Links {
+        &mut self.tables[usize::from(slot.number())]
+    }
+
     fn links(&mut self, row: Row) -> &mut HashMap<Row, u64, ByHash> {
-        &mut self.links[usize::from(row.1.stripe) % MAPS]
+        &mut self.table(row.0).maps[usize::from(row.1.stripe) % MAPS]
+    }
+
+    /// The sum that has the bytes of a value with this key.
+    fn sum(&mut self, row: Option<Row>) -> &mut u64 {
+        match row {
+            Some((slot, _)) => &mut self.table(slot).bytes,
+            None => &mut self.garbage,
+        }
     }
 
     /// The key that is linked to an id.
     pub fn row_of(&self, id: u64) -> Option<Row> {
-        self.values.get(&id)?.row
+        self.linked_row(self.values.get(&id)?.link)
     }
 
-    /// Changes a value, and keeps the garbage and the outdated ids in step. Returns its former key, and its bytes.
+    fn linked_row(&self, link: Option<(Row, u64)>) -> Option<Row> {
+        let (row, clears) = link?;
+        (self.tables[usize::from(row.0.number())].clears == clears).then_some(row)
+    }
+
+    /// Changes a value, and keeps the sums and the outdated ids in step. Returns its former key, and its bytes.
     fn change(
         &mut self,
         id: u64,
         row: Option<Row>,
         summary: Option<Summary>,
     ) -> (Option<Row>, u64) {
+        let link = row.map(|row| (row, self.table(row.0).clears));
         let known = self.values.entry(id).or_default();
-        let (before, bytes) = (std::mem::replace(&mut known.row, row), known.bytes);
+        let (before, bytes) = (std::mem::replace(&mut known.link, link), known.bytes);
         known.summary = summary.unwrap_or(known.summary);
         if before.is_some() != row.is_some() {
-            self.garbage = if row.is_some() { self.garbage - bytes } else { self.garbage + bytes };
             self.unweighed[usize::from(before.is_none())].remove(&id);
         }
         self.unweighed[usize::from(row.is_none())].insert(id);
+        let before = self.linked_row(before);
+        *self.sum(before) -= bytes;
+        *self.sum(row) += bytes;
         if let Some(before) = before.filter(|before| Some(*before) != row) {
             self.links(before).remove(&before);
         }
@@ -154,6 +198,28 @@ impl List {
         self.change(id, None, None).1
     }
 
+    /// Ends all links of a table, without a visit to its values. Returns their bytes.
+    fn clear(&mut self, slot: Slot) -> u64 {
+        let empty = Links::new(self.table(slot).clears + 1);
+        let Links { maps, bytes, .. } = std::mem::replace(self.table(slot), empty);
+        self.cleared.extend(maps.into_iter().filter(|it| !it.is_empty()).map(HashMap::into_values));
+        self.garbage += bytes;
+        bytes
+    }
+
+    /// Makes suspects of some values of cleared tables. Returns whether others may be left.
+    fn suspect_cleared(&mut self) -> bool {
+        let Some(mut ids) = self.cleared.pop() else { return false };
+        for id in ids.by_ref().take(UNLINKS_MAX) {
+            if self.values.contains_key(&id) && self.row_of(id).is_none() {
+                self.change(id, None, None);
+                self.suspects.insert(id);
+            }
+        }
+        self.cleared.extend((ids.len() > 0).then_some(ids));
+        true
+    }
+
     /// Counts the remaining parts of a value as garbage.
     pub fn discard(&mut self, id: u64, summary: Option<Summary>) {
         let summary =
@@ -165,7 +231,7 @@ impl List {
     pub fn forget(&mut self, id: u64) {
         if self.row_of(id).is_none() {
             self.garbage -= self.values.remove(&id).map_or(0, |known| known.bytes);
-            self.unweighed[1].remove(&id);
+            self.unweighed.iter_mut().for_each(|ids| _ = ids.remove(&id));
         }
     }
 
@@ -197,6 +263,7 @@ impl List {
     /// Returns whether the sweeper has something to do.
     pub fn has_work(&self) -> bool {
         !self.suspects.is_empty()
+            || !self.cleared.is_empty()
             || self.doubts.as_ref().is_some_and(|doubts| doubts.is_due)
             || self.weighs && self.unweighed.iter().any(|ids| !ids.is_empty())
     }
@@ -276,8 +343,9 @@ impl Owners {
     /// The builds and suspects; `None` if they exceed `len_max`, or some are not listed yet.
     pub fn pending(&self, len_max: usize) -> Option<Vec<u64>> {
         let State { list, building, .. } = &*self.state.lock();
-        let list =
-            list.as_ref().filter(|list| !list.doubts.as_ref().is_some_and(|it| it.is_due))?;
+        let list = list.as_ref().filter(|list| {
+            list.cleared.is_empty() && !list.doubts.as_ref().is_some_and(|it| it.is_due)
+        })?;
         let fits = building.len() + list.suspects.len() <= len_max;
         fits.then(|| building.iter().chain(&list.suspects).copied().collect())
     }
@@ -294,7 +362,9 @@ impl Owners {
 
     /// Returns whether [`Owners::garbage`] covers all keys that were removed.
     pub fn is_garbage_current(&self) -> bool {
-        self.with(|list| list.doubts.is_none() && list.unweighed[1].is_empty()) == Some(true)
+        self.with(|list| {
+            list.doubts.is_none() && list.cleared.is_empty() && list.unweighed[1].is_empty()
+        }) == Some(true)
             && !self.weighing.is_locked()
     }
 
@@ -303,9 +373,21 @@ impl Owners {
         self.with(|list| Some(list.has_old_receipts? || list.has_new_receipts))?
     }
 
+    /// Makes suspects of the values of cleared tables. Writers get the lock in between.
+    pub fn suspect_cleared(&self) {
+        loop {
+            let mut state = self.state.lock();
+            if self.with_locked(&mut state, List::suspect_cleared) != Some(true) {
+                return;
+            }
+            MutexGuard::unlock_fair(state);
+        }
+    }
+
     /// Updates the bytes of the values without a link, or of the others. Reads only the index.
     pub fn weigh(&self, parts: &CaskTable, is_garbage: bool) {
         let (_weighing, at) = (is_garbage.then(|| self.weighing.lock()), usize::from(is_garbage));
+        self.suspect_cleared();
         for id in self.with(|list| std::mem::take(&mut list.unweighed[at])).unwrap_or_default() {
             let Some(Some(summary)) = self.with(|list| Some(list.values.get(&id)?.summary)) else {
                 continue;
@@ -315,9 +397,9 @@ impl Owners {
             self.with(|list| {
                 let Some(known) = list.values.get_mut(&id) else { return };
                 let before = std::mem::replace(&mut known.bytes, bytes);
-                if known.row.is_none() {
-                    list.garbage = list.garbage + bytes - before;
-                }
+                let row = list.row_of(id);
+                let sum = list.sum(row);
+                *sum = *sum + bytes - before;
             });
         }
     }
@@ -427,13 +509,12 @@ impl Observer for Observing {
                 doubts.tables.add(self.slot);
                 doubts.is_due = true;
             }
-            let rows = list.links.iter().flat_map(HashMap::keys).filter(|row| row.0 == self.slot);
-            Vec::from_iter(rows.copied()).into_iter().map(|row| list.unlink(row)).sum()
+            list.clear(self.slot)
         })
     }
 
     fn attached(&self, hash: KeyHash) -> Option<u64> {
-        let row = (self.slot, hash);
+        let row = (self.slot != Slot::META).then_some((self.slot, hash))?;
         self.owners.with(|list| {
             let id = *list.links(row).get(&row)?;
             Some(list.values.get(&id)?.bytes)

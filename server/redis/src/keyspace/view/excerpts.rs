@@ -115,7 +115,7 @@ impl View<'_> {
         }
         let stored = self.stored_rows()?;
         let string = |found: Excerpt<'_>| {
-            let Value::String(start) = Value::decode(found.start) else { return None };
+            let Some(Value::String(start)) = Value::of_start(found.start) else { return None };
             let string = found.start.len() - start.len()..found.value_len;
             Some((string, found.head.sequence(), found.whole.cloned()))
         };

@@ -1,6 +1,6 @@
 //! The lock of an evaluation, and the locks of its commit.
 //!
-//! No thread of a client waits for a lock. The command ends with [`Error::WouldBlock`], its connection takes the request
+//! No thread waits for a lock. The command ends with [`Error::WouldBlock`], its connection takes the request
 //! with [`View::take_lock`], and runs the command again when the lock is granted.
 
 use super::{Evaluation, Part, View};
@@ -141,7 +141,7 @@ impl<'a> View<'a> {
     /// no validation would notice a put and a delete.
     #[cold]
     fn lock_writes(&mut self, parts: &[Part]) -> Result<(), Error> {
-        let Evaluation { staged, reached, absent, lock, writer, .. } = &mut *self.evaluation;
+        let Evaluation { staged, reached, absent, lock, .. } = &mut *self.evaluation;
         let mode = if absent.is_empty() { Mode::Shared } else { Mode::Keys };
         let mut names: Vec<_> = absent.iter().map(|key| Name::of(key.key())).collect();
         names.extend(reached.iter());
@@ -152,10 +152,6 @@ impl<'a> View<'a> {
         }
         lock.take_if(|lock| lock.mode() < mode || !names.iter().all(|name| lock.covers(*name)));
         let lock = lock.get_or_insert_with(|| self.keyspace.locks.request(mode, names).into());
-        if writer.is_none() {
-            // The sweeper has a thread of its own.
-            lock.wait();
-        }
         lock.enter()
     }
 }
