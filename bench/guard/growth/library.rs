@@ -57,7 +57,10 @@ pub fn child(arguments: &[&str]) -> Outcome<()> {
         black_box(if is_start { start as fn() } else { end })();
         Ok(())
     });
+    // Without threads, few rounds meet other upkeep.
+    meter.first_round = u64::from(is_profiled);
     store::measure(&mut meter, &run)?;
+    meter.first_round = 0;
     threads::measure(&mut meter, &run)?;
     for (name, counts) in meter.rounds.0 {
         println!("{name}|{}", counts.map(|count| count.to_string()).join(" "));

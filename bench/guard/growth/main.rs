@@ -61,10 +61,21 @@ fn check(is_long: bool, server: &Path, dir: &Path, only: &[&str]) -> Outcome<Exi
             let dir = dir.join(format!("{subject} {scale}").trim().replace([' ', ','], "-"));
             measure((*subject == "server").then_some(server), scale, is_long, &dir)
         };
-        let small = measure(&Scale::default())?;
-        for scale in scales.iter().filter(|it| *subject == "library" || server::follows(it)) {
-            let big = measure(scale)?;
-            for (cache, (small, big)) in ["warm", "cold"].iter().zip(small.iter().zip(&big)) {
+        let base = Scale::default();
+        let scales = scales.iter().filter(|it| *subject == "library" || server::follows(it));
+        let scales: Vec<&Scale> = std::iter::once(&base).chain(scales).collect();
+        let mut all = Vec::new();
+        // The runs wait for much of their time.
+        for some in scales.chunks(3) {
+            std::thread::scope(|scope| {
+                let run = |scale| scope.spawn(move || measure(scale).map_err(|it| it.to_string()));
+                let threads: Vec<_> = some.iter().copied().map(run).collect();
+                all.extend(threads.into_iter().map(|it| it.join().expect("a run has panicked")));
+            });
+        }
+        let all = all.into_iter().collect::<Result<Vec<_>, _>>()?;
+        for (scale, big) in scales.iter().zip(&all).skip(1) {
+            for (cache, (small, big)) in ["warm", "cold"].iter().zip(all[0].iter().zip(big)) {
                 for (name, small) in small {
                     let big = big.get(name).ok_or(format!("{name} has not run with {scale}"))?;
                     let place = format!("{name}, {cache}, with ten times the {scale}");

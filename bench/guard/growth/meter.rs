@@ -57,7 +57,7 @@ impl Rounds {
 pub fn command(program: &Path, profiles: Option<&Path>, [start, end]: [&str; 2]) -> Command {
     let mut command = Command::new(profiles.map_or(program, |_| "valgrind".as_ref()));
     if let Some(dir) = profiles {
-        command.args(["--tool=callgrind", "--quiet", "--fair-sched=yes"]);
+        command.args(["--tool=callgrind", "--quiet", "--dump-line=no", "--fair-sched=yes"]);
         command.args([format!("--zero-before={start}"), format!("--dump-before={end}")]);
         command.arg(format!("--callgrind-out-file={}/profile", dir.display())).arg(program);
     }
@@ -130,6 +130,19 @@ impl<'a> Meter<'a> {
         let read = field(&io, "rchar:")? + field(&io, "read_bytes:")?;
         Ok([0, field(&io, "syscr:")?, read, field(&io, "wchar:")?, wake_ups, peak])
     }
+}
+
+/// Waits until the background work of a process has ended: until it has not written for longer than its timers take.
+pub fn settle(process: u32) -> Outcome<()> {
+    let written = || field(&read_to_string(format!("/proc/{process}/io"))?, "write_bytes:");
+    for _ in 0..100 {
+        let before = written()?;
+        std::thread::sleep(std::time::Duration::from_millis(1200));
+        if written()? == before {
+            return Ok(());
+        }
+    }
+    Err("the process does not become idle".into())
 }
 
 fn field(text: &str, name: &str) -> Outcome<u64> {

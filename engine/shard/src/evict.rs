@@ -129,10 +129,13 @@ impl Shard {
         let count = excess.max(keydir.len() / SPARE_PART).min(AT_ONCE as u64) as usize;
         let random = &mut Random(keydir.changes());
         let chosen = self.choose_rows((table, &keydir), eviction, (count, COMPARED), random);
-        if chosen.is_empty() {
-            return Ok(Fill::Stuck);
+        // Another thread may have evicted this excess meanwhile.
+        if keydir.excess() > 0 {
+            if chosen.is_empty() {
+                return Ok(Fill::Stuck);
+            }
+            self.remove_victims((table, &keydir), &chosen)?;
         }
-        self.remove_victims((table, &keydir), &chosen)?;
         Ok(if keydir.is_over() { Fill::Over } else { Fill::Within })
     }
 

@@ -147,6 +147,7 @@ pub fn serve_shard(
     });
     shard.log.files().images().set_policy(EvictToCache(Arc::downgrade(&shard)));
     shard.log.files().images().use_huge_pages(context.huge_pages);
+    shard.begin_freeing();
     Some(shard)
 }
 

@@ -114,7 +114,7 @@ pub fn measure(meter: &mut Meter<'_>, store: &Store, scale: &Scale) -> Outcome<(
         let map = open()?;
         meter.once(&format!("{kind}: drain in transactions"), &mut || {
             (0..scale.of(Axis::Rows) / 20)
-                .try_for_each(|_| found(store.transact(|tx| tx.pop_first(&map))))
+                .try_for_each(|_| found(store.transact(|tx| tx.pop_last(&map))))
         })?;
     });
     Ok(())

@@ -144,5 +144,6 @@ pub fn measure(meter: &mut Meter<'_>, run: &Run<'_>) -> Outcome<()> {
     }
     meter.once("store: expiry", &mut || clock.minute(store))?;
     meter.once("store: backup", &mut || done(store.backup(run.dir.join("backup"))))?;
+    store.checkpoint()?;
     meter.once("store: closing", &mut || done(store.close()))
 }

@@ -1,7 +1,7 @@
 //! The operations that need the store's threads: futures, watches, waiting workers and a follower.
 
 use super::{done, store::options};
-use crate::meter::Meter;
+use crate::meter::{Meter, settle};
 use crate::scale::Axis;
 use crate::{Outcome, Run};
 use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions, Retry, Store};
@@ -34,6 +34,11 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 pub fn measure(meter: &mut Meter<'_>, run: &Run<'_>) -> Outcome<()> {
     let store = &options(run.is_cold).open(run.dir.join("store"))?;
     let (table, waiters) = (store.cask("changing")?, run.scale.of(Axis::Waiters));
+    // The first write begins the upkeep that the last run has left.
+    table.put("key", "value")?;
+    store.checkpoint()?;
+    store.merge()?;
+    settle(std::process::id())?;
     let watch = |key: String| table.watch().prefix(key).start();
     let _others =
         (0..waiters).map(|number| watch(format!("{number}/"))).collect::<Result<Vec<_>, _>>()?;

@@ -75,8 +75,8 @@ pub struct Freeing {
     /// Start of the current interval, and the log position at that time.
     since: Duration,
     position: u64,
-    /// Set once the removals from before the opening are counted. Until this time, they wait for readers of the log.
-    found_wait: Option<Duration>,
+    /// The deletes and clears from before the opening stay in the log until this time, for its readers.
+    found_wait: Duration,
     /// Number of expired rows when memory was last freed.
     expired_for_memory: u64,
     /// The removals when disk space was last freed.
@@ -119,12 +119,6 @@ impl Shard {
     /// lock.
     pub(crate) fn free_removed(&self, upkeep: &mut Upkeep) -> Result<bool> {
         let now = self.env.clock.monotonic();
-        if upkeep.freeing.found_wait.is_none() {
-            // Watchers and followers get time to arrive.
-            let wait =
-                if self.count_found() >= REMOVED_MIN { READERS_DELAY } else { Duration::ZERO };
-            (upkeep.freeing.since, upkeep.freeing.found_wait) = (now, Some(now + wait));
-        }
         if now < upkeep.freeing.since + INTERVAL {
             return Ok(false);
         }
@@ -139,7 +133,7 @@ impl Shard {
             freeing.expired_for_memory = removed.expired;
         }
         let has_slots = freeing.has_kept_slots && !self.lock().state_ref().has_snapshots();
-        let is_early = removed.expired == 0 && Some(now) < freeing.found_wait;
+        let is_early = removed.expired == 0 && now < freeing.found_wait;
         if !(removed.is_beyond(freeing.freed) || has_slots)
             || is_early
             || upkeep.merge.is_some()
@@ -211,8 +205,9 @@ impl Shard {
         (guard.position(), Removed { expired, bytes: state.usage.removed_bytes })
     }
 
-    /// Counts the removals from before the opening that the replay of the log does not show. Returns the bytes of all.
-    fn count_found(&self) -> u64 {
+    /// Counts the removals from before the opening that the replay of the log does not show.
+    pub(crate) fn begin_freeing(&self) {
+        let (freeing, now) = (&mut self.upkeep.lock().freeing, self.env.clock.monotonic());
         let mut guard = self.lock();
         let floor = guard.segments().next().map_or(u64::MAX, |(_, first)| first.max(1));
         let state = guard.state();
@@ -224,7 +219,11 @@ impl Shard {
                 && state.tables.iter().flatten().all(|table| table.is_small());
         state.usage.removed_bytes +=
             state.unneeded_slot_bytes() + u64::from(was_cleared || was_dropped) * REMOVED_MIN;
-        state.usage.removed_bytes
+        // Watchers and followers get time to arrive.
+        freeing.since = now;
+        if state.usage.removed_bytes >= REMOVED_MIN {
+            freeing.found_wait = now + READERS_DELAY;
+        }
     }
 
     /// True if watchers or followers may read the log.
