@@ -113,7 +113,7 @@ pub fn measure(meter: &mut Meter<'_>, store: &Store, scale: &Scale) -> Outcome<(
     for_each_kind!(store, |kind, open| {
         let map = open()?;
         meter.once(&format!("{kind}: drain in transactions"), &mut || {
-            (0..scale.of(Axis::Rows) / 20)
+            (0..scale.of(Axis::Rows) / 10)
                 .try_for_each(|_| found(store.transact(|tx| tx.pop_last(&map))))
         })?;
     });

@@ -138,10 +138,11 @@ pub fn measure(meter: &mut Meter<'_>, run: &Run<'_>) -> Outcome<()> {
 
     store.checkpoint()?;
     clock.minute(store)?;
-    let brief = WriteOptions::new().ttl(Duration::from_secs(1));
+    let brief = WriteOptions::new().ttl(Duration::from_secs(70));
     for number in 0..run.scale.of(Axis::Rows) {
         table.put_with(number.to_le_bytes(), "value", &brief)?;
     }
+    clock.minute(store)?;
     meter.once("store: expiry", &mut || clock.minute(store))?;
     meter.once("store: backup", &mut || done(store.backup(run.dir.join("backup"))))?;
     store.checkpoint()?;

@@ -49,6 +49,7 @@ pub fn measure(meter: &mut Meter<'_>, run: &Run<'_>) -> Outcome<()> {
         table.write("watched", "value")?.wait()?;
         watcher.recv_timeout(LIMIT).map(drop).ok_or_else(|| "no event".into())
     })?;
+    settle(std::process::id())?;
     meter.rounds("store: idle threads", &mut |_| {
         thread::sleep(Duration::from_millis(100));
         Ok(())
