@@ -96,8 +96,13 @@ impl RecordReader {
                     None => copy(bytes).map(|record| f(record.image())),
                 },
             );
-        let found = in_log.flatten().or_else(|| self.cache.get_with(key, at, &mut f));
-        found.or_else(|| self.cache.get_joined(key, at, f))
+        in_log.flatten().or_else(|| match self.cache.get_with(key, at, &mut f) {
+            // LZ4 shrinks a value to a 255th at best.
+            None if at.size_max() * 255 >= slotcask_cask::LONG_FROM * 4 => {
+                self.cache.get_joined(key, at, f)
+            }
+            found => found,
+        })
     }
 
     /// Prefetches the start of a record into the processor's cache, if the log's memory has it.
