@@ -86,7 +86,11 @@ impl StoreInner {
             catalogue.coming.remove(&(shard, *id));
             self.retire_table(&catalogue, *id);
         }
-        self.follow_names();
+        // This visits all tables. With one shard, `prepare_table` has given a new table its name.
+        let is_new = matches!(ddl.action, DdlAction::Create(_)) && gone.is_empty();
+        if !is_new || self.shards.len() > 1 {
+            self.follow_names();
+        }
         drop(catalogue);
         if !gone.is_empty() {
             at.wait_durable(sequence, None)?;

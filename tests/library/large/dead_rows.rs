@@ -150,3 +150,30 @@ fn live_rows_and_a_few_dead_ones_cause_no_work() {
         assert_eq!((calls(), super::stats(&world.store).large_merges), (before, 0));
     }
 }
+
+#[test]
+fn expired_rows_of_layers_leave_the_log_too() {
+    let store = options().segment_size(4 << 20).log_size(32 << 20);
+    let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::<SimClock>::default());
+    let store = store.open_in(Env { clock: clock.clone(), ..env_of(1, &disk) }, ROOT).unwrap();
+    let world = World { disk, clock, store };
+    world.fill(&WriteOptions::new().ttl(TTL));
+    world.store.checkpoint().unwrap();
+    world.assert_freed("expired", 0);
+    let files = world.disk.files();
+    assert!(files.iter().all(|(_, size)| *size < FULL / 2), "{files:?}");
+}
+
+#[test]
+fn a_trickle_of_writes_does_not_keep_the_reserve() {
+    let world = World::new();
+    world.fill(&WriteOptions::new());
+    (0..ROWS).for_each(|row| world.table().erase(key(row)).unwrap());
+    for _ in 0..20 {
+        for _ in 0..5 {
+            world.table().write(key(0), "value").unwrap().wait().unwrap();
+        }
+        world.rest(1);
+    }
+    assert!(world.bytes() < FULL / 2, "{} bytes", world.bytes());
+}

@@ -97,13 +97,18 @@ impl Shard {
                 large.unlisted,
             )
         };
-        let mut new = Vec::new();
+        let (mut new, mut removed) = (Vec::new(), 0);
         for edit in edits {
             let at = tables.binary_search_by_key(&edit.table, |(id, ..)| *id);
             if let Some((.., layers)) =
                 at.ok().map(|at| &mut tables[at]).filter(|(.., old)| old.era == edit.era)
             {
+                let before = layers.bytes();
                 *layers = Arc::new((edit.layers)(layers));
+                // The log may still have the rows that have gone. Overwrites free less than they write again.
+                let written: u64 = edit.written.iter().map(|piece| piece.file.size).sum();
+                let freed = before.saturating_sub(layers.bytes());
+                removed += if freed > 4 * written { freed } else { 0 };
                 new.push((edit, Arc::clone(layers)));
             }
         }
@@ -145,6 +150,7 @@ impl Shard {
         committed.map_err(|error| Error::of_log(error, self.id()))?;
         let replaced: Vec<_> = {
             let mut guard = self.lock();
+            guard.state().usage.removed_bytes += removed;
             guard.state().large.unlisted.take_if(|sequence| Some(*sequence) == unlisted);
             new.into_iter()
                 .map(|(edit, layers)| {

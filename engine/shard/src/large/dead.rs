@@ -132,9 +132,11 @@ impl Shard {
         let least = DEAD_MIN.max(written / seconds * QUIET_SECONDS);
         removals.into_iter().for_each(|(table, count)| rows.count(table, count));
         self.examine(rows);
-        if least == DEAD_MIN && self.large.has_shrunk.swap(false, Relaxed) {
+        // A busy shard checks again when it is quiet.
+        let reserved = self.large.reserved.load(Relaxed);
+        if reserved > least && self.large.has_shrunk.fetch_and(least > DEAD_MIN, Relaxed) {
             let needed = self.reserve_needed(&self.lock().state_ref().large).total();
-            if self.large.reserved.load(Relaxed) > 2 * needed + DEAD_MIN {
+            if reserved > 2 * needed + least {
                 self.trim_large_reserve();
             }
         }
