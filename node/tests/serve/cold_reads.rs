@@ -125,6 +125,9 @@ fn parts_of_collections_are_read_together() {
     }
     cold.restart();
     assert!(cold.ask("LRANGE list 4000 4020").1 < 12);
+    let (answer, reads, _) = cold.ask("COPY hash copy");
+    assert!(answer == ":1" && reads < 300, "{answer}: {reads} reads");
+    assert_eq!(cold.client.ask("HGETALL copy"), cold.client.ask("HGETALL hash"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A long command locks its keys. It runs once, and only the writers of these keys wait for it.
 
 use crate::common::{Client, Place, Server, encode, encode_line, wait_for};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 fn start(place: &Place) -> Server {
     Server::start(&place.db(), &["--script-time", "1m", "--value-cache", "0"])
@@ -141,14 +141,16 @@ fn a_long_command_reads_its_collection_once_beside_a_writer() {
     server.ended();
     let server = start(&place);
     let mut client = server.client();
+    // Without a cache, each push reads a few blocks too. A busy machine lets more of them run beside one command.
+    let pushes = AtomicU64::new(0);
     let mut read_by = |command: String| {
         let read = || -> u64 {
             let io = std::fs::read_to_string(format!("/proc/{}/io", server.child.id())).unwrap();
             io.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
         };
-        let before = read();
+        let (earlier, before) = (pushes.load(Ordering::SeqCst), read());
         assert!(client.ask(&command).starts_with(':'), "{command}");
-        read() - before
+        (read() - before).saturating_sub((pushes.load(Ordering::SeqCst) - earlier) * (12 << 10))
     };
     let alone = read_by(format!("LREM jobs 1 {}", items[4999]));
     assert!(alone > 500_000, "{alone}");
@@ -158,6 +160,7 @@ fn a_long_command_reads_its_collection_once_beside_a_writer() {
             let mut producer = server.client();
             while !is_done.load(Ordering::SeqCst) {
                 producer.ask("RPUSH jobs new");
+                pushes.fetch_add(1, Ordering::SeqCst);
             }
         });
         let commands =

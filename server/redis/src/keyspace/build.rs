@@ -6,7 +6,7 @@
 use crate::keyspace::Keyspace;
 use crate::keyspace::owners::{owner_key, part_key};
 use crate::keyspace::tables::Slot;
-use slotcask::{Durability, Error, WriteOptions};
+use slotcask::{CaskTable, Durability, Error, WriteOptions};
 use slotcask_collections::Extent;
 use slotcask_format::mutants;
 use std::collections::BTreeMap;
@@ -48,13 +48,54 @@ pub struct Building {
     owners: Arc<crate::keyspace::owners::Owners>,
     /// The current build, and the number of its rows that were looked at.
     next: (usize, usize),
+    ahead: Ahead,
+}
+
+/// Stored parts of a base that were read from the disk together.
+#[derive(Debug, Default)]
+struct Ahead {
+    parts: BTreeMap<u32, Vec<u8>>,
+    /// The index in the extent at which the next window begins.
+    end: usize,
+}
+
+impl Ahead {
+    /// Maximum number and bytes of the parts of a window.
+    const WINDOW: (usize, usize) = (65_536, 32 << 20);
+
+    /// Returns the part of `base` at index `at` of the build's extent.
+    fn part(
+        &mut self,
+        table: &CaskTable,
+        (build, base): (&Build, u64),
+        at: usize,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let Some(number) = build.extent.number(at) else { return Ok(None) };
+        if at >= self.end {
+            let numbers = (at..).map_while(|at| Some((at, build.extent.number(at)?)));
+            let wanted: Vec<_> = numbers
+                .filter(|(_, it)| !build.changes.contains_key(it))
+                .take(Self::WINDOW.0)
+                .collect();
+            let keys: Vec<_> = wanted.iter().map(|(_, number)| part_key(base, *number)).collect();
+            let handled = table.fetch(&keys, (Self::WINDOW.1, usize::MAX), |at, record| {
+                self.parts.insert(wanted[at].1, record.value().to_vec());
+            });
+            // After an error, the parts are read singly, which reports it.
+            let last = wanted.get(handled.unwrap_or(wanted.len()).saturating_sub(1));
+            self.end = last.map_or(at, |(at, _)| *at) + 1;
+        }
+        self.parts
+            .remove(&number)
+            .map_or_else(|| table.get(part_key(base, number)), |it| Ok(Some(it)))
+    }
 }
 
 impl Building {
     /// Begins to write builds.
     pub fn new(keyspace: &Keyspace, builds: Vec<Arc<Build>>) -> Self {
         keyspace.owners.begin_builds(builds.iter().map(|build| build.id));
-        Self { builds, owners: Arc::clone(&keyspace.owners), next: (0, 0) }
+        Self { builds, owners: Arc::clone(&keyspace.owners), next: (0, 0), ahead: Ahead::default() }
     }
 
     /// Returns the rows of the next transaction, with at most `size_max` bytes unless there is only one. Returns none at the
@@ -70,14 +111,14 @@ impl Building {
                         match (build.changes.get(&number), build.base, keyspace.find(Slot::PARTS)?)
                         {
                             (None, Some(base), Some(parts)) => {
-                                parts.cask.get(part_key(base, number))?
+                                self.ahead.part(&parts.cask, (build, base), self.next.1 - 1)?
                             }
                             (changed, ..) => changed.cloned().flatten(),
                         };
                     part.map(|part| (Slot::PARTS, part_key(build.id, number).to_vec(), part))
                 }
                 Some(None) => {
-                    self.next = (self.next.0 + 1, 0);
+                    (self.next, self.ahead) = ((self.next.0 + 1, 0), Ahead::default());
                     continue;
                 }
             };
