@@ -80,7 +80,8 @@ fn check(is_long: bool, server: &Path, dir: &Path, only: &[&str]) -> Outcome<Exi
                     let big = big.get(name).ok_or(format!("{name} has not run with {scale}"))?;
                     let place = format!("{name}, {cache}, with ten times the {scale}");
                     writeln!(table, "{place}: {}", side_by_side(small, big))?;
-                    let mut broken = promises.broken(name, scale, small, big)?;
+                    let mut broken =
+                        promises.broken(name, (scale, *cache == "cold"), small, big)?;
                     if name == CONTROL {
                         let is_due = scale.shares_axis(&Scale(vec![Rows, OtherRows]));
                         let is_missed = is_due && small[0] != u64::MAX && broken.is_empty();

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 const FLAT: u64 = 15;
 const LINEAR: u64 = 130;
 
-/// For each operation, the axes in which it is linear.
-pub struct Promises(BTreeMap<String, Scale>);
+/// For each operation, the axes in which it is linear: with a warm cache, and with a cold one.
+pub struct Promises(BTreeMap<String, [Scale; 2]>);
 
 impl Promises {
     pub fn read() -> Outcome<Self> {
@@ -21,13 +21,14 @@ impl Promises {
             else {
                 return Err(format!("a promise needs three columns: {line}").into());
             };
-            let linear: Scale = match promise {
-                "constant" | "logarithmic" => Scale::default(),
-                _ => promise
-                    .strip_prefix("linear in ")
-                    .ok_or(format!("no promise: {line}"))?
-                    .parse()?,
+            let axes = |promise: &str| match promise {
+                "constant" | "logarithmic" => Ok(Scale::default()),
+                _ => {
+                    promise.strip_prefix("linear in ").ok_or(format!("no promise: {line}"))?.parse()
+                }
             };
+            let (warm, cold) = promise.split_once("; cold: ").unwrap_or((promise, promise));
+            let linear = [axes(warm)?, axes(cold)?];
             for subject in subjects.split(", ") {
                 for call in calls.split(", ") {
                     if promises.insert(format!("{subject}: {call}"), linear.clone()).is_some() {
@@ -47,12 +48,12 @@ impl Promises {
     pub fn broken(
         &self,
         name: &str,
-        scale: &Scale,
+        (scale, is_cold): (&Scale, bool),
         small: &Counts,
         big: &Counts,
     ) -> Outcome<Vec<String>> {
         let linear = self.0.get(name).ok_or(format!("promises.txt lacks `{name}`"))?;
-        let tenths = if linear.shares_axis(scale) { LINEAR } else { FLAT };
+        let tenths = if linear[usize::from(is_cold)].shares_axis(scale) { LINEAR } else { FLAT };
         let counts = COUNTS.iter().zip(small.iter().zip(big));
         let broken = counts.filter(|((_, noise), (small, big))| {
             **small != u64::MAX && **big > **small * tenths / 10 + noise

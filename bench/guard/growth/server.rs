@@ -113,6 +113,9 @@ pub fn run(program: &Path, store: &Path, run: &Run<'_>) -> Outcome<Rounds> {
     }
     let waiters =
         (redis::waiters(server.redis, run.scale)?, etcd::watchers(server.etcd, run.scale)?);
+    if !run.is_cold {
+        redis::warm(server.redis)?;
+    }
     meter::settle(server.process.id())?;
     let idle = |ms| {
         std::thread::sleep(Duration::from_millis(ms));

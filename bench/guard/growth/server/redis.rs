@@ -153,6 +153,14 @@ pub fn fill(address: SocketAddr, scale: &Scale) -> Outcome<()> {
     client.run(&format!("SET big {big}; SET changed {big}; APPEND changed v")).map(drop)
 }
 
+/// Fills the cache. A long value enters it only after several reads.
+pub fn warm(address: SocketAddr) -> Outcome<()> {
+    let collections =
+        "HVALS hash; SMEMBERS set; LRANGE list 0 -1; ZRANGE zset 0 -1; ZSCAN zset 0 COUNT 99999";
+    let commands = format!("{}{collections}; XRANGE stream - +", "GET big; ".repeat(4));
+    Client::connect(address)?.run(&commands).map(drop)
+}
+
 /// Returns connections that wait for other keys, watch them, and have subscribed to other channels.
 pub fn waiters(address: SocketAddr, scale: &Scale) -> Outcome<Vec<Client>> {
     let mut clients = Vec::new();
