@@ -203,8 +203,9 @@ fn a_merge_that_cannot_write_is_not_tried_in_every_round() {
     disk.inject(
         Fault::forever(OpFilter::Kind(OpKind::Write), 0, FaultError::Eio).on_path(".cask.tmp"),
     );
+    // The checkpoint that frees the deleted rows needs such a file too. Each of the two jobs has its own delay.
     let errors = a_minute(&store, &clock);
-    assert!((1..10).contains(&errors.len()), "{} attempts in a minute", errors.len());
+    assert!((1..20).contains(&errors.len()), "{} attempts in a minute", errors.len());
     disk.clear_faults();
     assert_eq!(a_minute(&store, &clock).len(), 0);
     assert!(store.stats().unwrap().shards[0].merges > 0);
