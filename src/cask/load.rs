@@ -112,7 +112,7 @@ struct Pending {
 
 enum Writing {
     Running(JoinHandle<Result<Option<LoadFile>>>),
-    Ended(Result<Option<LoadFile>>),
+    Ended(Box<Result<Option<LoadFile>>>),
 }
 
 impl Writing {
@@ -123,13 +123,16 @@ impl Writing {
             move || owned.store.shards[shard].write_load(&owned.shared, plan, &chunk.puts());
         let thread = || Builder::new().name("slotcask-load".to_owned()).spawn(write.clone()).ok();
         let may_start = table.store.shards[shard].may_start_thread();
-        may_start.then(thread).flatten().map_or_else(|| Self::Ended(write()), Self::Running)
+        may_start
+            .then(thread)
+            .flatten()
+            .map_or_else(|| Self::Ended(Box::new(write())), Self::Running)
     }
 
     fn wait(self) -> Result<Option<LoadFile>> {
         match self {
             Self::Running(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            Self::Ended(file) => file,
+            Self::Ended(file) => *file,
         }
     }
 }
