@@ -48,16 +48,16 @@ impl World {
 macro_rules! fill_and_remove {
     ($store:expr, $table:expr, $left:expr, $removal:expr) => {{
         let table = $table.unwrap();
-        (0..ROWS).for_each(|key| table.put(key.to_be_bytes(), VALUE).unwrap());
+        (0..ROWS).for_each(|key| table.put(key.to_le_bytes(), VALUE).unwrap());
         if $left {
             $store.rotate().unwrap();
             $store.checkpoint().unwrap();
         }
         match $removal {
             Removal::Deletes => {
-                (0..ROWS).for_each(|key| _ = table.delete(key.to_be_bytes()).unwrap())
+                (0..ROWS).for_each(|key| _ = table.delete(key.to_le_bytes()).unwrap())
             }
-            Removal::Range => _ = table.delete_range([0; 4]..[1; 4]).unwrap(),
+            Removal::Range => _ = table.delete_range([0; 4]..[255; 4]).unwrap(),
             Removal::Clear => $store.clear_table("t").unwrap(),
             Removal::Drop => $store.drop_table("t").unwrap(),
         }
@@ -128,7 +128,7 @@ fn overwrites_and_few_deletes_leave_the_log_to_its_readers() {
     let world = World::new();
     let store = world.open();
     let table = store.cask("t").unwrap();
-    (0..ROWS).for_each(|key| table.put((key % 20).to_be_bytes(), VALUE).unwrap());
+    (0..ROWS).for_each(|key| table.put((key % 20).to_le_bytes(), VALUE).unwrap());
     table.delete([0; 4]).unwrap();
     world.wait(&store);
     assert_eq!(store.stats().unwrap().shards[0].checkpoints, 0);
@@ -172,7 +172,7 @@ fn a_lack_of_descriptors_deletes_no_history() {
     let history = || store.stats().unwrap().shards[0].history_bytes;
     let before = history();
     world.disk.inject(no_descriptors());
-    let refused = (1..ROWS).find_map(|key| table.put(key.to_be_bytes(), VALUE).err());
+    let refused = (1..ROWS).find_map(|key| table.put(key.to_le_bytes(), VALUE).err());
     assert!(matches!(refused, Some(Error::DiskFull { .. })), "{refused:?}");
     assert!(before > 0 && history() == before);
 }

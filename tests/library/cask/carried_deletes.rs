@@ -22,7 +22,7 @@ fn settle(store: &Store) {
 fn filled(rows: u64) -> (Store, SimDisk) {
     let disk = SimDisk::new(SimOptions::default());
     let store = open(&disk, 1);
-    let table = store.cask_or_create("old", &CaskOptions::new().ordered(true)).unwrap();
+    let table = store.cask_or_create("old", CaskOptions::new().ordered(true)).unwrap();
     (0..rows).for_each(|key| table.put(b(key), [1; 100]).unwrap());
     settle(&store);
     (store, disk)
@@ -92,7 +92,7 @@ fn no_row_comes_back_after_crashes_and_damaged_hints() {
         let mut model: BTreeMap<_, _> = (0..2500).map(|key| (("old", b(key)), 1)).collect();
         for round in 2..32 {
             let name = ["old", "old", "other"][random.below(3) as usize];
-            let table = store.cask_or_create(name, &CaskOptions::new().ordered(true)).unwrap();
+            let table = store.cask_or_create(name, CaskOptions::new().ordered(true)).unwrap();
             for _ in 0..[20, 100, 700][random.below(3) as usize] {
                 let (from, to) = (b(random.below(3000)), b(random.below(3000)));
                 match random.below(400) {
@@ -122,7 +122,7 @@ fn no_row_comes_back_after_crashes_and_damaged_hints() {
                 store = open(&disk, u64::from(round));
                 for name in ["old", "other"] {
                     let table =
-                        store.cask_or_create(name, &CaskOptions::new().ordered(true)).unwrap();
+                        store.cask_or_create(name, CaskOptions::new().ordered(true)).unwrap();
                     let found = table
                         .scan()
                         .unwrap()

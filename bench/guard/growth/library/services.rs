@@ -49,7 +49,7 @@ pub fn measure(meter: &mut Meter<'_>, store: &Store, scale: &Scale) -> Outcome<(
     let attached = |key: u64| {
         let lease = leases.grant(DAY)?;
         table
-            .put_with(key.to_be_bytes(), "value", &WriteOptions::new().lease(lease))
+            .put_with(format!("leased {key}"), "value", &WriteOptions::new().lease(lease))
             .map(|()| lease)
     };
     let others = (0..scale.of(Axis::Waiters)).map(attached).collect::<Result<Vec<_>, _>>()?;

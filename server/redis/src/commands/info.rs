@@ -153,8 +153,9 @@ fn latencystats(server: &Server, text: &mut String) {
 }
 
 fn keyspace(server: &Server, text: &mut String) {
-    for (db, table) in server.keyspace.databases().filter(|(_, table)| !table.is_empty()) {
-        let (keys, expires) = (table.len(), table.expiring_len());
+    for (db, table) in server.keyspace.databases() {
+        // `is_empty` would read the disk.
+        let (keys @ 1.., expires) = (table.len(), table.expiring_len()) else { continue };
         // Redis also reports an unknown average as 0.
         let _ = write!(text, "db{db}:keys={keys},expires={expires},avg_ttl=0\r\n");
     }
