@@ -96,22 +96,13 @@ impl RecordReader {
                     None => copy(bytes).map(|record| f(record.image())),
                 },
             );
-        // LZ4 shrinks a value to a 255th at best.
-        in_log.flatten().or_else(|| match at.size_max() < slotcask_cask::LONG_FROM * 4 / 255 {
-            true => self.cache.get_with(key, at, f),
-            false => self.whole_or_joined(key, at, f),
+        in_log.flatten().or_else(|| match self.cache.get_with(key, at, &mut f) {
+            // LZ4 shrinks a value to a 255th at best.
+            None if at.size_max() * 255 >= slotcask_cask::LONG_FROM * 4 => {
+                self.cache.get_joined(key, at, f)
+            }
+            found => found,
         })
-    }
-
-    /// Looks in the cache for a record that may lie there in pieces.
-    #[inline(never)]
-    fn whole_or_joined<T>(
-        &self,
-        key: CacheKey,
-        at: Location,
-        mut f: impl FnMut(RecordImage<'_>) -> T,
-    ) -> Option<T> {
-        self.cache.get_with(key, at, &mut f).or_else(|| self.cache.get_joined(key, at, f))
     }
 
     /// Prefetches the start of a record into the processor's cache, if the log's memory has it.
