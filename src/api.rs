@@ -5,13 +5,14 @@ use crate::conditional::{self, Swapped};
 use crate::expiry::Expiry;
 use crate::large::LargeTable;
 use crate::options::WriteOptions;
-use crate::store::StoreInner;
+use crate::store::StoreHandle;
 use crate::table::Table;
 use crate::ticket::Ticket;
 use crate::watch::{Pairs, Watch, Watcher};
 use crate::write::{self, WriteTable};
 #[cfg(doc)]
 use slotcask_shard::Error;
+use slotcask_shard::TableHandle;
 use slotcask_shard::{CaskShared, LargeShared, Result, TableInfo, TableShared, WaitPolicy};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +20,14 @@ use std::time::Duration;
 macro_rules! table {
     ($table:ty, $shared:ty) => {
         impl $table {
-            pub(crate) fn new(store: Arc<StoreInner>, shared: Arc<$shared>) -> Self {
+            pub(crate) fn new(store: StoreHandle, shared: TableHandle<$shared>) -> Self {
                 Self { store, shared }
+            }
+
+            /// A clone for one call, whose reference counts other threads do not write.
+            #[inline]
+            pub(crate) fn local(&self) -> Self {
+                Self { store: self.store.local(), shared: self.shared.local() }
             }
 
             #[inline]

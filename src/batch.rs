@@ -10,7 +10,7 @@ use crate::cask::CaskTable;
 use crate::either::{AnyTable, any};
 use crate::large::LargeTable;
 use crate::options::WriteOptions;
-use crate::store::{Store, StoreInner};
+use crate::store::{Store, StoreHandle};
 use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_shard::{Error, Result, Shard, TableHead};
@@ -34,7 +34,7 @@ use std::sync::{Arc, OnceLock};
 #[derive(Debug)]
 #[must_use = "a batch does nothing until it is committed"]
 pub struct Batch {
-    store: Arc<StoreInner>,
+    store: StoreHandle,
     shard: Option<usize>,
     operations: Vec<Operation>,
     /// At least one put keeps the expiry time of the previous value.
@@ -116,7 +116,7 @@ impl Store {
     /// Returns an empty batch.
     pub fn batch(&self) -> Batch {
         Batch {
-            store: self.inner.clone(),
+            store: self.inner.local(),
             shard: None,
             operations: Vec::new(),
             keeps_ttl: false,
@@ -237,8 +237,8 @@ impl Batch {
     }
 
     /// Returns an error if `store` is not the store of this batch.
-    pub(crate) fn check_store(&self, store: &Arc<StoreInner>) -> Result<()> {
-        if Arc::ptr_eq(store, &self.store) {
+    pub(crate) fn check_store(&self, store: &StoreHandle) -> Result<()> {
+        if store.is(&self.store) {
             return Ok(());
         }
         let reason = "the table belongs to another store".to_owned();
@@ -246,7 +246,7 @@ impl Batch {
     }
 
     /// Checks that a key belongs to the store and shard of this batch. The first key determines the shard.
-    pub(crate) fn join(&mut self, store: &Arc<StoreInner>, shard: usize) -> Result<()> {
+    pub(crate) fn join(&mut self, store: &StoreHandle, shard: usize) -> Result<()> {
         self.check_store(store)?;
         match self.shard {
             Some(first) if first != shard => {
@@ -262,11 +262,11 @@ impl Batch {
     /// The newest write of this batch to a key: `Some(None)` for a delete, `None` if there is no write.
     pub(crate) fn staged(
         &self,
-        store: &Arc<StoreInner>,
+        store: &StoreHandle,
         table: u32,
         key: &[u8],
     ) -> Option<Option<&[u8]>> {
-        if !Arc::ptr_eq(store, &self.store) {
+        if !store.is(&self.store) {
             return None;
         }
         Some(self.operations[self.newest_of(table, key)?].value.as_deref())
@@ -298,7 +298,7 @@ impl Batch {
     }
 
     /// The store of this batch.
-    pub(crate) const fn store(&self) -> &Arc<StoreInner> {
+    pub(crate) const fn store(&self) -> &StoreHandle {
         &self.store
     }
 }

@@ -2,11 +2,10 @@
 
 use crate::cask::CaskTable;
 use crate::large::LargeTable;
-use crate::store::{NamedTable, StoreInner, other_kind};
+use crate::store::{NamedTable, StoreHandle, other_kind};
 use crate::table::Table;
 use slotcask_format::schema::TableKind;
 use slotcask_shard::{Result, TableHead, TableInfo};
-use std::sync::Arc;
 
 /// The underlying table of a [`Map`](crate::Map). Its rows are the encoded keys and values.
 #[derive(Debug, Clone)]
@@ -90,8 +89,8 @@ impl From<LargeTable> for AnyTable {
 }
 
 impl AnyTable {
-    pub(crate) fn new(store: &Arc<StoreInner>, table: NamedTable) -> Self {
-        let store = Arc::clone(store);
+    pub(crate) fn new(store: &StoreHandle, table: NamedTable) -> Self {
+        let store = store.clone();
         match table {
             NamedTable::Fixed(shared) => Self::Fixed(Table::new(store, shared)),
             NamedTable::Cask(shared) => Self::Cask(CaskTable::new(store, shared)),

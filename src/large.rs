@@ -22,8 +22,9 @@ pub use view::LargeView;
 pub(crate) use read::LargeRead;
 pub(crate) use transact::Current;
 
-use crate::store::StoreInner;
+use crate::store::StoreHandle;
 use slotcask_large::Part;
+use slotcask_shard::TableHandle;
 use slotcask_shard::{Error, LargeShared, Result};
 use std::sync::Arc;
 
@@ -49,8 +50,8 @@ use std::sync::Arc;
 /// ```
 #[derive(Debug, Clone)]
 pub struct LargeTable {
-    pub(crate) store: Arc<StoreInner>,
-    pub(crate) shared: Arc<LargeShared>,
+    pub(crate) store: StoreHandle,
+    pub(crate) shared: TableHandle<LargeShared>,
 }
 
 impl LargeTable {
@@ -65,7 +66,7 @@ impl LargeTable {
     }
 
     /// The parts of the table, with their shards.
-    fn parts(&self) -> impl Iterator<Item = (usize, &Arc<Part>)> {
+    fn parts(&self) -> impl Iterator<Item = (usize, &Arc<Part>)> + Clone {
         self.shared
             .parts
             .iter()

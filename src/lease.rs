@@ -2,13 +2,12 @@
 
 use crate::cask::{CaskOptions, CaskTable};
 use crate::options::{Durability, WriteOptions};
-use crate::store::{Store, StoreInner};
+use crate::store::{Store, StoreHandle};
 use slotcask_format::lease::{LeaseRow, lease_table};
 use slotcask_format::{LeaseId, mutants};
 use slotcask_lease::{Lease, Pin};
 use slotcask_shard::{Error, Result};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The leases of a store; see [`Store::leases`] and `docs/library/LEASES.md`.
@@ -179,11 +178,11 @@ impl Leases {
     }
 }
 
-impl StoreInner {
+impl StoreHandle {
     /// If the write has a lease, pins the lease and records it on the shard.
     #[inline]
     pub(crate) fn attach(
-        self: &Arc<Self>,
+        &self,
         options: &WriteOptions,
         shard: impl FnOnce() -> usize,
     ) -> Result<Option<Pin<'_>>> {
@@ -192,7 +191,7 @@ impl StoreInner {
 
     /// Pins a lease, and records it on the shard.
     #[cold]
-    pub(crate) fn attach_to(self: &Arc<Self>, id: LeaseId, shard: usize) -> Result<Pin<'_>> {
+    pub(crate) fn attach_to(&self, id: LeaseId, shard: usize) -> Result<Pin<'_>> {
         self.check_writable("write")?;
         let (lessor, now) = (self.leases.lessor()?, self.leases.now());
         let lease = lessor.get(id, now).ok_or(Error::NoSuchLease { id })?;
@@ -203,12 +202,7 @@ impl StoreInner {
 
     /// Records a lease on a shard. The lease's row precedes its values in the shard's log, so neither recovery nor a
     /// follower can see the values without the lease.
-    pub(crate) fn note_lease(
-        self: &Arc<Self>,
-        shard: usize,
-        id: LeaseId,
-        ttl: Duration,
-    ) -> Result<()> {
+    pub(crate) fn note_lease(&self, shard: usize, id: LeaseId, ttl: Duration) -> Result<()> {
         let (rows, key) = (self.leases_of(shard)?, id.row_key());
         let is_known = rows.keydir(shard).get(rows.route(&key).hash).is_some();
         if is_known || mutants::active("lease_unknown_to_shard") {
@@ -224,7 +218,7 @@ impl StoreInner {
     }
 
     /// The table with the leases of a shard. Created for its first lease.
-    fn leases_of(self: &Arc<Self>, shard: usize) -> Result<CaskTable> {
+    fn leases_of(&self, shard: usize) -> Result<CaskTable> {
         let name = lease_table(shard as u8);
         loop {
             let found = self.names.read().get(&name).cloned();
@@ -241,7 +235,7 @@ impl StoreInner {
     }
 
     /// All leases that any shard has recorded, and their time to live.
-    pub(crate) fn read_leases(self: &Arc<Self>) -> Result<BTreeMap<LeaseId, Duration>> {
+    pub(crate) fn read_leases(&self) -> Result<BTreeMap<LeaseId, Duration>> {
         let tables: Vec<_> = {
             let names = self.names.read();
             names.values().filter(|table| table.schema.has_leases()).cloned().collect()
@@ -259,7 +253,7 @@ impl StoreInner {
     }
 
     /// Restarts the timers of the leases that were found when the store was opened.
-    pub(crate) fn take_in_leases(self: &Arc<Self>) -> Result<()> {
+    pub(crate) fn take_in_leases(&self) -> Result<()> {
         let has_leases = self.names.read().values().any(|table| table.schema.has_leases());
         if !has_leases || self.read_only || self.options.keeps_time || self.role.follows() {
             return Ok(());

@@ -2,13 +2,13 @@
 
 use crate::cask::{CaskRoute, CaskTable};
 use crate::large::LargeRead;
-use crate::table::Table;
+use crate::table::{Route, Table};
 use crate::view::TableView;
 use slotcask_cask::{CacheKey, Excerpt, Location};
 use slotcask_format::mutants;
-use slotcask_log::Guard;
-use slotcask_shard::scan::{Cursor, Source};
-use slotcask_shard::{Error, KeySpan, ReadSet, Result, ShardState};
+use slotcask_shard::scan::{Cursor, Sources};
+use slotcask_shard::{Error, KeySpan, ReadSet, Result};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A read to compare at the commit.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct Read(What);
 #[derive(Debug)]
 enum What {
     /// A key of a fixed table, and the sequence of its value.
-    Slot { table: Table, hash: u64, key: Vec<u8>, sequence: Option<u64> },
+    Slot { table: Table, route: Route, key: Vec<u8>, sequence: Option<u64> },
     /// A key of a cask table, and the location of its record. If a merge moves the record, the transaction runs again.
     Record { table: CaskTable, route: CaskRoute, at: Option<Location>, deadline_ms: Option<u64> },
     /// The keys of a range.
@@ -48,19 +48,20 @@ pub(crate) struct Seen<T> {
 }
 
 impl Read {
-    /// Returns whether all reads would have the same result now.
-    pub(crate) fn all_hold(reads: &[Self], guard: &Guard<'_, ShardState>) -> bool {
-        mutants::active("transact_trusts_reads") || reads.iter().all(|read| read.holds(guard))
+    /// Returns whether all reads would have the same result now. The caller excludes writers, or discards the answer
+    /// if one has interfered.
+    pub(crate) fn all_hold(reads: &[Self]) -> bool {
+        mutants::active("transact_trusts_reads") || reads.iter().all(Self::holds)
     }
 
-    fn holds(&self, guard: &Guard<'_, ShardState>) -> bool {
+    fn holds(&self) -> bool {
         let presence_will_do = mutants::active("transact_compares_presence");
         match &self.0 {
-            What::Slot { table, hash, key, sequence } => {
-                let slots = guard.state_ref().table_ref(table.shared.id);
-                let found = slots.and_then(|slots| slots.find(*hash, key));
-                let live = found.filter(|(_, meta)| !table.is_over(meta));
-                let now = live.map(|(_, meta)| meta.sequence);
+            What::Slot { table, route, key, sequence } => {
+                let found = table.reader(route.shard).contains(route.hash, key);
+                let is_dropped = table.shared.dropped.load(Relaxed);
+                let live = found.filter(|meta| !is_dropped && !table.is_over(meta));
+                let now = live.map(|meta| meta.sequence);
                 now == *sequence || presence_will_do && now.is_some() == sequence.is_some()
             }
             What::Record { table, route, at, deadline_ms } => {
@@ -88,7 +89,7 @@ impl Read {
     /// Adds this read to a read set.
     pub(crate) fn add_to(&self, set: &mut ReadSet) {
         match &self.0 {
-            What::Slot { table, hash, .. } => set.add_key(table.shared.id, *hash),
+            What::Slot { table, route, .. } => set.add_key(table.shared.id, route.hash),
             What::Record { table, route, .. } => set.add_key(table.shared.id, route.hash.stored),
             What::Keys(_) if mutants::active("transact_read_set_forgets_ranges") => {}
             What::Keys(Scanned { table, parts, .. }) => {
@@ -104,7 +105,7 @@ impl Read {
 #[derive(Debug)]
 pub(crate) struct Scanned {
     pub table: u32,
-    pub sources: Vec<(usize, Source)>,
+    pub sources: Sources,
     /// The parts that were read, each with all its keys in ascending order.
     pub parts: Vec<(KeySpan, Vec<Vec<u8>>)>,
 }
@@ -131,12 +132,12 @@ impl Table {
         let (route, mut value) = (self.route(key), vec![0; self.shared.layout.value_len]);
         let found = self.reader(route.shard).get(route.hash, key, &mut value);
         let meta = found.filter(|(_, meta)| !self.is_over(meta)).map(|(_, meta)| meta);
-        let (table, key) = (self.clone(), key.to_vec());
+        let (table, key) = (self.local(), key.to_vec());
         let sequence = meta.map(|meta| meta.sequence);
         Ok(Seen {
             value: meta.map(|_| f(&value)),
             expires_ms: meta.map(|meta| meta.deadline_ms).filter(|at| *at != 0),
-            read: Read(What::Slot { table, hash: route.hash, key, sequence }),
+            read: Read(What::Slot { table, route, key, sequence }),
         })
     }
 }
@@ -154,7 +155,7 @@ impl CaskTable {
         Ok(Seen {
             value: found.map(|found| f(found.record.value())),
             expires_ms: deadline_ms,
-            read: Read(What::Record { table: self.clone(), route, at, deadline_ms }),
+            read: Read(What::Record { table: self.local(), route, at, deadline_ms }),
         })
     }
 }
@@ -185,7 +186,7 @@ impl CaskTable {
             keydir.note_read(route.hash);
         }
         let (value, deadline_ms) = found.map_or((None, None), |(value, at)| (Some(value), at));
-        let read = Read(What::Record { table: self.clone(), route, at, deadline_ms });
+        let read = Read(What::Record { table: self.local(), route, at, deadline_ms });
         Ok(Seen { value, expires_ms: deadline_ms, read })
     }
 }
@@ -199,7 +200,7 @@ impl CaskTable {
         let head = |at, found: Excerpt<'_>| (Some(at), found.head.deadline_ms());
         let found = self.glance(route, key, (&(0..0), may_block), head)?;
         let (at, deadline_ms) = found.unwrap_or((before, None));
-        let read = Read(What::Record { table: self.clone(), route, at, deadline_ms });
+        let read = Read(What::Record { table: self.local(), route, at, deadline_ms });
         Ok(Seen { value: found.map(drop), expires_ms: deadline_ms, read })
     }
 }
@@ -218,7 +219,7 @@ impl TableView<CaskTable> {
             }
             return self.see(key, |_| ());
         };
-        let read = What::Record { table: self.table.clone(), route, at: Some(at), deadline_ms };
+        let read = What::Record { table: self.table.local(), route, at: Some(at), deadline_ms };
         Ok(Seen { value: Some(()), expires_ms: deadline_ms, read: Read(read) })
     }
 
@@ -240,7 +241,7 @@ impl TableView<CaskTable> {
         };
         let record = record.filter(|it| self.snapshot.is_live(it.deadline_ms().unwrap_or(0)));
         let deadline_ms = record.as_ref().and_then(|record| record.deadline_ms());
-        let current = |at| What::Record { table: self.table.clone(), route, at, deadline_ms };
+        let current = |at| What::Record { table: self.table.local(), route, at, deadline_ms };
         Ok(Seen {
             expires_ms: deadline_ms,
             value: record.map(|record| f(record.value())),

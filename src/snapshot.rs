@@ -1,12 +1,12 @@
 //! Snapshots: all tables of a store as they were at one moment, while writers continue.
 
 use crate::reentry::refuse_in_update;
-use crate::store::{Store, StoreInner};
+use crate::store::{Store, StoreHandle};
 use parking_lot::RwLock;
 use slotcask_cask::{KeyHash, Location};
 use slotcask_io::File;
 use slotcask_large::{Part, View};
-use slotcask_shard::scan::{PastOrder, Source};
+use slotcask_shard::scan::{PastOrder, Sources};
 use slotcask_shard::{Error, OpenSnapshot, Reads, Result, Shard};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +21,7 @@ pub struct Snapshot {
 }
 
 struct SnapshotInner {
-    store: Arc<StoreInner>,
+    store: StoreHandle,
     /// `None` in read-only stores, where nothing changes.
     open: Option<Arc<OpenSnapshot>>,
     /// By shard: the last visible sequence, and the file generation and offset of the end of the log.
@@ -66,7 +66,7 @@ impl Store {
 }
 
 impl Snapshot {
-    pub(crate) fn open(store: &Arc<StoreInner>, reads: Reads) -> Result<Self> {
+    pub(crate) fn open(store: &StoreHandle, reads: Reads) -> Result<Self> {
         refuse_in_update()?;
         store.check_open()?;
         let names_taken = store.names_taken.load(Ordering::Acquire);
@@ -82,7 +82,7 @@ impl Snapshot {
                 (now_ms, views.collect(), Some(open))
             }
         };
-        let (store, large) = (Arc::clone(store), RwLock::default());
+        let (store, large) = (store.clone(), RwLock::default());
         Ok(Self {
             inner: Arc::new(SnapshotInner { store, open, ends, now_ms, large, names_taken }),
         })
@@ -102,8 +102,8 @@ impl Snapshot {
     }
 
     /// Checks whether a table can be read at this snapshot.
-    pub(crate) fn check(&self, store: &Arc<StoreInner>, table: u32) -> Result<()> {
-        if !Arc::ptr_eq(store, &self.inner.store) {
+    pub(crate) fn check(&self, store: &StoreHandle, table: u32) -> Result<()> {
+        if !store.is(&self.inner.store) {
             let reason = "the snapshot belongs to another store than the table".to_owned();
             return Err(Error::Options { option: "snapshot", reason });
         }
@@ -174,25 +174,17 @@ impl Snapshot {
         self.inner.open.as_deref()
     }
 
-    /// The sorted keys of a table by shard, including keys that were deleted since the snapshot.
-    pub(crate) fn sources(
-        &self,
-        table: u32,
-        sources: Vec<(usize, Source)>,
-    ) -> Vec<(usize, Source)> {
-        let Some(snapshot) = &self.inner.open else { return sources };
-        let past = |(number, now): (usize, Source)| {
-            let (shard, snapshot) = (&self.inner.store.shards[number], Arc::clone(snapshot));
-            let order = PastOrder { now, shard: Arc::clone(shard), snapshot, table };
-            (number, Source::Past(Arc::new(order)))
-        };
-        sources.into_iter().map(past).collect()
+    /// The sorted keys of a table, including keys that were deleted since the snapshot.
+    pub(crate) fn sources(&self, table: u32, now: Sources) -> Sources {
+        let Some(snapshot) = self.inner.open.clone() else { return now };
+        let shards = self.inner.store.shards.clone();
+        Sources::Past(Arc::new(PastOrder { now, shards, snapshot, table }))
     }
 
     /// Returns a snapshot of the same moment, for which the shards keep no old rows. An iterator switches to it once it
     /// has listed all records that it will read.
     pub(crate) fn released(&self) -> Self {
-        let (store, ends) = (Arc::clone(&self.inner.store), self.inner.ends.clone());
+        let (store, ends) = (self.inner.store.clone(), self.inner.ends.clone());
         Self {
             inner: Arc::new(SnapshotInner {
                 store,

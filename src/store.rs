@@ -5,6 +5,7 @@ mod catalogue;
 #[cfg(feature = "replication")]
 mod chain;
 mod epoch;
+mod handle;
 mod names;
 mod open;
 mod replicas;
@@ -21,6 +22,7 @@ pub(crate) use catalogue::{finds_tables_by_name, is_hidden, is_left_over};
 #[cfg(feature = "replication")]
 pub(crate) use chain::{Complete, Feed};
 use epoch::EpochState;
+pub(crate) use handle::StoreHandle;
 use names::Names;
 pub(crate) use names::{NamedTable, other_kind};
 use parking_lot::{Mutex, RwLock};
@@ -51,7 +53,7 @@ use std::time::Duration;
 /// thread holds during the fork, even the allocator's, stays locked in the child.
 #[derive(Debug, Clone)]
 pub struct Store {
-    pub(crate) inner: Arc<StoreInner>,
+    pub(crate) inner: StoreHandle,
 }
 
 #[derive(Debug)]
@@ -541,6 +543,7 @@ impl StoreInner {
     pub(crate) fn route(&self, placement: &Placement, key: &[u8]) -> usize {
         match placement {
             Placement::Pinned(shard) => usize::from(*shard),
+            Placement::Hashed if self.route_mask == 0 => 0,
             Placement::Hashed if self.route_mask != u32::MAX => {
                 (route_hash(key) as u32 & self.route_mask) as usize
             }
@@ -743,12 +746,12 @@ mod tests {
     #[test]
     fn a_store_that_nobody_can_close_keeps_its_directory() {
         let disk = SimDisk::new(SimOptions::default());
-        let mut store = options().background(true).open_in(env_of(1, &disk), ROOT).unwrap();
+        let store = options().background(true).open_in(env_of(1, &disk), ROOT).unwrap();
         let table = store.create_table("t", TableOptions::fixed(1, 1)).unwrap();
         table.put([1], [1]).unwrap();
         drop(table);
-        let inner = Arc::get_mut(&mut store.inner).unwrap();
-        let left = inner.let_go();
+        let mut store = slotcask_io::Handle::into_arc(store.inner.0);
+        let left = Arc::get_mut(&mut store).unwrap().let_go();
         let shards = left.shards.clone();
         left.abandon();
         assert!(shards.iter().all(|shard| shard.log.poison_cause().is_some()));

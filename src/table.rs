@@ -8,12 +8,12 @@ pub use iter::Iter;
 
 use crate::options::TableOptions;
 use crate::reentry::refuse_in_update;
-use crate::store::{Store, StoreInner};
+use crate::store::{Store, StoreHandle};
 use crate::write::GROUP;
 use slotcask_fixed::{SlotMeta, SlotReader};
+use slotcask_shard::TableHandle;
 use slotcask_shard::{Error, Result, TableShared, index_hash};
 use std::borrow::Borrow;
-use std::sync::Arc;
 
 /// A fixed table: keys of one length and values of one length, held in memory. Cheap to clone. Keeps its store open.
 ///
@@ -22,8 +22,8 @@ use std::sync::Arc;
 /// may be called from any thread.
 #[derive(Debug, Clone)]
 pub struct Table {
-    pub(crate) store: Arc<StoreInner>,
-    pub(crate) shared: Arc<TableShared>,
+    pub(crate) store: StoreHandle,
+    pub(crate) shared: TableHandle<TableShared>,
 }
 
 impl Store {

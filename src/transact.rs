@@ -309,6 +309,9 @@ impl TransactionBackend {
         if let Some(passes) = &self.passes {
             return self.commit_passing(passes, reads, deadline);
         }
+        if self.batch.is_empty() && !self.conflicts.has_read_set() {
+            return self.batch.commit_reads(&self.options, deadline, reads);
+        }
         let now_ms = || self.batch.store().now_ms();
         self.batch
             .commit_if(&self.options, deadline, |guard| self.conflicts.hold(reads, guard, now_ms))
@@ -331,7 +334,7 @@ impl TransactionBackend {
         let _mark = ReentryGuard::set(Closure::None);
         let joined = join(&mut self.batch)?;
         if let Some(shard) = self.batch.shard().filter(|_| is_first && self.compares_early) {
-            self.conflicts.compared = shard.lock().last_sequence();
+            self.conflicts.compared = shard.log.changes().sequence();
         }
         Ok(joined)
     }

@@ -4,7 +4,7 @@
 //! requested durability.
 
 use crate::options::WriteOptions;
-use crate::store::StoreInner;
+use crate::store::{StoreHandle, StoreInner};
 use slotcask_format::record::RecordKind;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::{TableKind, TableSchema};
@@ -12,7 +12,6 @@ use slotcask_shard::EXTENSION_ROOM;
 use slotcask_shard::{
     Change, Error, HashedKey, Result, Row, ShardGuard, TableHead, WaitPolicy, WriteBlocked,
 };
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Number of keys whose memory is prefetched together.
@@ -65,7 +64,7 @@ pub(crate) type Decision<T> = std::result::Result<(T, Option<u64>), WriteBlocked
 pub(crate) trait WriteTable {
     const KIND: TableKind;
 
-    fn store(&self) -> &Arc<StoreInner>;
+    fn store(&self) -> &StoreHandle;
     fn head(&self) -> &TableHead;
     /// Returns the shard of a key, and the hashed key for lookups on that shard.
     fn locate<'a>(&'a self, key: &'a [u8]) -> (usize, HashedKey<'a>);

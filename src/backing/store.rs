@@ -7,7 +7,7 @@ use crate::map::MapTableView;
 use crate::options::WriteOptions;
 use crate::pool::Pool;
 use crate::snapshot::Snapshot;
-use crate::store::{Store, StoreInner};
+use crate::store::{Store, StoreHandle};
 use crate::transact::{Transaction, TransactionBackend};
 use slotcask_format::guards::GuardKind;
 use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX};
@@ -15,7 +15,6 @@ use slotcask_shard::TableHead;
 use slotcask_shard::{Bar, Error, Reads, Result};
 use slotcask_typed::{BackendTable, RowsAt};
 use std::borrow::Cow;
-use std::sync::Arc;
 
 impl Failure for Error {
     fn of_store(&self) -> Option<&Error> {
@@ -32,12 +31,12 @@ impl Failure for Error {
 }
 
 impl MapTable {
-    pub(crate) fn inner(&self) -> &Arc<StoreInner> {
+    pub(crate) fn inner(&self) -> &StoreHandle {
         either!(self, table => &table.store)
     }
 
     pub(crate) fn store(&self) -> Store {
-        Store { inner: Arc::clone(self.inner()) }
+        Store { inner: self.inner().clone() }
     }
 
     pub(crate) fn check_readable(&self) -> Result<()> {
@@ -51,10 +50,10 @@ impl MapTable {
     }
 }
 
-impl StoreInner {
+impl StoreHandle {
     /// Returns the guard with the indexes of a table, if it has one. `known` is that guard, if it is still there.
     pub(crate) fn indexes_of<'a, T: Clone>(
-        self: &Arc<Self>,
+        &self,
         table: &TableHead,
         known: Option<&'a T>,
         open: impl FnOnce(&Store, &str) -> Result<T>,
@@ -67,7 +66,7 @@ impl StoreInner {
             return Ok(None);
         }
         let guard = match open(
-            &Store { inner: Arc::clone(self) },
+            &Store { inner: self.clone() },
             &GuardKind::Indexes.name_for(&table.schema.name),
         ) {
             Err(Error::NoSuchTable { .. }) => None,
@@ -180,7 +179,7 @@ impl Backing for MapTable {
         store.check_writable("guard a table")?;
         self.check_guardable(kind)?;
         let guard = store.add_guard(self.head(), kind).map_err(|it| it.refusing("a new table"))?;
-        Ok(Self::Cask(CaskTable::new(Arc::clone(store), guard.into_cask()?)))
+        Ok(Self::Cask(CaskTable::new(store.clone(), guard.into_cask()?)))
     }
 
     fn drop_guard(&self) -> Result<()> {

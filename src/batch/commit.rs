@@ -11,9 +11,12 @@ use slotcask_format::lease::time_as_deadline;
 use slotcask_format::record::RecordKind;
 use slotcask_format::{LeaseId, mutants};
 use slotcask_log::Guard;
-use slotcask_shard::{Absent, Change, Error, Result, ShardState, Step, WaitPolicy, at_one_time};
+use slotcask_shard::{
+    Absent, Change, Error, Result, ShardState, Step, WaitPolicy, at_one_time, between_writes,
+};
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
+use std::iter::once;
 use std::time::Duration;
 
 /// Expiry of a key in milliseconds since 1970: `None` for a missing key, `Some(None)` for a value that does not expire.
@@ -112,8 +115,7 @@ impl Batch {
         let early =
             mutants::active("transact_compares_early").then(|| holds(&store.shards[at].lock()));
         let is_current = |guard: &Guard<'_, ShardState>| {
-            let keeps =
-                || at_one_time(&mut { self.now_ms }, || Read::all_hold(&expiries.kept, guard));
+            let keeps = || at_one_time(&mut { self.now_ms }, || Read::all_hold(&expiries.kept));
             early.unwrap_or_else(|| holds(guard)) && (expiries.kept.is_empty() || keeps())
         };
         let accepted = if steps.is_empty() {
@@ -132,6 +134,22 @@ impl Batch {
         drop(pins);
         let Some(sequence) = accepted else { return Ok(false) };
         store.finish(at, sequence, options, deadline)?;
+        Ok(true)
+    }
+
+    /// As [`Batch::commit_if`] for an empty batch, usually without the shard lock.
+    pub(crate) fn commit_reads(
+        &self,
+        options: &WriteOptions,
+        deadline: Option<Duration>,
+        reads: &[Read],
+    ) -> Result<bool> {
+        self.store.check_maintained("commit a batch")?;
+        let Some(at) = self.shard else { return Ok(true) };
+        let shard = &*self.store.shards[at];
+        let check = || Read::all_hold(reads).then(|| shard.log.changes().sequence());
+        let Some(sequence) = between_writes(once(shard), check) else { return Ok(false) };
+        self.store.finish_reads(at, sequence, options, deadline)?;
         Ok(true)
     }
 

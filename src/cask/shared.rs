@@ -1,10 +1,10 @@
 //! The handle to a cask table.
 
-use crate::store::StoreInner;
+use crate::store::StoreHandle;
 use crate::write::WriteTable;
 use slotcask_cask::{CacheKey, KeyHash, Keydir};
+use slotcask_shard::TableHandle;
 use slotcask_shard::{CaskShared, Error, Result};
-use std::sync::Arc;
 
 /// A cask table: keys and values of any length up to the table's maxima. Cheap to clone; keeps its store open.
 ///
@@ -15,8 +15,8 @@ use std::sync::Arc;
 /// [`CaskTable::get_durable`] returns only durable values. All methods may be called from any thread.
 #[derive(Debug, Clone)]
 pub struct CaskTable {
-    pub(crate) store: Arc<StoreInner>,
-    pub(crate) shared: Arc<CaskShared>,
+    pub(crate) store: StoreHandle,
+    pub(crate) shared: TableHandle<CaskShared>,
 }
 
 /// Shard and hash of a key.

@@ -2,18 +2,17 @@
 //! key has changed since.
 
 use crate::cask::shared::CaskTable;
-use crate::store::StoreInner;
+use crate::store::StoreHandle;
 use crate::write::check_record;
 use crate::write::{Decided, Decision, Seen, WriteTable};
 use slotcask_cask::CacheKey;
 use slotcask_format::schema::TableKind;
 use slotcask_shard::{HashedKey, Result, ShardGuard, TableHead, WaitPolicy};
-use std::sync::Arc;
 
 impl WriteTable for CaskTable {
     const KIND: TableKind = TableKind::Cask;
 
-    fn store(&self) -> &Arc<StoreInner> {
+    fn store(&self) -> &StoreHandle {
         &self.store
     }
 

@@ -3,7 +3,7 @@
 use crate::either::{AnyTable, any};
 use crate::expiry::delayed;
 use crate::large::LargeTable;
-use crate::store::{Store, StoreInner, finds_tables_by_name};
+use crate::store::{Store, StoreHandle, finds_tables_by_name};
 use crate::write::WriteTable;
 use slotcask_format::record::{
     FLAG_BATCH, FLAG_BATCH_LAST, FLAG_LZ4, Record, RecordKind, deadline_of, decode, is_evicted,
@@ -13,7 +13,6 @@ use slotcask_shard::{Absent, Change, Error, Result, Step, TableRef, WaitPolicy};
 use slotcask_shard::{row_of, span_of};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::Arc;
 
 /// How applied records get their sequences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -182,11 +181,11 @@ impl Store {
     }
 }
 
-impl StoreInner {
+impl StoreHandle {
     /// Returns the table of a record; `None` if the record has no effect. A missing table is an error, because the
     /// copy would silently lack its rows.
     fn table_of(
-        self: &Arc<Self>,
+        &self,
         shard: usize,
         record: &Record<'_>,
         sequences: Sequences,

@@ -31,7 +31,7 @@ pub fn commit(writes: &[RowWrite<'_>]) -> Result<()> {
     let packed: Vec<_> = writes.iter().map(|write| write.table.pack(write.value?.0)).collect();
     let mut steps = Vec::with_capacity(writes.len());
     for (RowWrite { table, key, value }, packed) in writes.iter().zip(&packed) {
-        assert!(std::sync::Arc::ptr_eq(store, &table.store) && store.shards.len() == 1);
+        assert!(store.is(&table.store) && store.shards.len() == 1);
         table.check_lengths(key, value.map(|(value, _)| value))?;
         let change = match *value {
             Some((value, at)) => {

@@ -126,6 +126,10 @@ macro_rules! scans {
 impl ReadRows for LargeTable {
     scans!();
 
+    fn for_iterator(&self) -> Self {
+        self.local()
+    }
+
     fn malformed(&self, error: Malformed) -> Error {
         Error::Malformed { table: self.name().to_owned(), reason: error.to_string() }
     }

@@ -6,7 +6,7 @@ use crate::reentry::refuse_in_update;
 use slotcask_large::{Cursor, LargeError, Row, View};
 #[cfg(doc)]
 use slotcask_shard::Error;
-use slotcask_shard::{KeySpan, Result, prefix_end};
+use slotcask_shard::{KeySpan, Result, between_writes, prefix_end};
 use std::ops::RangeBounds;
 
 type Pair = (Vec<u8>, Vec<u8>);
@@ -46,7 +46,7 @@ impl LargeRange {
         span: KeySpan,
     ) -> Self {
         Self {
-            table: table.clone(),
+            table: table.local(),
             views,
             span,
             now_ms,
@@ -189,15 +189,13 @@ impl LargeTable {
     pub(super) fn views(&self) -> Result<(Vec<View>, u64)> {
         refuse_in_update()?;
         self.check_readable()?;
-        // No deadlock: other threads hold at most one of these locks, or take them in this order.
-        let _guards: Vec<_> = self
-            .parts()
-            .filter_map(|(shard, _)| Some(self.store.shards.get(shard)?.lock()))
-            .collect();
-        if self.parts().any(|(_, part)| part.is_dropped()) {
-            return Err(self.shared.gone());
-        }
-        Ok((self.parts().map(|(_, part)| part.view()).collect(), self.store.now_ms()))
+        let shards = self.parts().filter_map(|(shard, _)| Some(&**self.store.shards.get(shard)?));
+        between_writes(shards, || {
+            if self.parts().any(|(_, part)| part.is_dropped()) {
+                return Err(self.shared.gone());
+            }
+            Ok((self.parts().map(|(_, part)| part.view()).collect(), self.store.now_ms()))
+        })
     }
 
     pub(super) fn range_of(&self, span: KeySpan) -> Result<LargeRange> {

@@ -9,13 +9,12 @@ use crate::store::StoreInner;
 use slotcask_format::layer::filter::filter_hash;
 use slotcask_large::{Part, Row};
 use slotcask_shard::{Error, KeySpan, ReadSet, Result};
-use std::sync::Arc;
 
 /// A read of a large table, which a commit compares with the later records in the memtables.
 #[derive(Debug)]
 pub(crate) struct LargeRead {
     pub table: LargeTable,
-    pub part: Arc<Part>,
+    pub shard: usize,
     /// The keys that were read, with or without values.
     pub spans: Vec<KeySpan>,
     /// Number of rows that were found in them.
@@ -27,10 +26,13 @@ pub(crate) struct LargeRead {
 }
 
 impl LargeRead {
-    /// Returns whether the read would have the same result now. The caller holds the shard lock.
+    /// Returns whether the read would have the same result now.
     pub(crate) fn holds(&self) -> bool {
         self.expires_ms.is_none_or(|at| at > self.table.store.now_ms())
-            && !self.spans.iter().any(|span| self.part.has_changed(span, self.sequence))
+            && !self
+                .spans
+                .iter()
+                .any(|span| self.table.part(self.shard).has_changed(span, self.sequence))
     }
 
     pub(crate) fn add_to(&self, set: &mut ReadSet) {
@@ -188,9 +190,9 @@ impl LargeTable {
         sequence: u64,
         f: impl FnOnce(&[u8]) -> T,
     ) -> Seen<T> {
-        let (table, part) = (self.clone(), Arc::clone(self.part(self.shard_of(key))));
+        let (table, shard) = (self.local(), self.shard_of(key));
         let (spans, expires_ms) = (vec![KeySpan::of_key(key)], found.and_then(|(_, at)| at));
-        let read = LargeRead { table, part, spans, rows: 1, sequence, expires_ms }.into();
+        let read = LargeRead { table, shard, spans, rows: 1, sequence, expires_ms }.into();
         Seen { value: found.map(|(value, _)| f(value)), expires_ms, read }
     }
 }

@@ -6,7 +6,6 @@ use crate::transact::{KeyWalk, TransactionBackend};
 use slotcask_large::{Cursor, View};
 use slotcask_shard::{KeySpan, Result};
 use slotcask_typed::Span;
-use std::sync::Arc;
 
 /// The row at which a range of a transaction stands. A read of its key needs no second search.
 #[derive(Debug, Default)]
@@ -78,16 +77,16 @@ impl LargeTable {
     ) -> Result<Read> {
         backend.join_all(&self.store, self.parts().map(|(shard, _)| shard))?;
         let now_ms = slotcask_typed::Timed::now_ms(backend)?;
-        let ((_, part), view) =
+        let ((shard, _), view) =
             self.parts().zip(self.views()?.0).next().ok_or_else(|| self.shared.gone())?;
         let mut walk = Walk { table: self, view, now_ms, cursor: None, expires_ms: None };
         let parts = backend.scan((self.shared.id, &mut walk), span, descending, f);
         backend.current().of = None;
         let (spans, keys): (_, Vec<_>) = parts?.into_iter().unzip();
-        let (table, part, rows) = (self.clone(), Arc::clone(part), keys.iter().map(Vec::len).sum());
+        let (table, rows) = (self.local(), keys.iter().map(Vec::len).sum());
         Ok(LargeRead {
             table,
-            part,
+            shard,
             spans,
             rows,
             sequence: walk.view.sequence(),

@@ -3,11 +3,10 @@
 
 use super::LargeTable;
 use crate::options::WriteOptions;
-use crate::store::StoreInner;
+use crate::store::StoreHandle;
 use crate::write::{Decided, Decision, Seen, WriteTable, check_record};
 use slotcask_format::schema::TableKind;
 use slotcask_shard::{Error, HashedKey, KeySpan, Result, ShardGuard, TableHead, WaitPolicy};
-use std::sync::Arc;
 
 impl LargeTable {
     /// Checks that a pair fits the table's limits and a log segment. Writes nothing.
@@ -22,7 +21,7 @@ impl LargeTable {
 impl WriteTable for LargeTable {
     const KIND: TableKind = TableKind::Large;
 
-    fn store(&self) -> &Arc<StoreInner> {
+    fn store(&self) -> &StoreHandle {
         &self.store
     }
 

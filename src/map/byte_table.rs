@@ -25,6 +25,14 @@ impl ReadRows for MapTable {
     type Scan = Scan;
     type Count = u64;
 
+    #[inline]
+    fn for_iterator(&self) -> Self {
+        match self {
+            Self::Fixed(table) => Self::Fixed(table.local()),
+            Self::Cask(table) => Self::Cask(table.local()),
+        }
+    }
+
     fn malformed(&self, error: Malformed) -> Error {
         Error::Malformed { table: self.name().to_owned(), reason: error.to_string() }
     }

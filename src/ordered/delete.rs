@@ -16,7 +16,7 @@ pub(crate) fn delete_range<T: OrderedTable + WriteTable>(
     store.check_writable("delete a range")?;
     let deadline = store.deadline(options);
     let (mut removed, mut last) = (0, vec![None; store.shards.len()]);
-    for (shard, _) in sources {
+    for shard in sources.shards() {
         let policy = WaitPolicy::Until(deadline);
         let mut note = |done: RangeRemoval| {
             last[shard] = Some(done.sequence);

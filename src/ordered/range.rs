@@ -58,10 +58,11 @@ impl<T: OrderedTable> Range<T> {
     pub(crate) fn new<K: AsRef<[u8]>>(table: &T, bounds: impl RangeBounds<K>) -> Result<Self> {
         let owned = |bound: Bound<&K>| bound.map(|key| key.as_ref().to_vec());
         let (from, to) = (owned(bounds.start_bound()), owned(bounds.end_bound()));
+        let table = table.for_scan();
         let mut cursor = Cursor::new(table.sources()?, from, to);
         cursor.copy_values(T::HAS_PAGES);
         cursor.guess(table.scan_length().guess());
-        let (table, ahead, ended) = (table.clone(), Ahead::default(), ErrorFuse::default());
+        let (ahead, ended) = (Ahead::default(), ErrorFuse::default());
         Ok(Self { table, cursor, value: Vec::new(), ahead, left: usize::MAX, ended })
     }
 

@@ -7,7 +7,8 @@ use crate::table::Table;
 use crate::view::TableView;
 use slotcask_cask::KeyHash;
 use slotcask_format::mutants;
-use slotcask_shard::scan::{Copied, Current, Cursor, Hit, Source};
+use slotcask_io::Handle;
+use slotcask_shard::scan::{Copied, Current, Cursor, Hit, Sources};
 use slotcask_shard::{Error, Result, ScanLength};
 
 /// Result of fetching the value of a scan's current key.
@@ -28,13 +29,15 @@ impl Fetched {
 }
 
 mod sealed {
-    use super::{Ahead, Current, Cursor, Fetched, Hit, Result, ScanLength, Source};
+    use super::{Ahead, Current, Cursor, Fetched, Hit, Result, ScanLength, Sources};
 
     pub trait Sealed: Clone {
         /// Whether values are stored in the tree's pages, beside their keys.
         const HAS_PAGES: bool;
-        /// Returns the sorted key index of each shard that holds a part of the table.
-        fn sources(&self) -> Result<Vec<(usize, Source)>>;
+        /// A clone for one scan.
+        fn for_scan(&self) -> Self;
+        /// Returns the sorted keys of the table.
+        fn sources(&self) -> Result<Sources>;
         fn check_readable(&self) -> Result<()>;
         /// Prefetches the slot or the keydir entry of a key.
         fn prefetch_hit(&self, hit: Hit<'_>);
@@ -46,15 +49,15 @@ mod sealed {
         fn is_copied(&self, _current: &Current<'_>) -> bool {
             false
         }
-        /// The guessed length of the table's next scan.
+        /// The guessed length of this thread's next scan, in a result of [`Sealed::for_scan`].
         fn scan_length(&self) -> &ScanLength;
         /// Returns whether the scan's current key has a value.
         fn is_there(&self, scan: &Cursor) -> Result<bool>;
     }
 }
 
-/// Returns the sorted key index of each shard that holds a part of the table.
-pub(crate) fn sources(table: &impl OrderedTable) -> Result<Vec<(usize, Source)>> {
+/// Returns the sorted keys of the table.
+pub(crate) fn sources(table: &impl OrderedTable) -> Result<Sources> {
     table.sources()
 }
 
@@ -70,18 +73,21 @@ impl sealed::Sealed for Table {
     const HAS_PAGES: bool = false;
 
     #[inline]
-    fn scan_length(&self) -> &ScanLength {
-        &self.shared.scan_length
+    fn for_scan(&self) -> Self {
+        self.local()
     }
 
-    fn sources(&self) -> Result<Vec<(usize, Source)>> {
+    #[inline]
+    fn scan_length(&self) -> &ScanLength {
+        Handle::own(&self.shared)
+    }
+
+    fn sources(&self) -> Result<Sources> {
         if !self.shared.schema.ordered {
             return Err(Error::NotOrdered { table: self.name().to_owned() });
         }
         self.check_readable()?;
-        let orders = self.shared.orders.iter().enumerate();
-        let there = orders.filter_map(|(shard, order)| Some((shard, order.clone()?)));
-        Ok(there.map(|(shard, order)| (shard, Source::Fixed(order))).collect())
+        Ok(Sources::Fixed(self.shared.local()))
     }
 
     #[inline]
@@ -141,8 +147,13 @@ impl sealed::Sealed for CaskTable {
     const HAS_PAGES: bool = true;
 
     #[inline]
+    fn for_scan(&self) -> Self {
+        self.local()
+    }
+
+    #[inline]
     fn scan_length(&self) -> &ScanLength {
-        &self.shared.scan_length
+        Handle::own(&self.shared)
     }
 
     #[inline(always)]
@@ -154,14 +165,12 @@ impl sealed::Sealed for CaskTable {
             && refuse_in_update().is_ok()
     }
 
-    fn sources(&self) -> Result<Vec<(usize, Source)>> {
+    fn sources(&self) -> Result<Sources> {
         if !self.shared.schema.ordered {
             return Err(Error::NotOrdered { table: self.name().to_owned() });
         }
         self.check_readable()?;
-        let keydirs = self.shared.keydirs.iter().enumerate();
-        let there = keydirs.filter_map(|(shard, keydir)| Some((shard, keydir.clone()?)));
-        Ok(there.map(|(shard, keydir)| (shard, Source::Cask(keydir))).collect())
+        Ok(Sources::Cask(self.shared.local()))
     }
 
     #[inline]
@@ -205,11 +214,16 @@ impl sealed::Sealed for CaskTable {
 macro_rules! like_its_table {
     () => {
         #[inline]
-        fn scan_length(&self) -> &ScanLength {
-            &self.table.shared.scan_length
+        fn for_scan(&self) -> Self {
+            Self { table: self.table.local(), snapshot: self.snapshot.clone() }
         }
 
-        fn sources(&self) -> Result<Vec<(usize, Source)>> {
+        #[inline]
+        fn scan_length(&self) -> &ScanLength {
+            Handle::own(&self.table.shared)
+        }
+
+        fn sources(&self) -> Result<Sources> {
             self.check()?;
             Ok(self.snapshot.sources(self.table.shared.id, self.table.sources()?))
         }

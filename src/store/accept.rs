@@ -114,6 +114,23 @@ impl StoreInner {
         }
     }
 
+    /// As [`StoreInner::finish`], for a transaction that has only read. If it has seen only durable records, it does not
+    /// count as a waiting writer.
+    pub(crate) fn finish_reads(
+        &self,
+        shard: usize,
+        sequence: u64,
+        options: &WriteOptions,
+        deadline: Option<Duration>,
+    ) -> Result<()> {
+        match options.durability.unwrap_or(self.durability) {
+            Durability::Sync if self.shards[shard].log.durable() >= sequence => {
+                self.role.replicas.wait(shard, sequence)
+            }
+            _ => self.finish(shard, sequence, options, deadline),
+        }
+    }
+
     fn await_write(&self, shard: usize, sequence: u64, deadline: Option<Duration>) -> Result<()> {
         self.shards[shard].wait_durable(sequence, deadline)?;
         self.role.replicas.wait(shard, sequence)

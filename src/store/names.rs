@@ -8,6 +8,7 @@ use slotcask_format::schema::{TableKind, TableSchema};
 use slotcask_large::Part;
 use slotcask_ordered::Order;
 use slotcask_shard::LargeShared;
+use slotcask_shard::TableHandle;
 use slotcask_shard::{
     CaskShared, Error, NewTable, Result, ShardState, TableHead, TableInfo, TableShared,
 };
@@ -21,9 +22,9 @@ pub(crate) type Names = BTreeMap<String, NamedTable>;
 /// A table of any kind.
 #[derive(Debug, Clone)]
 pub(crate) enum NamedTable {
-    Fixed(Arc<TableShared>),
-    Cask(Arc<CaskShared>),
-    Large(Arc<LargeShared>),
+    Fixed(TableHandle<TableShared>),
+    Cask(TableHandle<CaskShared>),
+    Large(TableHandle<LargeShared>),
 }
 
 impl Deref for NamedTable {
@@ -54,15 +55,17 @@ impl NamedTable {
             Self::Fixed(old) => {
                 let (readers, orders) = (old.readers.clone(), old.orders.clone());
                 let budget = old.budget.clone();
-                Self::Fixed(Arc::new(TableShared::new(old.id, schema, budget, readers, orders)))
+                Self::Fixed(TableHandle::new(TableShared::new(
+                    old.id, schema, budget, readers, orders,
+                )))
             }
             Self::Cask(old) => {
                 let new = CaskShared::new(old.id, schema, old.keydirs.clone());
                 new.set_limits(old.limits());
-                Self::Cask(Arc::new(new))
+                Self::Cask(TableHandle::new(new))
             }
             Self::Large(old) => {
-                Self::Large(Arc::new(LargeShared::new(old.id, schema, old.parts.clone())))
+                Self::Large(TableHandle::new(LargeShared::new(old.id, schema, old.parts.clone())))
             }
         }
     }
@@ -76,7 +79,7 @@ impl NamedTable {
     }
 
     /// Returns the shared part of a fixed table, or an error for another kind.
-    pub(crate) fn into_fixed(self) -> Result<Arc<TableShared>> {
+    pub(crate) fn into_fixed(self) -> Result<TableHandle<TableShared>> {
         match self {
             Self::Fixed(shared) => Ok(shared),
             other => Err(other_kind(&other, TableKind::Fixed)),
@@ -84,7 +87,7 @@ impl NamedTable {
     }
 
     /// Returns the shared part of a cask table, or an error for another kind.
-    pub(crate) fn into_cask(self) -> Result<Arc<CaskShared>> {
+    pub(crate) fn into_cask(self) -> Result<TableHandle<CaskShared>> {
         match self {
             Self::Cask(shared) => Ok(shared),
             other => Err(other_kind(&other, TableKind::Cask)),
@@ -92,7 +95,7 @@ impl NamedTable {
     }
 
     /// Returns the shared part of a large table, or an error for another kind.
-    pub(crate) fn into_large(self) -> Result<Arc<LargeShared>> {
+    pub(crate) fn into_large(self) -> Result<TableHandle<LargeShared>> {
         match self {
             Self::Large(shared) => Ok(shared),
             other => Err(other_kind(&other, TableKind::Large)),
@@ -157,13 +160,13 @@ impl TableParts {
     /// Creates the table from its parts.
     pub(crate) fn finish(self, id: u32, schema: TableSchema, budget: SlotBudget) -> NamedTable {
         if schema.kind == TableKind::Cask {
-            return NamedTable::Cask(Arc::new(CaskShared::new(id, schema, self.keydirs)));
+            return NamedTable::Cask(TableHandle::new(CaskShared::new(id, schema, self.keydirs)));
         }
         if schema.kind == TableKind::Large {
-            return NamedTable::Large(Arc::new(LargeShared::new(id, schema, self.large)));
+            return NamedTable::Large(TableHandle::new(LargeShared::new(id, schema, self.large)));
         }
         let Self { readers, orders, .. } = self;
-        NamedTable::Fixed(Arc::new(TableShared::new(id, schema, budget, readers, orders)))
+        NamedTable::Fixed(TableHandle::new(TableShared::new(id, schema, budget, readers, orders)))
     }
 }
 

@@ -7,7 +7,7 @@ use crate::store::epoch::EpochState;
 use crate::store::names::{Names, TableParts};
 use crate::store::restored::{is_restored, note_restore};
 use crate::store::role::Role;
-use crate::store::{Store, StoreInner};
+use crate::store::{Store, StoreHandle, StoreInner};
 use parking_lot::{Mutex, RwLock};
 use slotcask_directory::{
     self as directory, Found, guarded, lock, lock_to_read, look, look_before_lock,
@@ -16,6 +16,7 @@ use slotcask_directory::{
 use slotcask_format::StoreId;
 use slotcask_format::history::{Epoch, EpochKind, History};
 use slotcask_format::superblock::{FEATURE_COPY, FEATURES_NEW, Superblock};
+use slotcask_io::Handle;
 use slotcask_io::{Env, FileLock, Using};
 use slotcask_shard::{
     ClockMarks, Error, Leases, OpenedShard, RecoveryReport, Result, Shard, ShardContext,
@@ -311,7 +312,7 @@ impl Store {
             }
         }
         inner.set_all_bars();
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self { inner: StoreHandle(Handle::new(inner)) })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Writes to fixed tables. Values are in memory, so conditional writes compare them under the shard lock.
 
-use crate::store::StoreInner;
+use crate::store::StoreHandle;
 use crate::table::Table;
 use crate::write::{Decided, Decision, Seen, WriteTable};
 use slotcask_format::record::{RecordKind, record_size};
@@ -8,12 +8,11 @@ use slotcask_format::schema::TableKind;
 use slotcask_shard::{
     Change, EXTENSION_ROOM, HashedKey, Result, Row, ShardGuard, TableHead, WaitPolicy, index_hash,
 };
-use std::sync::Arc;
 
 impl WriteTable for Table {
     const KIND: TableKind = TableKind::Fixed;
 
-    fn store(&self) -> &Arc<StoreInner> {
+    fn store(&self) -> &StoreHandle {
         &self.store
     }
 

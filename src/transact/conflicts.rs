@@ -2,11 +2,12 @@
 //!
 //! After each read, a short transaction compares all its reads, if the shard was written meanwhile. A long transaction
 //! would do quadratic work that way. It compares each read once and adds it to a read set on the shard, where writers
-//! flag a conflict.
+//! flag a conflict. Only a read set needs the shard lock.
 
 use crate::reads::Read;
 use slotcask_log::Guard;
-use slotcask_shard::{ReadSetId, Shard, ShardState};
+use slotcask_shard::{ReadSetId, Shard, ShardState, between_writes};
+use std::iter::once;
 use std::sync::Arc;
 
 /// Maximum number of keys that a transaction compares repeatedly.
@@ -44,25 +45,34 @@ impl Conflicts {
         self.expires_ms = self.expires_ms.into_iter().chain(expires_ms).min();
     }
 
-    /// Returns whether all reads belong to one state of the shard. Takes the shard lock.
+    /// Returns whether writers flag conflicts in a read set, which needs the shard lock.
+    pub(super) const fn has_read_set(&self) -> bool {
+        self.read_set.is_some()
+    }
+
+    /// Returns whether all reads belong to one state of the shard.
     pub(super) fn are_consistent(
         &mut self,
         shard: &Arc<Shard>,
         reads: &[Read],
         now_ms: impl FnOnce() -> u64,
     ) -> bool {
-        let mut guard = shard.lock();
-        let last = guard.last_sequence();
-        if self.compared == last {
+        let last = || shard.log.changes().sequence();
+        if between_writes(once(&**shard), last) == self.compared {
             return true;
         }
+        if self.read_set.is_none()
+            && reads.iter().map(Read::key_count).sum::<usize>() <= COMPARED_MAX
+        {
+            let compared = between_writes(once(&**shard), || Read::all_hold(reads).then(last));
+            return compared.inspect(|compared| self.compared = *compared).is_some();
+        }
+        let mut guard = shard.lock();
         if !self.hold(reads, &guard, now_ms) {
             return false;
         }
-        self.compared = last;
-        if self.read_set.is_none()
-            && reads.iter().map(Read::key_count).sum::<usize>() > COMPARED_MAX
-        {
+        self.compared = last();
+        if self.read_set.is_none() {
             let (shard, id) = (Arc::clone(shard), guard.open_read_set());
             self.read_set = Some(OpenReadSet { shard, id, len: 0 });
         }
@@ -82,9 +92,9 @@ impl Conflicts {
         guard: &Guard<'_, ShardState>,
         now_ms: impl FnOnce() -> u64,
     ) -> bool {
-        let Some(open) = &self.read_set else { return Read::all_hold(reads, guard) };
+        let Some(open) = &self.read_set else { return Read::all_hold(reads) };
         guard.state_ref().reads_hold(open.id)
             && self.expires_ms.is_none_or(|expires_ms| expires_ms > now_ms())
-            && Read::all_hold(&reads[open.len..], guard)
+            && Read::all_hold(&reads[open.len..])
     }
 }

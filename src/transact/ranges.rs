@@ -5,12 +5,11 @@
 
 use super::TransactionBackend;
 use crate::reads::{Read, Scanned};
-use crate::store::StoreInner;
-use slotcask_shard::scan::{Cursor, Source};
+use crate::store::StoreHandle;
+use slotcask_shard::scan::{Cursor, Sources};
 use slotcask_shard::{KeySpan, Result};
 use slotcask_typed::Span;
 use std::ops::Bound::{self, Excluded, Included};
-use std::sync::Arc;
 
 /// Narrows `part` to the keys between two bounds, which are given in the direction of the scan. `None` leaves an end as
 /// it is.
@@ -49,7 +48,7 @@ impl TransactionBackend {
     /// As [`TransactionBackend::scan`], for a table that has its keys in memory.
     pub(super) fn scan_sources(
         &mut self,
-        (table, sources): (u32, Vec<(usize, Source)>),
+        (table, sources): (u32, Sources),
         (span, descending): (&Span, bool),
         f: &mut dyn FnMut(&mut Self, &[u8]) -> Result<bool>,
     ) -> Result<Read> {
@@ -61,7 +60,7 @@ impl TransactionBackend {
     /// Adds the shards of a table to the transaction. Keys on several shards are refused, as in a batch.
     pub(crate) fn join_all(
         &mut self,
-        store: &Arc<StoreInner>,
+        store: &StoreHandle,
         mut shards: impl Iterator<Item = usize>,
     ) -> Result<()> {
         self.enter(|batch| shards.try_for_each(|shard| batch.join(store, shard)))

@@ -305,7 +305,7 @@ macro_rules! keys_in_memory {
                 f: &mut dyn FnMut(&mut TransactionBackend, &[u8]) -> Result<bool>,
             ) -> Result<Read> {
                 let sources = sources(self)?;
-                backend.join_all(&self.store, sources.iter().map(|(shard, _)| *shard))?;
+                backend.join_all(&self.store, sources.shards())?;
                 backend.scan_sources((self.shared.id, sources), range, f)
             }
         }

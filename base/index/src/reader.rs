@@ -117,7 +117,8 @@ impl SlotReader {
     ///
     /// # Panics
     /// Panics if the length of `key` or `value` does not match the layout.
-    #[inline]
+    // Always inlined, so that lengths that the caller knows at compile time shorten the comparison and the copy.
+    #[inline(always)]
     pub fn get(&self, hash: u64, key: &[u8], value: &mut [u8]) -> Option<(u32, SlotMeta)> {
         assert_eq!(value.len(), self.geometry.value_len);
         self.lookup_meta(hash, key, copy::as_uninit(value))

@@ -62,11 +62,18 @@ unsafe impl Send for Start {}
 // SAFETY: the argument for `Send` applies.
 unsafe impl Sync for Start {}
 
-/// A buffer of [`Block::SIZE`] bytes that returns to its pool when dropped.
+/// A buffer of [`Block::SIZE`] bytes that returns to its pool when dropped, or one of at most that size on the heap. It
+/// takes two words, and finds its bytes without a branch.
 pub struct Block {
     start: Start,
-    pool: Arc<BlockPool>,
+    /// A result of `Arc::into_raw`, whose address is above [`Block::SIZE`]. On the heap, the address is the length.
+    pool: *const BlockPool,
 }
+
+// SAFETY: a block owns either a `Box<[u8]>`, or its bytes and an `Arc<BlockPool>`. All of these are `Send` and `Sync`.
+unsafe impl Send for Block {}
+// SAFETY: the argument for `Send` applies.
+unsafe impl Sync for Block {}
 
 impl BlockPool {
     /// Creates an empty pool. If `huge_pages` is false, the system's default page size applies.
@@ -89,11 +96,12 @@ impl BlockPool {
     /// does.
     #[must_use]
     pub fn take(self: &Arc<Self>) -> Block {
+        assert!(Arc::as_ptr(self).addr() > Block::SIZE, "no allocator uses the lowest addresses");
         let mut state = self.state.lock();
         state.used += 1;
         (state.demand, state.has_grown) = (state.demand + 1, true);
         let start = state.warm.pop().unwrap_or_else(|| state.without_memory(self.huge_pages));
-        Block { start, pool: Arc::clone(self) }
+        Block { start, pool: Arc::into_raw(Arc::clone(self)) }
     }
 
     /// Gets the memory for twice as many blocks as were taken since the last call, so that [`BlockPool::take`] and the
@@ -196,6 +204,22 @@ unsafe fn discard(start: NonNull<u8>, len: usize) {
 impl Block {
     /// Size of a block in bytes.
     pub const SIZE: usize = 8 << 10;
+
+    /// Allocates `len` zeros on the heap.
+    ///
+    /// # Panics
+    /// Panics if `len` exceeds [`Block::SIZE`].
+    #[must_use]
+    pub fn on_heap(len: usize) -> Self {
+        assert!(len <= Self::SIZE);
+        let start = Start(NonNull::from(Box::leak(vec![0_u8; len].into_boxed_slice())).cast());
+        Self { start, pool: std::ptr::without_provenance(len) }
+    }
+
+    #[inline(always)]
+    fn bytes(&self) -> *mut [u8] {
+        std::ptr::slice_from_raw_parts_mut(self.start.0.as_ptr(), self.pool.addr().min(Self::SIZE))
+    }
 }
 
 impl Deref for Block {
@@ -203,9 +227,9 @@ impl Deref for Block {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        // SAFETY: the bytes are mapped and initialised while `pool` lives. By the invariant they belong to this block
-        // alone, so they change only through `deref_mut`, which borrows exclusively.
-        unsafe { std::slice::from_raw_parts(self.start.0.as_ptr(), Self::SIZE) }
+        // SAFETY: the bytes are initialised, and either allocated by `on_heap` or mapped while `pool` lives. They belong
+        // to this block alone, so they change only through `deref_mut`, which borrows exclusively.
+        unsafe { &*self.bytes() }
     }
 }
 
@@ -213,18 +237,24 @@ impl DerefMut for Block {
     #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
         // SAFETY: the argument in `deref` applies, the bytes are writable, and `&mut self` is the only borrow.
-        unsafe { std::slice::from_raw_parts_mut(self.start.0.as_ptr(), Self::SIZE) }
+        unsafe { &mut *self.bytes() }
     }
 }
 
 impl Drop for Block {
     fn drop(&mut self) {
-        let mut state = self.pool.state.lock();
+        if self.pool.addr() <= Self::SIZE {
+            // SAFETY: these are the address and the length of the box that `on_heap` has leaked.
+            return drop(unsafe { Box::from_raw(self.bytes()) });
+        }
+        // SAFETY: `take` has made the pointer with `Arc::into_raw`, and only this call releases that reference.
+        let pool = unsafe { Arc::from_raw(self.pool) };
+        let mut state = pool.state.lock();
         state.used -= 1;
         state.warm.push(self.start);
         // Usually `trim` comes first, on another thread.
         if state.warm.len() > WARM_MIN + STOCK_MAX + state.used {
-            self.pool.give_back(state);
+            pool.give_back(state);
         }
     }
 }

@@ -3,8 +3,7 @@
 use crate::load::Slots;
 use crate::scan::{Chunk, Direction};
 use crate::tree::Tree;
-use parking_lot::RwLock;
-use slotcask_io::NoMemory;
+use slotcask_io::{BiasedLock, NoMemory};
 use std::fmt;
 use std::ops::Bound;
 
@@ -13,14 +12,14 @@ use std::ops::Bound;
 /// Writers also hold the shard lock, which keeps the tree consistent with the hash index. Readers
 /// hold the tree's lock only while they copy a chunk of keys.
 pub struct Order {
-    tree: RwLock<Tree>,
+    tree: BiasedLock<Tree>,
 }
 
 impl Order {
     /// Creates an empty tree. `width` is the length of all keys, or 0 if it varies.
     #[must_use]
     pub fn new(width: usize) -> Self {
-        Self { tree: RwLock::new(Tree::new(width)) }
+        Self { tree: BiasedLock::new(Tree::new(width)) }
     }
 
     /// Replaces the contents with the `len` keys of `slots`, which are sorted on `threads` threads.
@@ -160,7 +159,7 @@ mod tests {
         ) {
             let mut builder = crate::load::Builder::new(0);
             loaded.iter().for_each(|(key, slot)| builder.push(key, *slot));
-            let order = Order { tree: RwLock::new(builder.finish()) };
+            let order = Order { tree: BiasedLock::new(builder.finish()) };
             let mut model = loaded;
             agree(&order, &model, b"user:0100", b"user:0300");
             for (step, key, other, slot) in steps {

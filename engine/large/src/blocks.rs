@@ -4,8 +4,8 @@
 //! full, it replaces the old one. From the first eviction on, a block enters only at its second read
 //! in a short time, so that scattered gets neither pay for the cache nor empty it.
 
-use parking_lot::Mutex;
 use slotcask_format::BLOCK_SIZE;
+use slotcask_io::BiasedLock;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl Partition {
 #[derive(Debug)]
 pub(crate) struct Blocks {
     half_max: u64,
-    partitions: [Mutex<Partition>; PARTITIONS],
+    partitions: [BiasedLock<Partition>; PARTITIONS],
 }
 
 impl Blocks {
@@ -51,19 +51,17 @@ impl Blocks {
         Self { half_max: bytes / PARTITIONS as u64 / 2, partitions: Default::default() }
     }
 
-    fn partition(&self, (generation, block): Place) -> &Mutex<Partition> {
+    fn partition(&self, (generation, block): Place) -> &BiasedLock<Partition> {
         &self.partitions[(generation as usize).wrapping_add(block) % PARTITIONS]
     }
 
     pub(crate) fn get(&self, place: Place) -> Option<Arc<[u8]>> {
         let body = {
-            let Partition { young, old, .. } = &mut *self.partition(place).lock();
+            let Partition { young, old, .. } = &*self.partition(place).read();
             if let Some(body) = young.blocks.get(&place) {
                 return Some(Arc::clone(body));
             }
-            let body = old.blocks.remove(&place)?;
-            old.bytes -= body.len() as u64 + ENTRY_SIZE;
-            body
+            Arc::clone(old.blocks.get(&place)?)
         };
         self.insert(place, &body);
         Some(body)
@@ -72,7 +70,7 @@ impl Blocks {
     /// Keeps a block that was read from disk, if it deserves the room.
     pub(crate) fn offer(&self, place: Place, body: &Arc<[u8]>) {
         let blocks_max = 2 * self.half_max / BLOCK_SIZE as u64;
-        let is_admitted = self.partition(place).lock().admits(place, blocks_max);
+        let is_admitted = self.partition(place).write().admits(place, blocks_max);
         if is_admitted {
             self.insert(place, body);
         }
@@ -83,8 +81,11 @@ impl Blocks {
         if size > self.half_max {
             return;
         }
-        let mut partition = self.partition(place).lock();
+        let mut partition = self.partition(place).write();
         let Partition { young, old, has_evicted, .. } = &mut *partition;
+        if old.blocks.remove(&place).is_some() {
+            old.bytes -= size;
+        }
         let evicted = (young.bytes + size > self.half_max)
             .then(|| std::mem::replace(old, std::mem::take(young)));
         *has_evicted |= evicted.as_ref().is_some_and(|half| half.bytes > 0);
@@ -96,7 +97,7 @@ impl Blocks {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.partitions.iter().map(Mutex::lock).map(|it| it.young.bytes + it.old.bytes).sum()
+        self.partitions.iter().map(BiasedLock::read).map(|it| it.young.bytes + it.old.bytes).sum()
     }
 }
 

@@ -10,7 +10,7 @@ use slotcask_format::layer::index::Index;
 use slotcask_format::layer::state::FileState;
 use slotcask_format::layer::{Block, BlockKind, decode_block, layer_seed};
 use slotcask_format::{BLOCK_SIZE, Reason, Seed};
-use slotcask_io::{AlignedBuf, File, IoError, IoErrorKind, OpenMode, check_memory};
+use slotcask_io::{AlignedBuf, BiasedLock, File, IoError, IoErrorKind, OpenMode, check_memory};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -80,8 +80,8 @@ pub struct LayerFile {
     pub(crate) seed: Seed,
     index_at: Range<u64>,
     handle: RwLock<Handle>,
-    index: RwLock<Option<Arc<Charged<Index>>>>,
-    filter: RwLock<Option<Arc<Charged<Filter>>>>,
+    index: BiasedLock<Option<Arc<Charged<Index>>>>,
+    filter: BiasedLock<Option<Arc<Charged<Filter>>>>,
     misses: AtomicU32,
 }
 
@@ -96,8 +96,8 @@ impl LayerFile {
             seed: layer_seed(home.settings.store, home.settings.shard, state.generation),
             index_at: state.index_offset.into()..state.filter_offset.into(),
             handle: RwLock::new(Handle::Closed),
-            index: RwLock::default(),
-            filter: RwLock::default(),
+            index: BiasedLock::default(),
+            filter: BiasedLock::default(),
             misses: AtomicU32::new(0),
         })
     }
@@ -248,6 +248,20 @@ impl LayerFile {
         loaded.map_or_else(|| Ok(self.keep_index(self.read_index()?)), Ok)
     }
 
+    /// Passes the index to `f`, without counting a reference to it. If it is not in memory and `may_read` is false,
+    /// returns `Err(None)`.
+    #[inline]
+    pub(crate) fn with_index<T>(
+        self: &Arc<Self>,
+        may_read: bool,
+        f: impl FnOnce(&Index) -> T,
+    ) -> std::result::Result<T, Option<LargeError>> {
+        if let Some(index) = &*self.index.read() {
+            return Ok(f(&index.value));
+        }
+        if may_read { Ok(f(&self.index()?.value)) } else { Err(None) }
+    }
+
     pub(crate) fn keep_index(self: &Arc<Self>, mut index: Index) -> Arc<Charged<Index>> {
         let (memory, bytes) = (&self.home.memory, index.shrink() as u64);
         memory.make_room(Kept::Index, bytes);
@@ -328,9 +342,9 @@ impl LayerFile {
         key: &[u8],
         may_read: bool,
     ) -> std::result::Result<Option<Body>, Option<LargeError>> {
-        let index = if may_read { self.index()? } else { self.index.read().clone().ok_or(None)? };
-        let Some(number) = index.value.block_of(key) else { return Ok(None) };
-        let (place, extent) = ((self.generation, number), index.value.extent(number));
+        let find = |index: &Index| index.block_of(key).map(|number| (number, index.extent(number)));
+        let Some((number, extent)) = self.with_index(may_read, find)? else { return Ok(None) };
+        let place = (self.generation, number);
         if let Some(body) = self.home.blocks.get(place) {
             return Ok(Some((body, extent.start)));
         }

@@ -4,6 +4,7 @@ use crate::error::{LargeError, Result};
 use crate::file::LayerFile;
 use crate::home::Home;
 use slotcask_format::layer::filter::filter_hash;
+use slotcask_format::layer::index::Index;
 use slotcask_format::layer::rows::{Row, find};
 use slotcask_format::layer::state::{FileState, LargeState, LayerState};
 use slotcask_format::mutants;
@@ -243,11 +244,9 @@ impl Layers {
                     file.note_miss(self.is_oldest(at));
                 }
             }
-            if state.marks > 0 {
-                let index = if may_read { file.index()? } else { return Err(None) };
-                if containing(&index.value.marks, |mark| mark, key).is_some() {
-                    break;
-                }
+            let is_marked = |index: &Index| containing(&index.marks, |mark| mark, key).is_some();
+            if state.marks > 0 && file.with_index(may_read, is_marked)? {
+                break;
             }
         }
         Ok(f(Row::delete(key)))

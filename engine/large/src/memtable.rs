@@ -10,10 +10,10 @@ pub(crate) use tree::head_of;
 
 use arena::{Arena, Stored};
 use marks::Mark;
-use parking_lot::RwLock;
 use slotcask_format::layer::rows::Row;
 use slotcask_format::mutants;
 use slotcask_format::span::{KeySpan, successor};
+use slotcask_io::BiasedLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tree::Tree;
@@ -25,7 +25,7 @@ const MEMORY_MIN: u64 = 8 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Memtable {
-    pub rows: RwLock<Rows>,
+    pub rows: BiasedLock<Rows>,
     /// Bytes of the rows and range marks. 0 until the first record: gaps alone need no spill.
     bytes: AtomicU64,
 }
@@ -63,7 +63,7 @@ impl Memtable {
     /// An empty memtable for the records after `last`.
     pub(crate) fn after(last: u64) -> Arc<Self> {
         Arc::new(Self {
-            rows: RwLock::new(Rows { last, ..Rows::default() }),
+            rows: BiasedLock::new(Rows { last, ..Rows::default() }),
             bytes: AtomicU64::new(0),
         })
     }

@@ -5,10 +5,10 @@ use crate::error::{LargeError, Result};
 use crate::home::Home;
 use crate::layers::Layers;
 use crate::memtable::{Marks, Memtable, Moment};
-use parking_lot::RwLock;
 use slotcask_format::layer::rows::Row;
 use slotcask_format::mutants;
 use slotcask_format::span::KeySpan;
+use slotcask_io::{BiasedLock, Handle};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
@@ -25,8 +25,8 @@ pub(crate) struct Version {
 }
 
 impl Version {
-    fn empty_over(layers: Layers) -> Arc<Self> {
-        Arc::new(Self {
+    fn empty_over(layers: Layers) -> Handle<Self> {
+        Handle::new(Self {
             active: Memtable::after(layers.spilled),
             frozen: Vec::new(),
             layers: Arc::new(layers),
@@ -78,7 +78,7 @@ pub struct Part {
     /// What the table shares with the others of its shard.
     pub home: Arc<Home>,
     pub(crate) compresses: bool,
-    version: RwLock<Arc<Version>>,
+    version: BiasedLock<Handle<Version>>,
     is_dropped: AtomicBool,
 }
 
@@ -86,12 +86,12 @@ impl Part {
     /// A table with these layers and an empty memtable.
     #[must_use]
     pub fn new(home: &Arc<Home>, compresses: bool, layers: Layers) -> Arc<Self> {
-        let (home, version) = (Arc::clone(home), RwLock::new(Version::empty_over(layers)));
+        let (home, version) = (Arc::clone(home), BiasedLock::new(Version::empty_over(layers)));
         Arc::new(Self { home, compresses, version, is_dropped: AtomicBool::new(false) })
     }
 
-    pub(crate) fn version(&self) -> Arc<Version> {
-        Arc::clone(&self.version.read())
+    pub(crate) fn version(&self) -> Handle<Version> {
+        self.version.read().local()
     }
 
     /// The current layers.
@@ -164,7 +164,7 @@ impl Part {
             let (active, layers) =
                 (Memtable::after(old.active.rows.read().last), Arc::clone(&old.layers));
             *self.version.write() =
-                Arc::new(Version { active, frozen: old.memtables().cloned().collect(), layers });
+                Handle::new(Version { active, frozen: old.memtables().cloned().collect(), layers });
             self.home.has_frozen.store(true, std::sync::atomic::Ordering::Release);
         }
     }
@@ -179,7 +179,7 @@ impl Part {
             rows.last = rows.last.max(layers.spilled);
             drop(rows);
             *self.version.write() =
-                Arc::new(Version { active: Arc::clone(&old.active), frozen, layers });
+                Handle::new(Version { active: Arc::clone(&old.active), frozen, layers });
         }
         old
     }
@@ -233,7 +233,7 @@ impl Part {
             };
             match version.search(key, (None, true), once) {
                 // The current layers have no such file.
-                Err(Some(LargeError::Revoked)) if !Arc::ptr_eq(&version, &self.version()) => {}
+                Err(Some(LargeError::Revoked)) if !Handle::ptr_eq(&version, &self.version()) => {}
                 result => return result.map_err(|error| error.unwrap_or(LargeError::Cancelled)),
             }
         }
@@ -271,7 +271,7 @@ impl Part {
             || version.memtables().any(|memtable| memtable.rows.read().has_changed(span, sequence))
     }
 
-    /// The table as it is now. The caller holds the shard lock, unless nothing can write.
+    /// The table as it is now. The caller excludes writers, or drops the view if one has interfered.
     #[must_use]
     pub fn view(&self) -> View {
         let version = self.version();
@@ -283,7 +283,7 @@ impl Part {
 /// A table on one shard at one moment. It keeps the memtables and files of that moment.
 #[derive(Debug, Clone)]
 pub struct View {
-    version: Arc<Version>,
+    version: Handle<Version>,
     moment: Moment,
 }
 

@@ -1,8 +1,7 @@
 //! The open log segments and data files of a shard, by generation.
 
 use crate::images::{Images, MemoryFirst};
-use parking_lot::RwLock;
-use slotcask_io::File;
+use slotcask_io::{BiasedLock, File};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +10,7 @@ use std::sync::{Arc, Weak};
 /// Open files by generation. Readers keep a file open through its `Arc`; a segment with readers is never recycled.
 #[derive(Debug, Default)]
 pub struct Files {
-    by_generation: RwLock<BTreeMap<u64, Entry>>,
+    by_generation: BiasedLock<BTreeMap<u64, Entry>>,
     /// Log position up to which all data is on disk, packed by [`place`].
     flushed: AtomicU64,
     images: Images,

@@ -1,5 +1,6 @@
 //! Operations under the shard lock: reserving room and appending records.
 
+use crate::changes::Changes;
 use crate::error::{Cause, Refusal};
 use crate::open_flush::{OpenFlush, Place};
 use crate::shard::{Locked, ShardLog, Writer};
@@ -43,6 +44,13 @@ impl<S> Guard<'_, S> {
     #[must_use]
     pub fn state_ref(&self) -> &S {
         &self.locked.state
+    }
+
+    /// The changes of the state.
+    #[inline]
+    #[must_use]
+    pub const fn changes(&self) -> &Changes {
+        &self.log.changes
     }
 
     /// Sequence of the next record.

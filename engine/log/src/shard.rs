@@ -1,5 +1,6 @@
 //! The log of a shard, and the state that the shard lock protects.
 
+use crate::changes::Changes;
 use crate::commit::{Commit, WaitError};
 use crate::config::{LogConfig, LogIdent};
 use crate::error::{Cause, LogError, Result};
@@ -41,6 +42,7 @@ pub struct ShardLog<S> {
     pub(crate) config: LogConfig,
     pub(crate) record_seed: Seed,
     pub(crate) locked: Mutex<Locked<S>>,
+    pub(crate) changes: Changes,
     pub(crate) commit: Commit,
     pub(crate) chain: Mutex<Chain>,
     pub(crate) written: Mutex<Written>,
@@ -214,6 +216,13 @@ impl<S> ShardLog<S> {
             std::hint::spin_loop();
             if self.locked.is_locked() { None } else { self.try_lock() }
         })
+    }
+
+    /// The changes of the state, for readers without the lock.
+    #[inline]
+    #[must_use]
+    pub const fn changes(&self) -> &Changes {
+        &self.changes
     }
 
     /// Store, shard and directory of the log.

@@ -1,5 +1,5 @@
 //! All interleavings of group commit: every waiter wakes, acknowledged records are flushed, and a failure reaches all
-//! waiters.
+//! waiters. Also those of [`Changes`]: a reader without the shard lock accepts no part of a change.
 //!
 //! Run with `RUSTFLAGS="--cfg loom" cargo test -p slotcask-log --test loom --release`.
 //!
@@ -11,6 +11,7 @@ use loom::sync::atomic::{AtomicU64, Ordering};
 use loom::sync::{Arc, Mutex};
 use loom::thread;
 use slotcask_log::Cause;
+use slotcask_log::changes::Changes;
 use slotcask_log::commit::{Commit, WaitError};
 use std::time::Duration;
 
@@ -170,6 +171,46 @@ fn a_future_is_woken_when_its_write_is_durable_or_never_will_be() {
             assert_eq!(pending, woken.load(Ordering::SeqCst) > 0, "not woken, or woken in vain");
         });
     }
+}
+
+/// A shard with two rows, which each change sets to its sequence.
+struct Rows(Changes, [AtomicU64; 2]);
+
+/// One thread changes two shards in turns. A reader of both must see a state that existed.
+fn read_two_shards(checks_stamp: bool) {
+    model(3, move || {
+        let shards = Arc::new([(); 2].map(|()| Rows(Changes::new(0), Default::default())));
+        let written = shards.clone();
+        let writer = thread::spawn(move || {
+            for Rows(changes, rows) in written.iter() {
+                changes.begin();
+                rows.iter().for_each(|row| row.store(1, Ordering::Relaxed));
+                changes.end(1);
+            }
+        });
+        let all = || shards.iter().map(|shard| &shard.0);
+        if let Some(stamp) = Changes::stamp(all()) {
+            let [first, second] = shards.each_ref().map(|Rows(changes, [one, other])| {
+                [one.load(Ordering::Relaxed), other.load(Ordering::Relaxed), changes.sequence()]
+            });
+            if Changes::are_at(all(), stamp) || !checks_stamp {
+                let is_whole = first == [first[0]; 3] && second == [second[0]; 3];
+                assert!(is_whole && first >= second, "a part of a change: {first:?}, {second:?}");
+            }
+        }
+        writer.join().unwrap();
+    });
+}
+
+#[test]
+fn a_reader_accepts_only_states_between_changes() {
+    read_two_shards(true);
+}
+
+#[test]
+#[should_panic(expected = "a part of a change")]
+fn the_model_catches_a_reader_that_ignores_its_stamp() {
+    read_two_shards(false);
 }
 
 mod waker {

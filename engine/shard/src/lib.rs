@@ -19,6 +19,7 @@
 mod apply;
 mod bar;
 mod batch_mark;
+mod between_writes;
 mod catalogue;
 mod change;
 #[doc(hidden)]
@@ -66,6 +67,7 @@ pub use apply::{
     ShardGuard, Step, TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end,
 };
 pub use bar::{Bar, is_unguarded, unguarded};
+pub use between_writes::between_writes;
 pub use catalogue::{Catalogue, CatalogueEntry, is_on_shard};
 pub use clock_mark::{ClockMark, ClockMarks};
 pub use context::{Budgets, ShardContext, index_hash, small_bytes};
@@ -83,7 +85,9 @@ pub use report::{RecoveryReport, ShardRecovery};
 pub use scan_lengths::ScanLength;
 pub use scrub::ScrubReport;
 pub use shard::{Shard, ShardOptions, Upkeep};
-pub use shared::{CaskShared, EXTENSION_ROOM, LargeShared, TableHead, TableInfo, TableShared};
+pub use shared::{
+    CaskShared, EXTENSION_ROOM, LargeShared, TableHandle, TableHead, TableInfo, TableShared,
+};
 pub use snapshot::{OpenFiles, PastRow};
 pub use state::{NewTable, ShardState};
 pub use stats::ShardStats;

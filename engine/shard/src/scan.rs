@@ -1,14 +1,17 @@
 //! Range scans: merges the sorted keys of a table from all shards.
 
+mod sources;
+
+pub use sources::{PastOrder, Sources};
+
+pub(crate) use sources::Source;
+
 use crate::scan_lengths::GUESS_FIRST;
-use crate::shard::Shard;
-use crate::versions::{KeySpan, OpenSnapshot};
-use slotcask_cask::{Keydir, Moment};
+use slotcask_cask::Moment;
 use slotcask_format::mutants;
-use slotcask_ordered::{Chunk, CopiedRow, Direction, Order, Wanted, word_of};
+use slotcask_ordered::{Chunk, CopiedRow, Direction, Wanted, word_of};
 use std::cell::Cell;
 use std::ops::Bound;
-use std::sync::Arc;
 
 /// Each of several shards contributes at least this many keys to the first chunk.
 const CHUNK_FEWEST: usize = 4;
@@ -32,130 +35,10 @@ thread_local! {
     static SPARE: [Cell<Option<Chunk>>; SPARE_CHUNKS] = const { [const { Cell::new(None) }; SPARE_CHUNKS] };
 }
 
-/// The sorted keys of a table on a shard.
-#[derive(Debug, Clone)]
-pub enum Source {
-    /// Keys of a fixed table.
-    Fixed(Arc<Order>),
-    /// Rows of a cask table, held by its keydir.
-    Cask(Arc<Keydir>),
-    /// Keys of either kind, including those that were removed since a snapshot.
-    Past(Arc<PastOrder>),
-}
-
-/// The sorted keys of a table for a scan at a snapshot. Keys written after the snapshot may be
-/// included, and the reader must skip them.
-#[derive(Debug)]
-pub struct PastOrder {
-    /// The current keys.
-    pub now: Source,
-    /// The shard that holds the keys.
-    pub shard: Arc<Shard>,
-    /// The snapshot.
-    pub snapshot: Arc<OpenSnapshot>,
-    /// Id of the table.
-    pub table: u32,
-}
-
-impl Source {
-    /// Returns an empty chunk for the keys.
-    #[must_use]
-    pub fn chunk(&self) -> Chunk {
-        match self {
-            Self::Fixed(order) => order.chunk(),
-            Self::Cask(_) => Chunk::default(),
-            Self::Past(past) => past.now.chunk(),
-        }
-    }
-
-    /// Copies keys to an empty chunk; see [`Order::read`]. `wanted` and the return value matter only for cask tables.
-    pub fn read(
-        &self,
-        range: (Bound<&[u8]>, Bound<&[u8]>),
-        direction: Direction,
-        max: usize,
-        wanted: Wanted,
-        chunk: &mut Chunk,
-    ) -> Moment {
-        match self {
-            Self::Fixed(order) => {
-                order.read(range.0, range.1, direction, max, chunk);
-                Moment::default()
-            }
-            Self::Cask(keydir) => {
-                let rows = keydir.ordered().expect("the table is ordered");
-                rows.read(range, direction, max, wanted, chunk)
-            }
-            Self::Past(past) => past.read(range, direction, max, wanted, chunk).0,
-        }
-    }
-}
-
-impl PastOrder {
-    /// As [`Source::read`], but skips the gaps, which have only newer keys. The chunk ends early at a gap, unless it would
-    /// be empty. The `bool` tells whether it did.
-    fn read(
-        &self,
-        range: (Bound<&[u8]>, Bound<&[u8]>),
-        direction: Direction,
-        max: usize,
-        wanted: Wanted,
-        chunk: &mut Chunk,
-    ) -> (Moment, bool) {
-        let descending = direction == Direction::Descending;
-        let mut rest: Option<KeySpan> = None;
-        loop {
-            let range = rest.as_ref().map_or(range, KeySpan::bounds);
-            let first = self.shard.first_part(&self.snapshot, self.table, range, descending);
-            let Some((part, outside)) = first else {
-                let moment = self.now.read(range, direction, max, wanted, chunk);
-                self.add_removed(range, direction, max, chunk);
-                return (moment, false);
-            };
-            let read = |span: KeySpan| self.now.read(span.bounds(), direction, max, wanted, chunk);
-            let moment = outside.map(read).unwrap_or_default();
-            self.add_removed(part.bounds(), direction, max, chunk);
-            rest = match descending {
-                true => Some(KeySpan::of(range.0, Bound::Excluded(&part.start))),
-                false => part.end.map(|end| KeySpan::of(Bound::Included(&end), range.1)),
-            };
-            let has_rest = rest.as_ref().is_some_and(|rest| !rest.is_empty());
-            if !has_rest || !chunk.is_empty() {
-                return (moment, has_rest);
-            }
-        }
-    }
-
-    /// Adds the keys that were removed since the snapshot, up to the end of the chunk. A key
-    /// removed after the chunk was copied appears in both sets, and is added only once.
-    fn add_removed(
-        &self,
-        (mut from, mut to): (Bound<&[u8]>, Bound<&[u8]>),
-        direction: Direction,
-        max: usize,
-        chunk: &mut Chunk,
-    ) {
-        let end: Vec<u8>;
-        let highest = direction == Direction::Descending;
-        if let Some(last) = chunk.len().checked_sub(1).filter(|_| chunk.len() >= max) {
-            end = chunk.keys.get(if highest { 0 } else { last }).to_vec();
-            *(if highest { &mut from } else { &mut to }) = Bound::Included(&end);
-        }
-        let bounds = (from, to);
-        match self.shard.removed_since(&self.snapshot, self.table, bounds, highest, max) {
-            Ok(removed) if removed.is_empty() => {}
-            Ok(removed) => chunk.add(removed, direction, max),
-            // The snapshot has ended. The reader detects this itself.
-            Err(_) => chunk.clear(),
-        }
-    }
-}
-
 /// The keys of a shard, copied in chunks.
 #[derive(Debug)]
 struct Stream {
     shard: usize,
-    source: Source,
     /// The keys from `low` to `high` have not been merged yet.
     chunk: Chunk,
     moment: Moment,
@@ -203,6 +86,7 @@ pub struct Current<'a> {
 /// Position of a scan.
 #[derive(Debug)]
 pub struct Cursor {
+    sources: Sources,
     streams: Vec<Stream>,
     from: Bound<Vec<u8>>,
     to: Bound<Vec<u8>>,
@@ -226,23 +110,18 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Begins a scan of the keys between `from` and `to` in ascending order. Each source has the number of its shard.
-    pub fn new(sources: Vec<(usize, Source)>, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>) -> Self {
-        let stream = |(shard, source): (usize, Source)| {
+    /// Begins a scan of the keys between `from` and `to` in ascending order.
+    pub fn new(sources: Sources, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>) -> Self {
+        let stream = |shard: usize| {
             let spare = SPARE.try_with(|spare| spare.iter().find_map(Cell::take));
             let chunk = spare.ok().flatten().unwrap_or_default();
-            Stream {
-                shard,
-                source,
-                chunk,
-                moment: Moment::default(),
-                low: 0,
-                high: 0,
-                has_more: false,
-            }
+            Stream { shard, chunk, moment: Moment::default(), low: 0, high: 0, has_more: false }
         };
+        let mut streams = Vec::with_capacity(sources.shards().count());
+        sources.shards().for_each(|shard| streams.push(stream(shard)));
         Self {
-            streams: sources.into_iter().map(stream).collect(),
+            streams,
+            sources,
             from,
             to,
             direction: Direction::Ascending,
@@ -357,8 +236,7 @@ impl Cursor {
     /// Returns a scan of the same range, from the current key on.
     #[must_use]
     pub fn upcoming(&self) -> Self {
-        let sources = self.streams.iter().map(|stream| (stream.shard, stream.source.clone()));
-        let (sources, here) = (sources.collect(), Bound::Included(self.key().to_vec()));
+        let (sources, here) = (self.sources.clone(), Bound::Included(self.key().to_vec()));
         match self.direction {
             Direction::Ascending => Self::new(sources, here, self.to.clone()),
             Direction::Descending => {
@@ -551,11 +429,8 @@ impl Cursor {
             }
         }
         stream.chunk.clear();
-        let (range, chunk) = ((from, to), &mut stream.chunk);
-        let (moment, is_cut) = match &stream.source {
-            Source::Past(past) => past.read(range, self.direction, count, wanted, chunk),
-            source => (source.read(range, self.direction, count, wanted, chunk), false),
-        };
+        let (range, chunk) = ((stream.shard, (from, to)), &mut stream.chunk);
+        let (moment, is_cut) = self.sources.read(range, self.direction, count, wanted, chunk);
         stream.moment = moment;
         (stream.low, stream.high) = (0, stream.chunk.len());
         if last.is_some() && stream.high > 0 && mutants::active("scan_skips_a_key") {

@@ -1,4 +1,4 @@
-//! The length of a table's last scan, from which the next scan guesses its own.
+//! The length of a thread's last scan of a table, from which the next scan guesses its own.
 //!
 //! An iterator cannot tell how many rows its caller will take. Programs tend to repeat one length, such as the size of a
 //! page, so a scan first copies as many rows as the previous one returned.
@@ -9,9 +9,8 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 pub(crate) const GUESS_FIRST: usize = 16;
 const GUESS_MAX: usize = 128;
 
-/// The guessed length of the next scan. It has its own cache line, because gets read the neighbouring fields.
+/// The guessed length of the next scan.
 #[derive(Debug)]
-#[repr(align(64))]
 pub struct ScanLength(AtomicU32);
 
 impl Default for ScanLength {

@@ -50,6 +50,9 @@ pub struct TableInfo {
 /// Space for a record's extension, which holds the expiry time.
 pub const EXTENSION_ROOM: usize = 16;
 
+/// A handle to the shared data of a table, with each thread's guess at the length of its next scan.
+pub type TableHandle<T> = slotcask_io::Handle<T, ScanLength>;
+
 /// The common part of both kinds of tables.
 #[derive(Debug)]
 pub struct TableHead {
@@ -63,8 +66,6 @@ pub struct TableHead {
     pub(crate) bar: AtomicU32,
     /// The error that interrupted a clear or a rename.
     pub interrupted: OnceLock<String>,
-    /// The guessed length of the next scan.
-    pub scan_length: ScanLength,
 }
 
 impl TableHead {
@@ -75,7 +76,6 @@ impl TableHead {
             dropped: AtomicBool::new(false),
             bar: AtomicU32::new(0),
             interrupted: OnceLock::new(),
-            scan_length: ScanLength::default(),
         }
     }
 

@@ -25,6 +25,17 @@ pub trait ReadRows {
     /// Number of rows.
     fn len(&self) -> Self::Count;
 
+    /// A clone for one iterator. It need not be cheap to clone again on other threads.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    fn for_iterator(&self) -> Self
+    where
+        Self: Clone,
+    {
+        self.clone()
+    }
+
     /// Converts a decoding error into the table's error type.
     fn malformed(&self, error: Malformed) -> Self::Error;
 

@@ -103,7 +103,7 @@ where
     /// Iterates over all pairs in key order, as `for pair in &map` does. A loop that writes to the map gets each pair
     /// once, as it was when the loop began. If the store can no longer keep these pairs, the iterator returns an error.
     pub fn iter(&self) -> Pairs<K, V, R> {
-        Pairs::new(self.table.clone(), None)
+        Pairs::new(self.table.for_iterator(), None)
     }
 
     /// Iterates over all keys in order, as they were when the loop began. No value is decoded. For the keys of a range,
@@ -115,13 +115,13 @@ where
     /// Iterates in key order over the pairs with keys in `range`: `10..20`, `"a"..="b"`, `..`. In a store, the iterator
     /// may see writes that were made after it began; for one moment, use `map.at(&snapshot).range(..)`.
     pub fn range(&self, range: impl KeyRange<K>) -> Pairs<K, V, R> {
-        Pairs::new(self.table.clone(), Some(range.span()))
+        Pairs::new(self.table.for_iterator(), Some(range.span()))
     }
 
     /// Iterates in key order over the pairs with a key prefix: the first parts of a tuple, `&(7,)`, or the beginning of
     /// a string.
     pub fn prefix<P: KeyPrefix<K> + ?Sized>(&self, prefix: &P) -> Pairs<K, V, R> {
-        Pairs::new(self.table.clone(), Some(prefix_span(prefix)))
+        Pairs::new(self.table.for_iterator(), Some(prefix_span(prefix)))
     }
 
     /// Returns the pair with the lowest key.

@@ -25,6 +25,7 @@ mod metrics;
 mod open_or_create;
 mod put_options;
 mod read_only;
+mod readers;
 mod snapshot_costs;
 mod snapshots;
 mod test_targets;

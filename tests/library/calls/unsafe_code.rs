@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Directories with `unsafe` code. The last one belongs to the benchmarks, not to the product.
-const ALLOWED: [&str; 4] = ["base/io/", "base/index/", "server/ring/", "bench/lmdb/"];
+/// Directories with `unsafe` code. The last two belong to the benchmarks, not to the product.
+const ALLOWED: [&str; 5] =
+    ["base/io/", "base/index/", "server/ring/", "bench/lmdb/", "bench/guard/src/"];
 
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 

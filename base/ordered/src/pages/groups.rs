@@ -9,8 +9,8 @@ use super::row::Row;
 use super::table::{Pages, Sizes, has_shrunk, sizes_of};
 use crate::keys::compare;
 use crate::scan::Direction;
-use parking_lot::RwLock;
 use slotcask_format::mutants;
+use slotcask_io::BiasedLock;
 use slotcask_io::prefetch;
 use std::ptr;
 
@@ -18,7 +18,7 @@ use std::ptr;
 pub const GROUP: usize = 32;
 
 /// The page of each row of a group; `None` if it has not been found yet.
-type Located<'a> = [Option<&'a RwLock<Page>>; GROUP];
+type Located<'a> = [Option<&'a BiasedLock<Page>>; GROUP];
 
 fn ascend<'k>(count: usize, key: impl Fn(usize) -> &'k [u8]) -> bool {
     (1..count).all(|at| compare(key(at - 1), key(at)).is_lt())
@@ -61,7 +61,7 @@ fn locate<'k>(
     pages
 }
 
-fn is_on(pages: &Located<'_>, at: usize, page: &RwLock<Page>) -> bool {
+fn is_on(pages: &Located<'_>, at: usize, page: &BiasedLock<Page>) -> bool {
     pages.get(at).copied().flatten().is_some_and(|other| ptr::eq(other, page))
 }
 

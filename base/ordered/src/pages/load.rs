@@ -4,11 +4,12 @@
 //! of the table, with the memory of the pages that it has read.
 
 use super::node::Node;
-use super::page::{Bytes, FILL, Moved, PAGE_SIZE, Page};
+use super::page::{FILL, Moved, PAGE_SIZE, Page};
 use super::row::{Row, Value, take};
 use super::table::Pages;
 use crate::keys::separator;
 use crate::sorted::{Tournament, same_len, sorted};
+use slotcask_io::Block;
 use slotcask_io::{NoMemory, check_memory};
 use std::collections::VecDeque;
 
@@ -117,7 +118,7 @@ impl Pages {
             }
             let mut page = match sorted.peek() {
                 Some(_) => self.new_page(is_small),
-                None => Page::new(Bytes::heap(0)),
+                None => Page::new(Block::on_heap(0)),
             };
             page.fill(&rows);
             rows.clear();
@@ -175,7 +176,7 @@ impl Pages {
                 merge.advance(|run| Some(runs[run].row(next[run])?.key));
             };
             let mut page = match pages.is_empty() && is_last {
-                true => Page::new(Bytes::heap(0)),
+                true => Page::new(Block::on_heap(0)),
                 false => self.new_page(pages.len() < HEAP_PAGES),
             };
             page.fill(&rows);

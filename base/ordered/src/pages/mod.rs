@@ -7,7 +7,7 @@
 //! | put, delete or restore of a value, or a [group](groups) of them, within their pages | shared | exclusive |
 //! | split, pack, eviction, clear | exclusive | |
 //!
-//! The tree lock is sharded, so that readers on different threads do not share a cache line.
+//! Both locks are biased, so readers on different threads do not share a cache line.
 //! Callers pass closures that run under these locks, to read or update the keydir atomically with
 //! the page. Such a closure must not use the pages.
 

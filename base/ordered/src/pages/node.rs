@@ -5,12 +5,12 @@
 //!  2. Keys left of a separator are less than it; keys right of it are greater or equal.
 //!  3. All pages have the same depth. A page may be empty.
 
-use super::page::{Bytes, PAGE_SIZE, Page};
+use super::page::{PAGE_SIZE, Page};
 use super::separators::Separators;
 use crate::keys::grow;
 use crate::scan::Direction;
-use parking_lot::RwLock;
 use slotcask_format::mutants;
+use slotcask_io::{BiasedLock, Block};
 use std::collections::VecDeque;
 
 const CHILDREN_MAX: usize = 64;
@@ -20,7 +20,7 @@ const CHILDREN_LOADED: usize = CHILDREN_MAX / 8 * 7;
 /// A page and its lock, in one cache line.
 #[derive(Debug)]
 #[repr(align(64))]
-pub(super) struct Slot(pub RwLock<Page>);
+pub(super) struct Slot(pub BiasedLock<Page>);
 
 const _: () = assert!(size_of::<Slot>() == 64);
 
@@ -46,7 +46,7 @@ pub(super) struct Siblings<'a> {
 
 impl Default for Node {
     fn default() -> Self {
-        let page = Slot(Page::new(Bytes::heap(0)).into());
+        let page = Slot(Page::new(Block::on_heap(0)).into());
         Self { separators: Separators::default(), children: Children::Pages(vec![page]) }
     }
 }
@@ -106,7 +106,7 @@ impl Node {
 
     /// Finds the page for `key`.
     #[inline]
-    pub(super) fn page_of(&self, key: &[u8]) -> &RwLock<Page> {
+    pub(super) fn page_of(&self, key: &[u8]) -> &BiasedLock<Page> {
         let mut node = self;
         loop {
             match &node.children {
@@ -121,7 +121,7 @@ impl Node {
 
     /// Finds the page for `key`, and the lowest key of the next page.
     #[inline]
-    pub(super) fn page_and_end(&self, key: &[u8]) -> (&RwLock<Page>, Option<&[u8]>) {
+    pub(super) fn page_and_end(&self, key: &[u8]) -> (&BiasedLock<Page>, Option<&[u8]>) {
         let (mut node, mut end) = (self, None);
         loop {
             let at = node.separators.child_of(key);
@@ -135,7 +135,10 @@ impl Node {
 
     /// Returns the first page in `direction`, and the second if it has the same parent.
     #[inline]
-    pub(super) fn edge(&self, direction: Direction) -> (&RwLock<Page>, Option<&RwLock<Page>>) {
+    pub(super) fn edge(
+        &self,
+        direction: Direction,
+    ) -> (&BiasedLock<Page>, Option<&BiasedLock<Page>>) {
         let mut node = self;
         loop {
             let (at, next) = match direction {
@@ -155,7 +158,7 @@ impl Node {
         &'a self,
         mut start: Option<&[u8]>,
         direction: Direction,
-        f: &mut impl FnMut(&'a RwLock<Page>) -> bool,
+        f: &mut impl FnMut(&'a BiasedLock<Page>) -> bool,
     ) -> bool {
         let (first, step) = match direction {
             Direction::Ascending => (0, 1),

@@ -13,7 +13,7 @@ use crate::keys::{common_len, compare, prefetch_lines, separator, word_of};
 use slotcask_format::mutants;
 use slotcask_io::Block;
 use std::cmp::Ordering;
-use std::ops::{Bound, Deref, DerefMut};
+use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 pub(super) const PAGE_SIZE: usize = Block::SIZE;
@@ -28,43 +28,6 @@ const PREFIX_MAX: usize = 128;
 const AHEAD: usize = 10;
 /// Bytes of a page covered by one read mark.
 const MARKED: usize = PAGE_SIZE / 64;
-
-/// The memory of a page.
-#[derive(Debug)]
-pub(super) enum Bytes {
-    /// Heap memory, used for the first pages of a table. A table's only page may be smaller than
-    /// [`PAGE_SIZE`].
-    Heap(Box<[u8]>),
-    Pooled(Block),
-}
-
-impl Bytes {
-    pub(super) fn heap(len: usize) -> Self {
-        Self::Heap(vec![0; len].into())
-    }
-}
-
-impl Deref for Bytes {
-    type Target = [u8];
-
-    #[inline(always)]
-    fn deref(&self) -> &[u8] {
-        match self {
-            Self::Heap(bytes) => bytes,
-            Self::Pooled(block) => block,
-        }
-    }
-}
-
-impl DerefMut for Bytes {
-    #[inline(always)]
-    fn deref_mut(&mut self) -> &mut [u8] {
-        match self {
-            Self::Heap(bytes) => bytes,
-            Self::Pooled(block) => block,
-        }
-    }
-}
 
 /// The keys that are too long to be stored in the page. A row refers to its key by index, and an empty key marks a free
 /// index.
@@ -92,7 +55,8 @@ pub(super) type Found = Result<usize, usize>;
 
 #[derive(Debug)]
 pub(super) struct Page {
-    bytes: Bytes,
+    /// The first pages of a table lie on the heap. Its only page may be smaller than [`PAGE_SIZE`].
+    bytes: Block,
     long: Option<Box<LongKeys>>,
     /// Read marks. Bit n is set if a row that begins in the nth 64th of the page was read since the
     /// last eviction sweep.
@@ -118,7 +82,7 @@ const fn head([a, b, c, d, ..]: &[u8; ENTRY]) -> u32 {
 }
 
 impl Page {
-    pub(super) fn new(bytes: Bytes) -> Self {
+    pub(super) fn new(bytes: Block) -> Self {
         let heap = bytes.len() as u16;
         let (marks, soonest) = (0.into(), u64::MAX.into());
         Self { bytes, long: None, marks, soonest, count: 0, prefix: 0, heap, used: 0 }
@@ -363,7 +327,9 @@ impl Page {
 
     /// Returns a copy of the page, from which the page can then be rebuilt.
     pub(super) fn detach(&mut self) -> Self {
-        let (bytes, marks) = (Bytes::Heap((*self.bytes).into()), self.marks.load(Relaxed).into());
+        let mut bytes = Block::on_heap(self.bytes.len());
+        bytes.copy_from_slice(&self.bytes);
+        let marks = self.marks.load(Relaxed).into();
         Self { bytes, long: self.long.take(), marks, soonest: self.soonest().into(), ..*self }
     }
 
@@ -446,7 +412,7 @@ impl Page {
     fn fill_behind(&mut self, prefix: &[u8], rows: &[Moved<'_>]) {
         let size: usize = rows.iter().map(|moved| moved.row.size()).sum();
         if self.capacity() < PAGE_SIZE && size + size / 4 > self.capacity() {
-            self.bytes = Bytes::heap((size + size / 4).next_power_of_two().min(PAGE_SIZE));
+            self.bytes = Block::on_heap((size + size / 4).next_power_of_two().min(PAGE_SIZE));
         }
         let room = self.capacity().checked_sub(size).expect("the rows fit");
         // A one-byte prefix is not worth the extra comparison.

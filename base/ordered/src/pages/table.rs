@@ -2,19 +2,19 @@
 
 use super::budget::{Budget, charged};
 use super::node::{Node, Siblings};
-use super::page::{Bytes, FILL, Found, PAGE_SIZE, Page};
+use super::page::{FILL, Found, PAGE_SIZE, Page};
 use super::row::Row;
-use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
+use slotcask_io::{BiasedLock, Block, ReadGuard, WriteGuard};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, PoisonError};
 
 /// Number of pages that one eviction step sweeps.
 const PAGES_PER_STEP: usize = 8;
 
 /// The rows of one table on one shard, in the byte order of their keys. May be shared by threads.
 pub struct Pages {
-    root: ShardedLock<Node>,
+    root: BiasedLock<Node>,
     pub(super) budget: Arc<Budget>,
     /// Bytes of the values and their sequences.
     values: AtomicUsize,
@@ -41,12 +41,12 @@ impl Pages {
     }
 
     #[inline]
-    pub(super) fn shared(&self) -> ShardedLockReadGuard<'_, Node> {
-        self.root.read().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn shared(&self) -> ReadGuard<'_, Node> {
+        self.root.read()
     }
 
-    pub(super) fn exclusive(&self) -> ShardedLockWriteGuard<'_, Node> {
-        self.root.write().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn exclusive(&self) -> WriteGuard<'_, Node> {
+        self.root.write()
     }
 
     /// Updates the totals after a change of a row, under the same lock.
@@ -65,8 +65,8 @@ impl Pages {
     /// once.
     pub(super) fn new_page(&self, is_small: bool) -> Page {
         Page::new(match is_small {
-            true => Bytes::heap(PAGE_SIZE),
-            false => Bytes::Pooled(self.budget.pool.take()),
+            true => Block::on_heap(PAGE_SIZE),
+            false => self.budget.pool.take(),
         })
     }
 

@@ -1,11 +1,10 @@
 //! A memory image: an in-memory copy of one flush, or of several consecutive flushes.
 
-use parking_lot::RwLock;
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::flush::FlushHeader;
 use slotcask_format::mutants;
 use slotcask_format::record::{Record, take_apart};
-use slotcask_io::AlignedBuf;
+use slotcask_io::{AlignedBuf, BiasedLock};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use zerocopy::FromBytes;
@@ -21,7 +20,7 @@ const ABSENT: u32 = u32::MAX;
 pub(crate) struct Image {
     pub generation: u64,
     pub offset: u64,
-    body: RwLock<Body>,
+    body: BiasedLock<Body>,
     /// Bitmap of the records that were read, with one bit per [`MARKED`] bytes. Updates are not
     /// atomic, so concurrent reads may lose a bit.
     marks: Box<[AtomicU64]>,
@@ -53,7 +52,7 @@ impl Image {
     pub(crate) fn new(generation: u64, offset: u64, mut bytes: AlignedBuf, used: usize) -> Self {
         bytes.set_len(bytes.capacity());
         let marks = bytes.capacity().div_ceil(MARKED * WORD);
-        let body = RwLock::new(Body { bytes, used, blocks: Vec::new() });
+        let body = BiasedLock::new(Body { bytes, used, blocks: Vec::new() });
         let marks = std::iter::repeat_with(AtomicU64::default).take(marks).collect();
         Self { generation, offset, body, marks, is_final: AtomicBool::new(false) }
     }

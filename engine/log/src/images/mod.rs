@@ -29,21 +29,18 @@ pub(crate) use image::Image;
 
 use crate::files::place;
 use buffers::Buffers;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use slotcask_format::flush::FlushHeader;
 use slotcask_format::mutants;
 use slotcask_format::record::Record;
 use slotcask_format::superblock::SEGMENT_SIZE_MAX;
-use slotcask_io::AlignedBuf;
+use slotcask_io::{AlignedBuf, BiasedLock};
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Number of identical copies of the image list. A reader picks a copy by location, so that readers
-/// rarely share a lock.
-const LISTS: usize = 8;
 /// A flush larger than 1/`LARGE_PART` of the memory budget is not kept.
 const LARGE_PART: usize = 4;
 /// A packed image takes 1/`PACKED_PART` of the memory budget, up to `PACKED_MAX` bytes.
@@ -101,7 +98,7 @@ impl Pinned {
 
 /// All images of a shard.
 pub struct Images {
-    lists: [AlignedList; LISTS],
+    list: AlignedList,
     /// Location of the first image.
     first: AtomicU64,
     /// Written flushes that are waiting for [`Images::settle`], each with its number of cacheable
@@ -118,10 +115,10 @@ pub struct Images {
     buffers: Buffers,
 }
 
-/// An image list on its own cache line.
+/// The image list on its own cache line.
 #[derive(Default)]
 #[repr(align(64))]
-struct AlignedList(RwLock<List>);
+struct AlignedList(BiasedLock<List>);
 
 /// All images, sorted by location.
 #[derive(Default)]
@@ -142,7 +139,7 @@ struct Kept {
 impl Images {
     pub(crate) fn new(buffer_size: usize) -> Self {
         Self {
-            lists: Default::default(),
+            list: AlignedList::default(),
             first: AtomicU64::new(u64::MAX),
             written: Mutex::default(),
             gone: Mutex::default(),
@@ -222,8 +219,7 @@ impl Images {
         if place < self.first.load(Ordering::Relaxed) {
             return None;
         }
-        let list = place.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - LISTS.ilog2());
-        let list = self.lists[list as usize].0.read();
+        let list = self.list.0.read();
         let number = list.places.partition_point(|first| *first <= place);
         Some(f(list.images.get(number.checked_sub(1)?)?))
     }
@@ -237,7 +233,7 @@ impl Images {
     /// Returns whether any part of this byte range of a file is in memory.
     #[must_use]
     pub fn holds_some_of(&self, generation: u64, bytes: Range<u64>) -> bool {
-        let list = self.lists[0].0.read();
+        let list = self.list.0.read();
         let next = list.places.partition_point(|first| *first < place(generation, bytes.end));
         let last = next.checked_sub(1).and_then(|last| list.images.get(last));
         last.is_some_and(|image| {
@@ -406,15 +402,10 @@ impl Images {
         });
     }
 
-    fn change(&self, change: impl Fn(&mut List)) {
-        for (number, list) in self.lists.iter().enumerate() {
-            let mut list = list.0.write();
-            change(&mut list);
-            if number == 0 {
-                let first = list.places.first().copied().unwrap_or(u64::MAX);
-                self.first.store(first, Ordering::Relaxed);
-            }
-        }
+    fn change(&self, change: impl FnOnce(&mut List)) {
+        let mut list = self.list.0.write();
+        change(&mut list);
+        self.first.store(list.places.first().copied().unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Recycles the buffer of a removed image, unless a reader has pinned it.

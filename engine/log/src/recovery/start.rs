@@ -1,5 +1,6 @@
 //! The first writes to an opened log.
 
+use crate::changes::Changes;
 use crate::commit::Commit;
 use crate::error::{LogError, Result};
 use crate::files::Files;
@@ -335,6 +336,7 @@ impl Opening {
             env: self.env.clone(),
             ident: self.ident.clone(),
             config: self.config.clone(),
+            changes: Changes::new(end.last_sequence),
             commit: Commit::new(begin),
             chain: Mutex::new(Chain {
                 previous,

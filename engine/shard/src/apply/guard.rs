@@ -10,10 +10,20 @@ use std::ops::{Deref, DerefMut};
 /// log's [`Guard`].
 pub struct ShardGuard<'a> {
     pub(crate) shard: &'a Shard,
-    log: Guard<'a, ShardState>,
+    log: Changing<'a>,
     pub(super) written: Written,
     /// The most recently written cask table that exceeds its cache limits.
     pub(super) over: Option<u32>,
+}
+
+/// The shard lock, during a change that [`crate::between_writes`] must notice.
+struct Changing<'a>(Guard<'a, ShardState>);
+
+impl Drop for Changing<'_> {
+    #[inline(always)]
+    fn drop(&mut self) {
+        self.0.changes().end(self.0.last_sequence());
+    }
 }
 
 /// What a writer has written since it took the lock.
@@ -47,8 +57,9 @@ impl Shard {
     }
 
     #[inline]
-    const fn guard_of<'a>(&'a self, log: Guard<'a, ShardState>) -> ShardGuard<'a> {
-        ShardGuard { shard: self, log, written: Written::Nothing, over: None }
+    fn guard_of<'a>(&'a self, log: Guard<'a, ShardState>) -> ShardGuard<'a> {
+        log.changes().begin();
+        ShardGuard { shard: self, log: Changing(log), written: Written::Nothing, over: None }
     }
 }
 
@@ -80,13 +91,13 @@ impl<'a> Deref for ShardGuard<'a> {
 
     #[inline]
     fn deref(&self) -> &Self::Target {
-        &self.log
+        &self.log.0
     }
 }
 
 impl DerefMut for ShardGuard<'_> {
     #[inline]
     fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.log
+        &mut self.log.0
     }
 }

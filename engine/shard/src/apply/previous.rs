@@ -67,7 +67,7 @@ impl ShardGuard<'_> {
                 past.note_changed(at.table, hash, inserted);
                 past.note_len(at.table, table.len());
                 if let Some(key) = inserted {
-                    let gap = || gap_around(&Source::Fixed(table.order()?.clone()), key);
+                    let gap = || gap_around(Source::Fixed(table.order()?), key);
                     past.note_inserted(at.table, key, gap);
                 }
                 if before.is_none() {
@@ -85,7 +85,7 @@ impl ShardGuard<'_> {
                 let inserted = put.filter(|_| current.is_none() && keydir.ordered().is_some());
                 past.note_changed(table, || hash.stored, inserted);
                 if let Some(key) = inserted {
-                    let gap = || gap_around(&Source::Cask(casks.get(&table)?.clone()), key);
+                    let gap = || gap_around(Source::Cask(casks.get(&table)?), key);
                     past.note_inserted(table, key, gap);
                 }
                 let found = current.and_then(|at| Some((at, files.entry(at.generation())?)));
@@ -136,7 +136,7 @@ impl ShardState {
 
 /// Returns the range between the neighbours of `key`. `None` if the tree has the key: a cask table retains expired
 /// keys, which a snapshot may still see.
-fn gap_around(order: &Source, key: &[u8]) -> Option<KeySpan> {
+fn gap_around(order: Source<'_>, key: &[u8]) -> Option<KeySpan> {
     let neighbour = |range, direction| {
         let mut chunk = order.chunk();
         order.read(range, direction, 1, Wanted::Keys, &mut chunk);

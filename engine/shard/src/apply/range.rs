@@ -105,14 +105,14 @@ impl KeyRange {
     }
 
     /// Keys of the range on a shard. `None` if there are more than `max`, or if they are larger than 1 GiB.
-    fn keys(&self, order: &Source, max: usize) -> Option<Chunk> {
+    fn keys(&self, order: Source<'_>, max: usize) -> Option<Chunk> {
         let chunk = self.first_keys(order, max + 1);
         let is_whole = chunk.len() <= max && chunk.keys.bytes_len() < CHUNK_BYTES_MAX;
         is_whole.then_some(chunk)
     }
 
     /// The first `count` keys of the range on a shard, or their first GiB.
-    fn first_keys(&self, order: &Source, count: usize) -> Chunk {
+    fn first_keys(&self, order: Source<'_>, count: usize) -> Chunk {
         let mut chunk = order.chunk();
         let mut to = self.end().map_or(Bound::Unbounded, Bound::Excluded);
         if let (Bound::Excluded(end), true) = (to, mutants::active("range_includes_end")) {
@@ -165,7 +165,7 @@ impl ShardGuard<'_> {
         let (head, order) = self.order_of(table)?;
         let max = range
             .count_max(self.shard.log.config().batch_len_max(), matches!(table, TableRef::Cask(_)));
-        let Some(found) = range.keys(&order, max) else {
+        let Some(found) = range.keys(order, max) else {
             let (table, shard) = (head.schema.name.clone(), self.shard.id());
             return Err(WriteBlocked::Error(Error::RangeTooLarge { table, shard, max }));
         };
@@ -205,8 +205,7 @@ impl ShardGuard<'_> {
         let (_, order) = self.order_of(table)?;
         let record_max = self.shard.log.config().batch_len_max();
         let is_cask = matches!(table, TableRef::Cask(_));
-        let found =
-            range.first_keys(&order, PART_MAX.min(range.count_max(record_max, is_cask)) + 1);
+        let found = range.first_keys(order, PART_MAX.min(range.count_max(record_max, is_cask)) + 1);
         // The part ends before one of these keys, which takes room in the record.
         let counts = std::iter::successors(found.len().checked_sub(1), |count| Some(count / 2));
         let part = counts.take_while(|count| *count > 0).find_map(|count| {
@@ -250,16 +249,16 @@ impl ShardGuard<'_> {
     fn order_of<'t>(
         &self,
         table: TableRef<'t>,
-    ) -> std::result::Result<(&'t TableHead, Source), WriteBlocked> {
+    ) -> std::result::Result<(&'t TableHead, Source<'t>), WriteBlocked> {
         let (number, state) = (usize::from(self.shard.number), self.state_ref());
         let (head, order, is_there): (&TableHead, _, _) = match table {
             TableRef::Fixed(table) => {
                 let is_there = state.table_ref(table.id).is_some();
-                (table, table.orders[number].clone().map(Source::Fixed), is_there)
+                (table, table.orders[number].as_deref().map(Source::Fixed), is_there)
             }
             TableRef::Cask(table) => (
                 table,
-                table.keydirs[number].clone().map(Source::Cask),
+                table.keydirs[number].as_deref().map(Source::Cask),
                 state.casks.contains_key(&table.id),
             ),
         };

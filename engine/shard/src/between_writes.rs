@@ -1,0 +1,38 @@
+//! Reads that must not see a part of a batch.
+
+use crate::shard::Shard;
+use slotcask_log::changes::Changes;
+
+/// A reader waits this many spins for a change to end. They take a few microseconds in total.
+const SPINS: u32 = 100;
+/// A reader takes the locks once this many of its reads have overlapped a change.
+const ATTEMPTS: u32 = 3;
+
+/// Returns the result of a call of `read` during which none of the shards has changed. Takes their locks only if writers
+/// leave no such gap.
+///
+/// `shards` must ascend. `read` may run several times, and must not take a shard lock.
+#[inline]
+pub fn between_writes<'a, T>(
+    shards: impl Iterator<Item = &'a Shard> + Clone,
+    mut read: impl FnMut() -> T,
+) -> T {
+    let all = || shards.clone().map(|shard| shard.log.changes());
+    let (mut spins, mut attempts) = (0, 0);
+    while spins < SPINS && attempts < ATTEMPTS {
+        let Some(stamp) = Changes::stamp(all()) else {
+            spins += 1;
+            std::hint::spin_loop();
+            continue;
+        };
+        let result = read();
+        if Changes::are_at(all(), stamp) {
+            return result;
+        }
+        attempts += 1;
+    }
+    // No deadlock: other threads hold at most one of these locks, or take them in this order. The log's guard begins no
+    // change, so it sends no other reader here.
+    let _guards: Vec<_> = shards.map(|shard| shard.log.lock()).collect();
+    read()
+}

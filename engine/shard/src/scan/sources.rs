@@ -1,0 +1,188 @@
+//! The sorted keys that a scan reads.
+
+use crate::shard::Shard;
+use crate::shared::{CaskShared, TableHandle, TableShared};
+use crate::versions::{KeySpan, OpenSnapshot};
+use slotcask_cask::{Keydir, Moment};
+use slotcask_ordered::{Chunk, Direction, Order, Wanted};
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// The sorted keys of a table on all its shards.
+#[derive(Debug, Clone)]
+pub enum Sources {
+    /// Those of a fixed table.
+    Fixed(TableHandle<TableShared>),
+    /// Those of a cask table.
+    Cask(TableHandle<CaskShared>),
+    /// Those of either kind, including the keys that were removed since a snapshot.
+    Past(Arc<PastOrder>),
+}
+
+/// The sorted keys of a table for a scan at a snapshot. Keys written after the snapshot may be
+/// included, and the reader must skip them.
+#[derive(Debug)]
+pub struct PastOrder {
+    /// The current keys.
+    pub now: Sources,
+    /// All shards of the store.
+    pub shards: Vec<Arc<Shard>>,
+    /// The snapshot.
+    pub snapshot: Arc<OpenSnapshot>,
+    /// Id of the table.
+    pub table: u32,
+}
+
+impl Sources {
+    /// The current keys on a shard; `None` if the shard has no part of the table.
+    #[inline]
+    fn on(&self, shard: usize) -> Option<Source<'_>> {
+        match self.now() {
+            Self::Fixed(table) => table.orders[shard].as_deref().map(Source::Fixed),
+            Self::Cask(table) => table.keydirs[shard].as_deref().map(Source::Cask),
+            Self::Past(_) => None,
+        }
+    }
+
+    #[inline]
+    fn now(&self) -> &Self {
+        if let Self::Past(past) = self { &past.now } else { self }
+    }
+
+    /// The shards that hold a part of the table, in ascending order.
+    #[inline]
+    pub fn shards(&self) -> impl Iterator<Item = usize> {
+        let count = match self.now() {
+            Self::Fixed(table) => table.orders.len(),
+            Self::Cask(table) => table.keydirs.len(),
+            Self::Past(_) => 0,
+        };
+        (0..count).filter(|shard| self.on(*shard).is_some())
+    }
+
+    /// As [`Source::read`], for one of [`Sources::shards`]. The `bool` tells whether a short chunk has more keys after it.
+    #[inline]
+    pub(super) fn read(
+        &self,
+        (shard, range): (usize, (Bound<&[u8]>, Bound<&[u8]>)),
+        direction: Direction,
+        max: usize,
+        wanted: Wanted,
+        chunk: &mut Chunk,
+    ) -> (Moment, bool) {
+        let now = self.on(shard).expect("the shard has a part of the table");
+        let Self::Past(past) = self else {
+            return (now.read(range, direction, max, wanted, chunk), false);
+        };
+        let (shard, snapshot) = (&*past.shards[shard], &*past.snapshot);
+        Past { now, shard, snapshot, table: past.table }.read(range, direction, max, wanted, chunk)
+    }
+}
+
+/// The sorted keys of a table on a shard.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Source<'a> {
+    /// Keys of a fixed table.
+    Fixed(&'a Order),
+    /// Rows of a cask table, held by its keydir.
+    Cask(&'a Keydir),
+}
+
+impl Source<'_> {
+    /// Returns an empty chunk for the keys.
+    pub(crate) fn chunk(self) -> Chunk {
+        match self {
+            Self::Fixed(order) => order.chunk(),
+            Self::Cask(_) => Chunk::default(),
+        }
+    }
+
+    /// Copies keys to an empty chunk; see [`Order::read`]. `wanted` and the return value matter only for cask tables.
+    pub(crate) fn read(
+        self,
+        range: (Bound<&[u8]>, Bound<&[u8]>),
+        direction: Direction,
+        max: usize,
+        wanted: Wanted,
+        chunk: &mut Chunk,
+    ) -> Moment {
+        match self {
+            Self::Fixed(order) => {
+                order.read(range.0, range.1, direction, max, chunk);
+                Moment::default()
+            }
+            Self::Cask(keydir) => {
+                let rows = keydir.ordered().expect("the table is ordered");
+                rows.read(range, direction, max, wanted, chunk)
+            }
+        }
+    }
+}
+
+/// A [`PastOrder`] on one shard.
+struct Past<'a> {
+    now: Source<'a>,
+    shard: &'a Shard,
+    snapshot: &'a OpenSnapshot,
+    table: u32,
+}
+
+impl Past<'_> {
+    /// As [`Source::read`], but skips the gaps, which have only newer keys. The chunk ends early at a gap, unless it would
+    /// be empty. The `bool` tells whether it did.
+    fn read(
+        &self,
+        range: (Bound<&[u8]>, Bound<&[u8]>),
+        direction: Direction,
+        max: usize,
+        wanted: Wanted,
+        chunk: &mut Chunk,
+    ) -> (Moment, bool) {
+        let descending = direction == Direction::Descending;
+        let mut rest: Option<KeySpan> = None;
+        loop {
+            let range = rest.as_ref().map_or(range, KeySpan::bounds);
+            let first = self.shard.first_part(self.snapshot, self.table, range, descending);
+            let Some((part, outside)) = first else {
+                let moment = self.now.read(range, direction, max, wanted, chunk);
+                self.add_removed(range, direction, max, chunk);
+                return (moment, false);
+            };
+            let read = |span: KeySpan| self.now.read(span.bounds(), direction, max, wanted, chunk);
+            let moment = outside.map(read).unwrap_or_default();
+            self.add_removed(part.bounds(), direction, max, chunk);
+            rest = match descending {
+                true => Some(KeySpan::of(range.0, Bound::Excluded(&part.start))),
+                false => part.end.map(|end| KeySpan::of(Bound::Included(&end), range.1)),
+            };
+            let has_rest = rest.as_ref().is_some_and(|rest| !rest.is_empty());
+            if !has_rest || !chunk.is_empty() {
+                return (moment, has_rest);
+            }
+        }
+    }
+
+    /// Adds the keys that were removed since the snapshot, up to the end of the chunk. A key
+    /// removed after the chunk was copied appears in both sets, and is added only once.
+    fn add_removed(
+        &self,
+        (mut from, mut to): (Bound<&[u8]>, Bound<&[u8]>),
+        direction: Direction,
+        max: usize,
+        chunk: &mut Chunk,
+    ) {
+        let end: Vec<u8>;
+        let highest = direction == Direction::Descending;
+        if let Some(last) = chunk.len().checked_sub(1).filter(|_| chunk.len() >= max) {
+            end = chunk.keys.get(if highest { 0 } else { last }).to_vec();
+            *(if highest { &mut from } else { &mut to }) = Bound::Included(&end);
+        }
+        let bounds = (from, to);
+        match self.shard.removed_since(self.snapshot, self.table, bounds, highest, max) {
+            Ok(removed) if removed.is_empty() => {}
+            Ok(removed) => chunk.add(removed, direction, max),
+            // The snapshot has ended. The reader detects this itself.
+            Err(_) => chunk.clear(),
+        }
+    }
+}
