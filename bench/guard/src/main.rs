@@ -6,14 +6,17 @@
 //! slotcask-guard record FILE DIRECTORY   # writes FILE
 //! slotcask-guard planted FILE DIRECTORY  # as `check`, but `fixed: put` does 5 % more work
 //! slotcask-guard run DIRECTORY           # runs the operations, and prints their counts without instructions
+//! slotcask-guard lines DIRECTORY         # checks the cache lines that calls on two threads share
 //! ```
 //!
 //! `.ci/guard` builds and runs it. Instructions are counted by valgrind's callgrind, which leaves a profile of each
 //! operation in DIRECTORY.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod counts;
+#[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+mod lines;
 mod meter;
 mod operations;
 
@@ -29,6 +32,8 @@ fn main() -> Outcome<ExitCode> {
         [verb @ ("run" | "run-planted"), dir] => {
             print!("{}", operations::run(Path::new(dir), verb != "run")?)
         }
+        #[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+        ["lines", dir] => return count_lines(dir),
         ["record", file, dir] => std::fs::write(file, measure("run", Path::new(dir))?.to_string())?,
         [verb @ ("check" | "planted"), file, dir] => {
             let run = if verb == "check" { "run" } else { "run-planted" };
@@ -44,12 +49,23 @@ fn main() -> Outcome<ExitCode> {
         }
         _ => {
             return Err(
-                "usage: slotcask-guard check|planted|record FILE DIRECTORY, or run DIRECTORY"
+                "usage: slotcask-guard check|planted|record FILE DIRECTORY, or run|lines DIRECTORY"
                     .into(),
             );
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Counts the shared cache lines, in a process that has started with the necessary settings.
+#[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+fn count_lines(dir: &str) -> Outcome<ExitCode> {
+    if std::env::var("GLIBC_TUNABLES").as_deref() != Ok(lines::GLIBC_TUNABLES) {
+        let mut again = Command::new(std::env::current_exe()?);
+        again.args(["lines", dir]).env("GLIBC_TUNABLES", lines::GLIBC_TUNABLES);
+        return Err(std::os::unix::process::CommandExt::exec(&mut again).into());
+    }
+    Ok(if lines::run(Path::new(dir))? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Runs the operations under callgrind, which writes one profile after each.

@@ -25,7 +25,7 @@ pub const fn mix(number: u64) -> u64 {
 }
 
 #[inline(always)]
-fn key(number: u64) -> Key {
+pub fn key(number: u64) -> Key {
     (u128::from(mix(number)) | u128::from(number) << 64).to_le_bytes()
 }
 
