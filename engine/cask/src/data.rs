@@ -194,7 +194,11 @@ impl Walk {
                     Ok(Step::Done) => {}
                     Ok(Step::Wants(size)) => {
                         self.wanted = size;
-                        return ControlFlow::Continue(());
+                        // The next window begins with a frame that does not end in this one.
+                        return match self.offset + size as u64 > start + len as u64 {
+                            true => ControlFlow::Break(()),
+                            false => ControlFlow::Continue(()),
+                        };
                     }
                     Err(error) => {
                         result = Err(error);

@@ -130,7 +130,8 @@ impl HintBuilder {
     }
 
     /// Size of the entries so far in bytes.
-    pub(crate) const fn size(&self) -> usize {
+    #[must_use]
+    pub const fn size(&self) -> usize {
         self.entries * HintEntry::SIZE
     }
 

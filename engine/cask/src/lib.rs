@@ -57,7 +57,8 @@ pub use load::{Expiring, FileFigures, Loaded, TableToLoad, load};
 pub use load_pages::{LiveFile, load_pages};
 pub use location::{GENERATION_MAX, Location};
 pub use merge::{
-    ENTRIES_PER_TOMBSTONE, Input, Limits, Merge, Merged, Other, SortedLimits, Vanished, View,
+    ENTRIES_PER_TOMBSTONE, Input, LARGE_FROM, Limits, Merge, Merged, Other, SortedLimits, Vanished,
+    View,
 };
 pub use moves::{Move, Moves, MovesRead};
 pub use observer::Observer;

@@ -43,6 +43,11 @@ use std::sync::Arc;
 const TOMBSTONES_PER_STEP: usize = 4096;
 /// Bytes of a run to write in one step.
 const RUN_BYTES_PER_STEP: usize = 1 << 20;
+/// A merge uses large pieces only for this many bytes of input.
+pub const LARGE_FROM: u64 = 16 << 20;
+/// Bytes of a large read, which holds the flush of a stream, and of a large write.
+const LARGE_READ: usize = 4 << 20;
+const LARGE_WRITE: usize = 2 << 20;
 /// Bytes that the records of one step add to the lists: 100,000 keys of range deletes fit in its input.
 const STEP_GROWTH: usize = 8 << 20;
 /// A merge that may carry tombstones forward reads up to this many entries of hints for each of them.
@@ -212,6 +217,8 @@ pub struct Merge {
     ranges: Vec<Vec<u8>>,
     /// Buffer for reading the current file.
     buf: Option<AlignedBuf>,
+    /// Allocates the buffers, if the merge uses large pieces.
+    large: Option<fn(usize) -> AlignedBuf>,
     /// Whether the records being copied were read from memory, so that their output frames stay in
     /// memory.
     keeps_frames: bool,
@@ -258,6 +265,7 @@ impl Merge {
             encoded: Vec::new(),
             ranges: Vec::new(),
             buf: None,
+            large: None,
             keeps_frames: false,
         }
     }
@@ -275,6 +283,17 @@ impl Merge {
     pub const fn carrying(mut self, may_carry: bool) -> Self {
         self.may_carry = may_carry;
         self
+    }
+
+    /// Reads 4 MiB and writes 2 MiB at a time, if the inputs have [`LARGE_FROM`] bytes. That takes fewer system calls,
+    /// and on huge pages fewer requests to the device. The files are the same.
+    pub fn use_large_pieces(&mut self, huge_pages: bool) {
+        if self.inputs.iter().map(|input| input.end).sum::<u64>() >= LARGE_FROM {
+            self.large = Some(match huge_pages {
+                true => AlignedBuf::on_huge_pages,
+                false => AlignedBuf::with_capacity,
+            });
+        }
     }
 
     /// Takes the output frames that should stay in memory because their source records were in memory. Each frame is
@@ -300,7 +319,7 @@ impl Merge {
         }
     }
 
-    /// Runs one step: reads 1 MiB of input or one hint, or writes 1 MiB of a sorted run or a batch
+    /// Runs one step: reads a window of input or one hint, or writes 1 MiB of a sorted run or a batch
     /// of tombstones. Returns false when the merge is complete.
     ///
     /// # Errors
@@ -379,7 +398,11 @@ impl Merge {
             Some(hash)
         };
         let ident = self.ident.clone();
-        let mut buf = self.buf.take().unwrap_or_else(small_walk_buffer);
+        let mut buf = self
+            .buf
+            .take()
+            .or_else(|| Some(self.large?(LARGE_READ)))
+            .unwrap_or_else(small_walk_buffer);
         let window = walk.offset()..walk.offset() + buf.capacity() as u64;
         self.keeps_frames = view.is_in_memory(input.generation, window);
         let visit =
@@ -654,7 +677,13 @@ impl Merge {
             Some(writer) => writer,
             empty => {
                 let numbers = (view.generation(), view.hash_seed());
-                empty.insert(DataWriter::create((&self.env, &self.ident), numbers, reserved)?)
+                let batch = self.large.map(|allocate| allocate(LARGE_WRITE));
+                empty.insert(DataWriter::create(
+                    (&self.env, &self.ident),
+                    numbers,
+                    reserved,
+                    batch,
+                )?)
             }
         };
         writer.keeps_frames = self.keeps_frames;

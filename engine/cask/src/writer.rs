@@ -17,7 +17,7 @@ use zerocopy::little_endian::{U16, U32, U64};
 /// Size of a frame in bytes, unless a single record is larger.
 const FRAME_SIZE: usize = 256 << 10;
 
-/// The in-memory copy of a frame that a merge has written.
+/// The in-memory copy of a frame of a merge.
 #[derive(Debug)]
 pub struct Frame {
     /// Generation of the file.
@@ -36,24 +36,30 @@ pub(crate) struct DataWriter {
     generation: u64,
     hash_seed: u64,
     listing: HintBuilder,
+    /// Offset of the open frame in the file.
     offset: u64,
-    frame: AlignedBuf,
+    /// Holds `start` bytes of complete frames that are not written yet, and then `used` bytes of the open frame.
+    buf: AlignedBuf,
+    start: usize,
     used: usize,
+    /// Several frames share a write.
+    is_batched: bool,
     count: u32,
     sequence_min: u64,
     epoch_max: u32,
     previous: u64,
-    /// Whether written frames are kept in `frames`.
+    /// Whether complete frames are kept in `frames`.
     pub(crate) keeps_frames: bool,
     pub(crate) frames: Vec<Frame>,
 }
 
 impl DataWriter {
-    /// See [`OutputFile::create`].
+    /// See [`OutputFile::create`]. With `batch`, frames are written when they fill that buffer.
     pub(crate) fn create(
         (env, ident): (&Env, &CaskIdent),
         (generation, hash_seed): (u64, u64),
         in_reserve: bool,
+        batch: Option<AlignedBuf>,
     ) -> Result<Self> {
         Ok(Self {
             file: OutputFile::create(env, ident, generation, in_reserve)?,
@@ -61,7 +67,9 @@ impl DataWriter {
             hash_seed,
             listing: HintBuilder::new(generation, DataOrigin::Merged),
             offset: SEGMENT_DATA_OFFSET,
-            frame: AlignedBuf::with_capacity(FRAME_SIZE),
+            is_batched: batch.is_some(),
+            buf: batch.unwrap_or_else(|| AlignedBuf::with_capacity(FRAME_SIZE)),
+            start: 0,
             used: FlushHeader::SIZE,
             count: 0,
             sequence_min: u64::MAX,
@@ -85,14 +93,18 @@ impl DataWriter {
     /// Appends an encoded record and returns its location.
     pub(crate) fn append(&mut self, record: &Record<'_>, bytes: &[u8]) -> Result<Location> {
         if self.count > 0 && self.used + bytes.len() > FRAME_SIZE {
-            self.write_frame()?;
+            self.end_frame()?;
         }
         let end = self.used + bytes.len();
-        if end > self.frame.capacity() {
-            self.frame = AlignedBuf::with_capacity(end);
+        // Only the first record of a frame can be too large.
+        if self.start + end > self.buf.capacity() {
+            self.write_frames()?;
+            if end > self.buf.capacity() {
+                self.buf = AlignedBuf::with_capacity(end);
+            }
         }
-        self.frame.set_len(self.frame.capacity());
-        self.frame[self.used..end].copy_from_slice(bytes);
+        self.buf.set_len(self.buf.capacity());
+        self.buf[self.start + self.used..self.start + end].copy_from_slice(bytes);
         let offset = self.offset + self.used as u64;
         self.used = end;
         self.count += 1;
@@ -101,10 +113,18 @@ impl DataWriter {
         self.listing.add(record, offset, bytes.len(), self.hash_seed)
     }
 
-    fn write_frame(&mut self) -> Result<()> {
+    /// Writes the complete frames. The open frame must be empty.
+    fn write_frames(&mut self) -> Result<()> {
+        match std::mem::take(&mut self.start) {
+            0 => Ok(()),
+            size => self.file.append(self.offset - size as u64, &self.buf[..size]),
+        }
+    }
+
+    fn end_frame(&mut self) -> Result<()> {
         let size = round_up(self.used);
-        self.frame.set_len(self.frame.capacity());
-        self.frame[self.used..size].fill(0);
+        let frame = &mut self.buf[self.start..self.start + size];
+        frame[self.used..].fill(0);
         let mut header = FlushHeader {
             checksum: U64::ZERO,
             body_checksum: U64::ZERO,
@@ -124,15 +144,19 @@ impl DataWriter {
             time_floor_ms: U64::ZERO,
         };
         let seed = flush_seed(self.file.ident().store, self.file.ident().shard, self.generation);
-        header.seal(seed, &self.frame[FlushHeader::SIZE..size]);
-        self.frame[..FlushHeader::SIZE].copy_from_slice(header.as_bytes());
-        self.file.append(self.offset, &self.frame[..size])?;
-        if self.keeps_frames {
-            let bytes = std::mem::replace(&mut self.frame, AlignedBuf::with_capacity(FRAME_SIZE));
-            let (generation, offset, used) = (self.generation, self.offset, self.used);
-            self.frames.push(Frame { generation, offset, bytes, used });
-        }
+        header.seal(seed, &frame[FlushHeader::SIZE..]);
+        frame[..FlushHeader::SIZE].copy_from_slice(header.as_bytes());
+        let copy = (self.keeps_frames && self.is_batched).then(|| AlignedBuf::copy_of(frame));
+        let (generation, offset, used) = (self.generation, self.offset, self.used);
         self.offset += size as u64;
+        self.start += size;
+        if !self.is_batched || self.start + FRAME_SIZE > self.buf.capacity() {
+            self.write_frames()?;
+        }
+        if self.keeps_frames {
+            let take = || std::mem::replace(&mut self.buf, AlignedBuf::with_capacity(FRAME_SIZE));
+            self.frames.push(Frame { generation, offset, bytes: copy.unwrap_or_else(take), used });
+        }
         self.previous = header.checksum.get();
         self.used = FlushHeader::SIZE;
         self.count = 0;
@@ -144,12 +168,62 @@ impl DataWriter {
     /// deleted.
     pub(crate) fn finish(mut self) -> Result<Output> {
         if self.count > 0 {
-            self.write_frame()?;
+            self.end_frame()?;
         }
+        self.write_frames()?;
         let CaskIdent { store, shard, .. } = *self.file.ident();
         let header = SegmentHeader::new(store, shard, self.generation, self.offset, 0);
         let output =
             self.file.finish(header.as_bytes(), self.listing, (self.offset, self.previous));
         Ok(Output { frames: self.frames, ..output? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use slotcask_format::StoreId;
+    use slotcask_format::record::{RecordKind, SLOT_NONE, record_seed};
+    use slotcask_io::sim::{OpFilter, OpKind};
+    use slotcask_io::{SimOptions, sim_env};
+
+    /// Writes records of many sizes, up to one that exceeds the batch. Returns the file and the number of writes.
+    fn written(batch: Option<AlignedBuf>) -> (Vec<u8>, u64) {
+        let (env, disk) = sim_env(1, SimOptions::default());
+        let ident = CaskIdent { store: StoreId([7; 16]), shard: 0, dir: "/".into(), map: false };
+        let mut writer = DataWriter::create((&env, &ident), (1, 0), false, batch).unwrap();
+        let lens = [[30_000; 80], [100; 80], [50_000; 80]].concat();
+        let lens = lens.iter().chain(&[900_000, 10, 1_200_000]).chain(&[70_000; 9]);
+        for (len, sequence) in lens.zip(1_u64..) {
+            let record = Record {
+                sequence,
+                epoch: 1,
+                table: 1,
+                slot: SLOT_NONE,
+                kind: RecordKind::Put,
+                flags: 0,
+                extension: &[],
+                key: &sequence.to_le_bytes(),
+                value: &vec![sequence as u8; *len],
+            };
+            let mut bytes = vec![0; record.size()];
+            record.encode(record_seed(ident.store, 0), &mut bytes);
+            writer.keeps_frames = sequence % 60 < 30;
+            writer.append(&record, &bytes).unwrap();
+        }
+        let output = writer.finish().unwrap();
+        let file = disk.read_all(&crate::data::path_of(&ident, 1, DataOrigin::Merged)).unwrap();
+        assert!(!output.frames.is_empty());
+        for Frame { offset, bytes, used, .. } in output.frames {
+            assert!(bytes[..used] == file[offset as usize..][..used], "the frame at {offset}");
+        }
+        (file, disk.op_count(OpFilter::Kind(OpKind::Write)))
+    }
+
+    #[test]
+    fn batches_of_frames_make_the_same_file_with_fewer_writes() {
+        let (single, batched) = (written(None), written(Some(AlignedBuf::with_capacity(1 << 20))));
+        assert!(single.0 == batched.0, "the files differ");
+        assert!(batched.1 < single.1 / 2, "{} writes instead of {}", batched.1, single.1);
     }
 }

@@ -22,8 +22,6 @@ use std::time::Duration;
 
 /// Flushes keep their usual size for this long after a writer has waited for its record.
 const SMALL_FOR: Duration = Duration::from_secs(1);
-/// During that time, writers pause while this many usual flushes are queued. A waiting writer waits for all of them.
-const QUEUED_BESIDE_WAITERS: usize = 4;
 /// Files that grew for a stream shrink this long after its end.
 const SHRINK_AFTER: Duration = Duration::from_secs(10);
 /// Files grow for a stream only while the disk has room for this many segments.
@@ -79,7 +77,7 @@ impl<S> ShardLog<S> {
         }
         let now = self.env.clock.monotonic();
         let has_waiters = self.has_waiters(now);
-        if has_waiters && writer.queued_bytes >= QUEUED_BESIDE_WAITERS * usual {
+        if has_waiters && filled > 0 {
             self.owe_pace();
         }
         let streams =
@@ -100,12 +98,12 @@ impl<S> ShardLog<S> {
         (now.as_micros() as u64) < self.small_until_us.load(Relaxed)
     }
 
-    /// True if so many flushes are queued that they delay the writers who wait for their records.
+    /// The last sequence before the newest full flush, while writers wait for their records. They wait for all queued
+    /// flushes, so a writer that has filled one must wait for this sequence. The device then has the next flush at hand.
     #[must_use]
-    pub fn delays_waiters(&self) -> bool {
-        let queued = self.locked.lock().writer.queued_bytes;
-        queued >= QUEUED_BESIDE_WAITERS * self.config.gather_size
-            && self.has_waiters(self.env.clock.monotonic())
+    pub fn delaying_waiters(&self) -> Option<u64> {
+        let newest = self.locked.lock().writer.queue.back()?.first_sequence;
+        self.has_waiters(self.env.clock.monotonic()).then(|| newest - 1)
     }
 
     /// True while writers fill large flushes.

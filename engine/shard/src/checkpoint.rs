@@ -220,7 +220,7 @@ impl Shard {
         upkeep.checkpoint_meanwhile = meanwhile.max(upkeep.checkpoint_meanwhile / 8 * 7);
         self.figures.lock().checkpoints += 1;
         if bytes > 0 {
-            self.note_behind();
+            self.note_behind(upkeep);
         }
         let elapsed = self.env.clock.monotonic().saturating_sub(started);
         metrics::histogram!("slotcask_checkpoint_seconds").record(elapsed.as_secs_f64());

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The in-memory hint of a segment may take at most 1/`LISTING_PART` of the size of the segment's
 /// records. Beyond that, the hint is discarded and later built by reading the segment.
 const LISTING_PART: u64 = 16;
+/// The same while merges need the device. It covers records from 128 bytes on.
+const LISTING_PART_SMALL: u64 = 4;
 /// Bytes that an in-memory hint may take in addition to that share.
 const LISTING_MIN: u64 = 1 << 10;
 
@@ -73,6 +75,8 @@ pub struct FileUsage {
     pub(crate) died_bytes: u64,
     /// The part of them whose rows were removed, plus the removed rows of fixed tables.
     pub(crate) removed_bytes: u64,
+    /// [`LISTING_PART_SMALL`] applies.
+    lists_small: bool,
 }
 
 /// Estimates which tombstones of the data files are still needed.
@@ -130,20 +134,21 @@ impl Counted {
     }
 
     #[inline]
-    fn list(&mut self, listed: &Listed<'_>) {
+    fn list(&mut self, listed: &Listed<'_>, lists_small: bool) {
         match listed.kind != RecordKind::Put && mutants::active("listing_omits_deletes") {
             _ if self.unlisted => {}
-            true => self.list_within_limit(&Listed { hashes: &[], ..*listed }),
-            false => self.list_within_limit(listed),
+            true => self.list_within_limit(&Listed { hashes: &[], ..*listed }, lists_small),
+            false => self.list_within_limit(listed, lists_small),
         }
     }
 
-    fn list_within_limit(&mut self, listed: &Listed<'_>) {
+    fn list_within_limit(&mut self, listed: &Listed<'_>, lists_small: bool) {
         let new = || Box::new(HintBuilder::new(listed.at.generation(), DataOrigin::Sealed));
         let listing = self.listing.get_or_insert_with(new);
         // A range delete can name millions of keys.
         let bytes = listing.bytes_with(listed) as u64;
-        if bytes * LISTING_PART > self.used.bytes + LISTING_MIN * LISTING_PART {
+        let exceeds = |part| bytes > self.used.bytes / part + LISTING_MIN;
+        if exceeds(LISTING_PART) && (!lists_small || exceeds(LISTING_PART_SMALL)) {
             (self.listing, self.unlisted) = (None, true);
         } else {
             listing.list(listed);
@@ -156,7 +161,18 @@ impl FileUsage {
     /// already.
     pub(crate) fn list(&mut self, listed: &Listed<'_>) {
         let Some(file) = self.files.get_mut(&listed.at.generation()) else { return };
-        file.list(listed);
+        file.list(listed, self.lists_small);
+    }
+
+    /// Sets whether segments of small records get an in-memory hint. If not, discards the hints that they have.
+    pub(crate) fn list_small_records(&mut self, yes: bool) {
+        if !std::mem::replace(&mut self.lists_small, yes) || yes {
+            return;
+        }
+        for file in self.files.values_mut() {
+            let size_max = file.used.bytes / LISTING_PART + LISTING_MIN;
+            file.unlisted |= file.listing.take_if(|it| it.size() as u64 > size_max).is_some();
+        }
     }
 
     /// Takes the in-memory hint of a segment. Returns `None` unless the hint covers all of the
@@ -178,7 +194,7 @@ impl FileUsage {
     pub(crate) fn add(&mut self, listed: &Listed<'_>) {
         let file = self.files.entry(listed.at.generation()).or_default();
         file.count(listed.kind, listed.at);
-        file.list(listed);
+        file.list(listed, self.lists_small);
     }
 
     /// Counts a record as dead.

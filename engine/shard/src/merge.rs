@@ -3,7 +3,7 @@
 //! | job | trigger | result |
 //! | --- | --- | --- |
 //! | segments leave the log | a checkpoint | a segment that is at least half live becomes a data file, truncated to its content. From other segments, live records and needed tombstones are copied to new files |
-//! | merge of data files | the files hold 1.28 times the needed bytes plus half a segment (see `choice`) | live records and needed tombstones are copied out of the files that free the most space |
+//! | merge of data files | the files hold 1.28 times the needed bytes plus half a segment, or more under load (see `backlog`) | live records and needed tombstones are copied out of the files with the most dead space for their age (see `choice`) |
 //! | sorting | the shard is idle, and has many unsorted rows of ordered tables (see `sorting`) | former segments are merged into sorted files |
 //! | merge on a full disk | no space is left | see `reclaim` |
 //!
@@ -18,12 +18,13 @@
 //!    its table, so few tombstones are carried forward unchecked. They count as dead once half of all data has been
 //!    replaced, or as far as they outnumber the dead puts, and a merge that is chosen for them checks them.
 //!  - A segment's hint is built in memory while the segment is written (`file_usage`). If the hint would exceed 1/16 of
-//!    the size of the records, or if recovery has rewritten records in the segment, the hint is built later by reading
-//!    the segment.
+//!    the size of the records (1/4 under a load of overwrites), or if recovery has rewritten records in the segment, the
+//!    hint is built later by reading the segment.
 //!  - Unreadable files are reported, and excluded from merges until the next opening.
-//!  - Writers are throttled in proportion to the merge backlog, which bounds disk usage.
+//!  - Writers are held to about the rate of merges while these are behind, which bounds disk usage.
 //!    `Options::merge_rate` turns this throttling off.
 
+pub(crate) mod backlog;
 pub(crate) mod choice;
 pub(crate) mod job;
 mod leaving;
@@ -491,6 +492,7 @@ impl Shard {
             number: upkeep.merges_begun,
             stage: Stage::Copying(Box::new(merge)),
             inputs,
+            gain: 0,
             seen: self.see(),
             started,
             due: Due { at: started, kept: Duration::ZERO },
@@ -533,7 +535,12 @@ impl Shard {
             },
             Stage::Telling(merged, mut read) => {
                 if !self.tell_moves(&merged, &mut read, MOVES_PER_STEP) {
-                    return Ok(Progress::Ended(Some(self.end_merge(&running, *merged))));
+                    let written = self.end_merge(&running, *merged);
+                    if running.gain > 0 {
+                        let took = self.env.clock.monotonic().saturating_sub(running.started);
+                        upkeep.backlog.note_merge(running.gain, took);
+                    }
+                    return Ok(Progress::Ended(Some(written)));
                 }
                 Stage::Telling(merged, read)
             }

@@ -15,6 +15,7 @@ use crate::context::{ShardContext, threads_within_limits};
 use crate::error::Result;
 use crate::large::LargeWork;
 use crate::log_memory::EvictToCache;
+use crate::merge::backlog::Backlog;
 use crate::recover::{OpenedShard, complete_ddl_in_memory, read_shard, start_shard};
 use crate::shard::{Shard, ShardOptions, Upkeep};
 use crate::timer::Timer;
@@ -107,6 +108,7 @@ pub fn serve_shard(
     let large = LargeWork::new(home, (listed, reserved), &log.lock().state_ref().large);
     let status = log.status();
     let found_bytes = status.used_bytes.saturating_sub(status.position);
+    let backlog = Backlog::new(context.shard_count, !log.data_files().is_empty());
     let shard = Arc::new(Shard {
         number,
         process: Process::this(),
@@ -114,13 +116,15 @@ pub fn serve_shard(
         env: context.env.clone(),
         log,
         options,
-        upkeep: Mutex::new(Upkeep { found_bytes, ..Upkeep::default() }),
+        upkeep: Mutex::new(Upkeep { found_bytes, backlog, ..Upkeep::default() }),
         figures: Mutex::default(),
         removals: Mutex::default(),
         loading: parking_lot::RwLock::default(),
         batch_mark: BatchMark::default(),
         pause_owed_us: AtomicU64::new(0),
         pause_late: AtomicBool::new(false),
+        brake: Mutex::default(),
+        huge_pages: context.huge_pages,
         bell: Arc::default(),
         flusher: Default::default(),
         flush_handed: AtomicBool::new(false),

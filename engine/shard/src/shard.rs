@@ -1,11 +1,12 @@
 //! A running shard: its log, its tables and its upkeep.
 
-use crate::apply::Posts;
+use crate::apply::{Brake, Posts};
 use crate::batch_mark::BatchMark;
 use crate::error::{Error, Result};
 use crate::expiry::{Freeing, Passes};
 use crate::helper::Helper;
 use crate::large::LargeWork;
+use crate::merge::backlog::Backlog;
 use crate::merge::job::MergeJob;
 use crate::merge::loan::Desk;
 use crate::record_reader::RecordReader;
@@ -78,11 +79,15 @@ pub struct Shard {
     pub(crate) posts: Posts,
     /// Changes with each batch of several records.
     pub batch_mark: BatchMark,
-    /// Remaining pause time that writers owe for the last flush-sized amount of log, in
+    /// Remaining pause time that writers owe for the last flush-sized amount of a nearly full log, in
     /// microseconds.
     pub pause_owed_us: AtomicU64,
     /// Writers make longer pauses until `pause_owed_us` is 0.
     pub pause_late: AtomicBool,
+    /// Limits the rate of writers while merges are behind.
+    pub(crate) brake: Mutex<Brake>,
+    /// Large buffers may lie on huge pages.
+    pub(crate) huge_pages: bool,
     /// Set when a future is waiting for a flush.
     pub flush_asked: AtomicBool,
     /// Time of the last flush during a checkpoint, in microseconds of the monotonic clock.
@@ -153,6 +158,8 @@ pub struct Upkeep {
     pub freeing: Freeing,
     /// The last choice of files to merge.
     pub choice: crate::merge::choice::Choice,
+    /// The slack for dead records, and the speed of merges.
+    pub backlog: Backlog,
 }
 
 /// A merge that failed or had no space.

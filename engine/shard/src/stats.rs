@@ -78,7 +78,8 @@ pub struct ShardStats {
     pub merge_bytes_read: u64,
     /// Bytes written by merges, including copies of segments that left the log.
     pub merge_bytes_written: u64,
-    /// Backlog of merges in thousandths: 0 without a backlog, 1000 when writers almost stop.
+    /// Backlog of merges in thousandths: 0 without a backlog, 500 when writers get the rate of merges, and 1000 when they
+    /// almost stop.
     pub merge_behind_permille: u32,
     /// Whether the last merge failed for lack of disk space. Until space is available, merges run
     /// only in the reserved space.

@@ -361,6 +361,8 @@ impl Shard {
     fn merge_or_reclaim(&self, upkeep: &mut MutexGuard<'_, Upkeep>, idle: bool) -> Result<bool> {
         let (now, position) = (self.env.clock.monotonic(), self.lock().position());
         self.merge_at_us.store(0, Ordering::Relaxed);
+        self.note_load(&mut upkeep.backlog, now);
+        self.review_backlog(upkeep);
         if upkeep.merge.is_none() {
             if self.is_copied() {
                 self.log.set_behind(0);
@@ -398,7 +400,7 @@ impl Shard {
                     upkeep.merge_refused = None;
                     self.figures.lock().merge_refused = false;
                     match ended {
-                        Some(_) => self.note_behind(),
+                        Some(_) => self.note_behind(upkeep),
                         None => self.log.set_behind(0),
                     }
                 }
@@ -417,7 +419,7 @@ impl Shard {
         upkeep.merge_refused = Some(refused);
         match self.leave_out(&inputs, &error) {
             // The remaining files are merged next.
-            true => self.note_behind(),
+            true => self.note_behind(upkeep),
             // Merges are failing, so throttling writers would not help.
             false => self.log.set_behind(0),
         }

@@ -25,6 +25,7 @@ mod long_files;
 mod long_values;
 mod mapped;
 mod merge_and_checkpoint;
+mod merges_under_load;
 mod ordered;
 mod ordered_edges;
 mod ordered_pages;

@@ -181,7 +181,7 @@ fn few_writes_are_queued_after_a_writer_has_waited() {
     let image = disk.fork().crash(&mut CrashPlan::random(0));
     let flushed = Tables::open(options(), env_of(2, &image)).unwrap().plain.len() - 1;
     let queued = (tickets.len() as u64 - flushed) * VALUE as u64;
-    assert!(queued < 5 * USUAL, "{queued} bytes");
+    assert!(queued < 2 * USUAL, "{queued} bytes");
 }
 
 #[test]

@@ -13,6 +13,7 @@
 //! the puts that other writers have [posted](posted). A writer that is refused waits without the lock, in [`Shard::wait`](crate::Shard::wait).
 
 mod batch;
+mod brake;
 mod change;
 mod guard;
 mod key;
@@ -36,6 +37,7 @@ pub use range::{KeyRange, RangeRemoval, TableRef, prefix_end};
 pub use run::{Hashed, Paged};
 pub use wait::{WaitPolicy, WriteBlocked};
 
+pub(crate) use brake::Brake;
 pub(crate) use keydir::{follow_key, follow_range_delete, follow_record};
 pub(crate) use memory::{CHECK_BYTES, growth_for};
 pub(crate) use posted::Posts;

@@ -5,12 +5,13 @@
 //! | the active segment can grow | none: it grows ahead of the writers |
 //! | no segment is ready | the writer prepares one: a spare, a recycled segment, or one that a checkpoint frees |
 //! | the log is over 85 % full (writers may use all segments but two) | a writer of puts pauses; removals pause in the segment that is reserved for them |
-//! | several flushes are queued, and other writers wait for the disk | the writer that fills a flush waits for the oldest ones |
+//! | other writers wait for the disk | the writer that fills a flush waits for the earlier ones |
 //! | the disk is full | the write is refused before it changes anything; deletes may use the last segment |
 //!
-//! Writers of puts to cask tables also pause while merges are behind. Removals do not: they make merges due, but add
-//! little to the disk.
+//! Writers of puts to cask tables also pause while merges are behind ([`super::brake`]). Removals do not: they make
+//! merges due, but add little to the disk.
 
+use crate::apply::brake::Owed;
 use crate::error::{Error, Result};
 use crate::large::Lack;
 use crate::shard::{Shard, Upkeep};
@@ -137,15 +138,9 @@ impl Shard {
     /// Waits briefly for queued flushes, if they delay writers who wait for the disk. A failed flush poisons the shard,
     /// so the next call gets the error.
     fn shorten_queue(&self) {
-        if !self.log.delays_waiters() {
-            return;
+        if let Some(last) = self.log.delaying_waiters() {
+            let _ = self.log.wait_durable(last, Some(self.env.clock.monotonic() + PAUSE_LATE_MAX));
         }
-        let end = self.env.clock.monotonic() + PAUSE_LATE_MAX;
-        while let Some(oldest) = self.log.first_queued()
-            && self.log.wait_durable(oldest, Some(end)).is_ok()
-            && self.env.clock.monotonic() < end
-            && self.log.delays_waiters()
-        {}
     }
 
     /// Prepares a log segment, taking checkpoints if necessary. No-op if the log has made room since `made_before` was
@@ -261,34 +256,64 @@ impl Shard {
     /// once for each flush-sized amount of log, and then by later writers until the owed pause time
     /// is used up.
     fn pause(&self, wrote_cask: bool) {
-        let fill = self.log.fill_permille();
-        let behind = self.log.behind_permille().min(1000);
-        if fill <= PACE_FROM_PERMILLE && behind > 0 && !wrote_cask {
-            // Leave the pause to a writer of a cask table.
-            self.log.owe_pace();
+        if !self.options.background {
             return;
         }
-        if (fill <= PACE_FROM_PERMILLE && behind == 0) || !self.options.background {
-            self.pause_owed_us.store(0, Ordering::Relaxed);
-            return;
+        let pause = self.pause_for_log().max(self.pause_for_merges(wrote_cask));
+        if !pause.is_zero() {
+            metrics::histogram!("slotcask_write_pause_seconds").record(pause.as_secs_f64());
+            std::thread::sleep(pause);
         }
+    }
+
+    /// Returns this writer's pause for a nearly full log.
+    fn pause_for_log(&self) -> Duration {
         let rest = 1000 - PACE_FROM_PERMILLE;
-        let over = fill.saturating_sub(PACE_FROM_PERMILLE).min(rest);
-        let behind = if wrote_cask { behind } else { 0 };
-        let share = (f64::from(over) / f64::from(rest)).max(f64::from(behind) / 1000.0);
-        let anew = self.log.take_pace_anew();
-        let (owed, late) = match self.pause_owed_us.swap(0, Ordering::Relaxed) {
+        let over = self.log.fill_permille().saturating_sub(PACE_FROM_PERMILLE).min(rest);
+        let left = self.pause_owed_us.swap(0, Ordering::Relaxed);
+        if over == 0 {
+            return Duration::ZERO;
+        }
+        let (share, anew) = (f64::from(over) / f64::from(rest), self.log.take_pace_anew());
+        let (time, is_late) = match left {
             0 => (PAUSES_MAX.mul_f64(share * share) * self.log.pace_weight(), false),
             left => (Duration::from_micros(left), anew || self.pause_late.load(Ordering::Relaxed)),
         };
-        self.pause_late.store(late, Ordering::Relaxed);
-        let pause = owed.min(if late { PAUSE_LATE_MAX } else { PAUSE_MAX });
-        let left = owed.saturating_sub(pause).as_micros() as u64;
+        self.pause_late.store(is_late, Ordering::Relaxed);
+        let pause = Owed { time, is_late }.pause();
+        let left = (time - pause).as_micros() as u64;
         if left > 0 {
             self.pause_owed_us.store(left, Ordering::Relaxed);
             self.log.owe_pace();
         }
-        metrics::histogram!("slotcask_write_pause_seconds").record(pause.as_secs_f64());
-        std::thread::sleep(pause);
+        pause
+    }
+
+    /// Returns this writer's pause for merges that are behind.
+    fn pause_for_merges(&self, wrote_cask: bool) -> Duration {
+        if self.log.behind_permille() == 0 {
+            return Duration::ZERO;
+        }
+        if !wrote_cask {
+            // Leave the pause to a writer of a cask table.
+            self.log.owe_pace();
+            return Duration::ZERO;
+        }
+        let (guard, mut brake) = (self.lock(), self.brake.lock());
+        let bytes = brake.written(&guard.state_ref().usage, guard.end_place().0);
+        drop(guard);
+        let owed = brake.fill(self.env.clock.monotonic(), bytes, self.log.config());
+        if !owed.time.is_zero() {
+            // The other writers pause too.
+            self.log.owe_pace();
+        }
+        owed.pause()
+    }
+}
+
+impl Owed {
+    /// The part that one write pays.
+    fn pause(self) -> Duration {
+        self.time.min(if self.is_late { PAUSE_LATE_MAX } else { PAUSE_MAX })
     }
 }

@@ -1,20 +1,19 @@
-//! Decides which data files to merge, when to merge them, and how far merges are behind.
+//! Decides which data files to merge, and when.
 
 use crate::error::Result;
 use crate::file_usage::{FileUsage, FileUse};
 use crate::merge::Room;
+use crate::merge::backlog::Backlog;
 use crate::merge::sorting::{Quiet, SORTED_FILE_SIZE_MAX};
 use crate::shard::{Shard, Upkeep};
 use slotcask_cask::ENTRIES_PER_TOMBSTONE;
 use slotcask_format::hint::HintEntry;
 use slotcask_format::manifest::{DataFileState, DataOrigin};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// A merge is due when it would free more than half a segment plus this share of the needed data, in thousandths.
+/// At rest, a merge is due when it would free more than half a segment plus this share of the needed data, in thousandths.
 const DUE_PERMILLE: u64 = 280;
-/// Beyond that threshold, writers are throttled in proportion to the excess. They almost stop when
-/// the excess reaches half a segment plus this share of the needed data, in thousandths.
-const BEHIND_PERMILLE: u64 = 50;
 /// A file is merged only if that frees at least this share of its size, in thousandths.
 const GAIN_PERMILLE: u64 = 100;
 /// A thorough merge tolerates this part of the usual half segment, which covers the headers of small files.
@@ -50,14 +49,26 @@ struct InVain {
     died_max: u64,
     /// Some files are sorted once the shard is quiet and the disk has room.
     has_unsorted: bool,
+    /// The shard had the slack of a load.
+    was_loaded: bool,
+}
+
+/// The files for a merge.
+#[derive(Debug, Default)]
+struct Chosen {
+    files: BTreeSet<u64>,
+    /// The dead bytes for which they were chosen.
+    gain: u64,
+    /// The merge must check its tombstones, because they are most of its gain.
+    must_judge: bool,
 }
 
 /// The size of data files on disk, split into the bytes that a merge would free (`gain`) and the
 /// bytes that are still needed.
 #[derive(Debug, Clone, Copy, Default)]
-struct Worth {
-    gain: u64,
-    needed: u64,
+pub(super) struct Worth {
+    pub gain: u64,
+    pub needed: u64,
     /// Needed bytes, excluding tombstones.
     live: u64,
     /// The part of `gain` that a merge frees only if it checks the tombstones against hints.
@@ -94,8 +105,17 @@ impl Worth {
         self.gain + self.needed
     }
 
-    /// Returns the number of dead bytes that are tolerated before a merge is due.
-    fn left(self, segment_size: u64) -> u64 {
+    /// Rates a file for a merge: its dead bytes per needed byte, times the root of its age. The records of a young file
+    /// still die fast, so waiting saves copies; those of an old one stay (after Rosenblum and Ousterhout: The Design and
+    /// Implementation of a Log-Structured File System, 1992). `None` if the file frees too little.
+    fn merit(self, age: u64) -> Option<u64> {
+        let needed = (self.needed * 1000 / self.size().max(1)) as f64;
+        let merit = (1000.0 - needed) / needed * (age as f64).sqrt();
+        (self.gain * 1000 >= self.size() * GAIN_PERMILLE).then_some((merit * 1000.0) as u64)
+    }
+
+    /// Returns the number of dead bytes that are tolerated at rest.
+    pub(super) fn left(self, segment_size: u64) -> u64 {
         // If most of the needed data is tombstones, lower the threshold: a tombstone can be dropped only after a merge
         // has removed the puts that it deletes.
         self.needed.min(self.live * 8) * DUE_PERMILLE / 1000 + segment_size / 2
@@ -104,7 +124,7 @@ impl Worth {
 
 impl FileUsage {
     /// Returns the split for all data files together, and for each file that can be merged.
-    fn worth(&self, data: &[DataFileState]) -> (Worth, Vec<(DataFileState, Worth)>) {
+    pub(super) fn worth(&self, data: &[DataFileState]) -> (Worth, Vec<(DataFileState, Worth)>) {
         let mut all = Worth::default();
         let needs = self.needs(data, data.iter().map(|file| file.end).sum());
         let each = data.iter().filter(|file| !self.is_unreadable(file.generation)).map(|file| {
@@ -135,7 +155,7 @@ impl Shard {
     }
 
     /// Begins a merge if one is due. Returns whether it did. Visits the data files only if their list has changed, or in
-    /// an `idle` round after records have died.
+    /// an `idle` round after records have died or a load has ended.
     pub(crate) fn begin_merge_if_due(&self, upkeep: &mut Upkeep, idle: bool) -> Result<bool> {
         let (last, died) = {
             let guard = self.lock();
@@ -143,49 +163,57 @@ impl Shard {
         };
         let is_quiet = upkeep.choice.quiet.note(self.env.clock.monotonic(), last);
         let (files_version, is_thorough) = (self.files_version(), upkeep.freeing.is_merging);
+        let is_loaded = upkeep.backlog.is_loaded();
         let still_holds = |last: InVain| {
             let may_sort = || last.has_unsorted && is_quiet && self.has_room_to_sort();
-            last.files_version == files_version && !(idle && (died > last.died_max || may_sort()))
+            let has_rested = last.was_loaded && !is_loaded;
+            last.files_version == files_version
+                && !(idle && (died > last.died_max || has_rested || may_sort()))
         };
         if !is_thorough && upkeep.choice.in_vain.is_some_and(still_holds) {
             return Ok(false);
         }
         upkeep.choice.in_vain = None;
         let data = self.log.data_files();
-        let (mut chosen, must_judge) = self.choose(&data, is_thorough);
+        let Chosen { files: mut chosen, gain, must_judge } =
+            self.choose(&data, &mut upkeep.backlog, is_thorough);
         if chosen.is_empty() {
             self.log.set_behind(0);
             chosen = self.choose_unsorted(&data);
             let has_unsorted = !chosen.is_empty();
             if !(has_unsorted && is_quiet && self.has_room_to_sort()) {
                 let died_max = died + data.len() as u64 * DIED_PER_FILE;
-                upkeep.choice.in_vain = Some(InVain { files_version, died_max, has_unsorted });
+                upkeep.choice.in_vain =
+                    Some(InVain { files_version, died_max, has_unsorted, was_loaded: is_loaded });
                 return Ok(false);
             }
         }
         self.begin_merge(upkeep, &data, &chosen, (Room::Free, must_judge))?;
+        upkeep.merge.iter_mut().for_each(|merge| merge.gain = gain);
         Ok(true)
     }
 
     /// Selects the files for the next merge; none if it is not due. With `is_thorough`, a merge is due even if it frees
-    /// less than half a segment. Also returns whether the merge must check its tombstones, because they are most of its
-    /// gain.
-    fn choose(&self, data: &[DataFileState], is_thorough: bool) -> (BTreeSet<u64>, bool) {
+    /// less than half a segment.
+    fn choose(&self, data: &[DataFileState], backlog: &mut Backlog, is_thorough: bool) -> Chosen {
         let segment_size = self.log.config().segment_size;
         let (all, mut files) = self.lock().state_ref().usage.worth(data);
+        self.fit_slack(backlog, all);
         let mut chosen = BTreeSet::new();
-        // Files with the smallest needed share come first, because they are the cheapest. Among equals, older files
-        // come first: while they exist, newer files must keep their deletes.
-        files.sort_unstable_by_key(|(file, worth)| {
-            (worth.needed * 1000 / worth.size().max(1), file.sequence_min)
-        });
-        let mut due = all.gain.saturating_sub(all.left(0));
+        // Generations count the files that the shard has begun, so they measure age, also across openings.
+        let newest = data.iter().map(|file| file.generation).max().unwrap_or(0);
+        let merit = |file: &DataFileState, worth: &Worth| worth.merit(newest - file.generation + 1);
+        // Among equals, older records come first: while they exist, newer files must keep their deletes.
+        files.sort_by_cached_key(|(file, worth)| (Reverse(merit(file, worth)), file.sequence_min));
+        let (slack, margin) = match is_thorough {
+            true => (0, segment_size / THOROUGH_PART),
+            false => (backlog.tolerated(), segment_size),
+        };
+        let mut due = all.gain.saturating_sub(all.left(0) + slack);
         let (mut gain, mut tombstones) = (0, 0);
-        if all.gain
-            > all.left(if is_thorough { segment_size / THOROUGH_PART } else { segment_size })
-        {
+        if all.gain > all.left(margin) + slack {
             for (file, worth) in files.iter().take(WASTEFUL_MAX) {
-                if due == 0 || worth.gain * 1000 < worth.size() * GAIN_PERMILLE {
+                if due == 0 || merit(file, worth).is_none() {
                     break;
                 }
                 chosen.insert(file.generation);
@@ -209,7 +237,7 @@ impl Shard {
         if small.len() >= SMALL_FILES {
             chosen.extend(small.into_iter().take(INPUTS_MAX));
         }
-        (chosen, must_judge)
+        Chosen { files: chosen, gain, must_judge }
     }
 
     /// Adds files that are mostly unneeded tombstones, until these are worth the reading of all hints.
@@ -232,24 +260,5 @@ impl Shard {
             room = room.saturating_sub(worth.size());
             lacking = lacking.saturating_sub(guard.state_ref().usage.removed_keys(file.generation));
         }
-    }
-
-    /// Throttles writers in proportion to the merge backlog, which bounds disk usage. No-op if a
-    /// merge rate is configured. The caller holds the upkeep lock.
-    pub(crate) fn note_behind(&self) {
-        if self.options.merge_rate.is_some() {
-            return;
-        }
-        if self.is_copied() {
-            // Merges are paused for a copy, so throttling writers would not help.
-            self.log.set_behind(0);
-            return;
-        }
-        let segment_size = self.log.config().segment_size;
-        let data = self.log.data_files();
-        let (all, _) = self.lock().state_ref().usage.worth(&data);
-        let beyond = all.gain.saturating_sub(all.left(segment_size));
-        let most = all.needed * BEHIND_PERMILLE / 1000 + segment_size / 2;
-        self.log.set_behind((beyond * 1000 / most.max(1)).min(1000) as u32);
     }
 }

@@ -1,7 +1,7 @@
 //! A running merge. It advances in steps under the upkeep lock, and releases the lock between them. In a store with
 //! threads, the steps that copy records are usually [lent](super::loan) to another thread.
 //!
-//! A step copies about a mebibyte. Between steps the shard's thread does the work that writers need: segments, flushes,
+//! A step copies a mebibyte, or one larger flush. Between steps the shard's thread does the work that writers need: segments, flushes,
 //! room in fixed tables, expiry, and a checkpoint that is due. After a checkpoint the merge continues for at least as
 //! long as the checkpoint took. Records that leave the log during a merge are newer than all of its inputs, and its
 //! commit adds its outputs to the current list of data files.
@@ -30,6 +30,8 @@ pub struct MergeJob {
     pub stage: Stage,
     /// The files to merge.
     pub inputs: Vec<DataFileState>,
+    /// The dead bytes for which the shard chose them; 0 in a merge for another reason.
+    pub gain: u64,
     /// The tables as the merge sees them.
     pub seen: MergeView,
     /// When the merge began.
@@ -42,6 +44,19 @@ pub struct MergeJob {
     pub driven: bool,
     /// No checkpoint may begin before this time: the merge runs at least as long as the last checkpoint took.
     pub checkpoint_from: Duration,
+}
+
+impl MergeJob {
+    /// The part of `gain` that lies in the input read so far.
+    pub(super) fn freed(&self) -> u64 {
+        let size: u64 = self.inputs.iter().map(|file| file.end).sum();
+        let read = match &self.stage {
+            Stage::Copying(merge) => merge.bytes_read(),
+            Stage::Lent(loan) => loan.bytes_read(),
+            Stage::Telling(..) | Stage::Ended => size,
+        };
+        (u128::from(self.gain) * u128::from(read) / u128::from(size.max(1))) as u64
+    }
 }
 
 /// The stage of a merge.

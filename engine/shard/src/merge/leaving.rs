@@ -135,6 +135,10 @@ impl Shard {
         let mut merge = Merge::new(&self.env, &ident, inputs, others, self.limits())
             .with_sorted_files(self.sorted_limits())
             .carrying(!self.log.is_refused());
+        // The flushes of a stream make the steps that long anyway.
+        if self.options.background && self.log.is_streaming() {
+            self.enlarge_pieces(&mut merge);
+        }
         let seen = self.see();
         let view = ShardView { shard: self, seen: &seen };
         while merge.step(&view).map_err(|error| Error::of_cask(error, self.id()))? {
