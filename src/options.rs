@@ -7,6 +7,7 @@ use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotLayout;
 use slotcask_format::superblock::SHARD_COUNT_MAX;
 use slotcask_format::{BLOCK_SIZE, LeaseId};
+use slotcask_io::{CachePool, Env};
 use slotcask_shard::{Error, Result};
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +55,9 @@ pub struct Options {
     pub(crate) io_uring: bool,
     pub(crate) checkpoint_batch: usize,
     pub(crate) flush_size: Option<usize>,
+    /// Size of the cache; for a shared one, see [`Options::shared_cache`].
     pub(crate) value_cache: u64,
+    pub(crate) cache_memory: CacheMemory,
     pub(crate) large_memory: Option<u64>,
     pub(crate) snapshot_size: u64,
     pub(crate) merge_rate: Option<u64>,
@@ -77,6 +80,15 @@ pub struct Options {
     pub(crate) went_on: Option<Arc<Epoch>>,
     #[cfg(feature = "encryption")]
     pub(crate) keys: Option<crate::EncryptionKeys>,
+}
+
+/// The source of the memory for a store's caches.
+#[derive(Debug, Clone)]
+pub(crate) enum CacheMemory {
+    /// The pool of the process. In a simulation, a fixed size.
+    Default,
+    Fixed,
+    Pool(Arc<CachePool>),
 }
 
 /// Default of [`Options::scrub_rate`], in bytes per second.
@@ -115,6 +127,7 @@ impl Default for Options {
             checkpoint_batch: 1 << 20,
             flush_size: None,
             value_cache: VALUE_CACHE_DEFAULT,
+            cache_memory: CacheMemory::Default,
             large_memory: None,
             snapshot_size: SNAPSHOT_SIZE_DEFAULT,
             merge_rate: None,
@@ -336,20 +349,39 @@ impl Options {
 
     /// Size in bytes of the cache for records of cask tables, over all shards. It holds records that were recently
     /// written or read from disk. The size includes the values in the pages of ordered tables, but not their keys. 0
-    /// disables the cache. Default: 64 MiB.
+    /// disables the cache. Values over an eighth of a shard's part may not be cached.
     ///
-    /// Values over 1.5 MiB are not cached when they are read from disk. If a shard's share of the cache is less than 4
-    /// MiB, this limit is a third of the share instead. Values over a tenth of the limit are cached only at their
-    /// second read.
+    /// Default: the cache grows with the data that is read. All stores of the process that do not set this option share
+    /// up to a quarter of the machine's memory, or of its control group's limit, and less while memory is short.
+    /// [`Stats::cache_limit`](crate::Stats::cache_limit) has the amount. A size that is set here is outside of it.
     #[must_use]
     pub fn value_cache(mut self, bytes: u64) -> Self {
-        self.value_cache = bytes;
+        (self.value_cache, self.cache_memory) = (bytes, CacheMemory::Fixed);
         self
     }
 
+    /// Takes the memory of the caches from `pool`. `unread` replaces [`VALUE_CACHE_DEFAULT`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared_cache(mut self, pool: Arc<CachePool>, unread: u64) -> Self {
+        (self.value_cache, self.cache_memory) = (unread, CacheMemory::Pool(pool));
+        self
+    }
+
+    /// The pool of a store in `env`; `None` if its caches have a fixed size.
+    pub(crate) fn cache_pool(&self, env: &Env) -> Option<Arc<CachePool>> {
+        match &self.cache_memory {
+            CacheMemory::Default => {
+                (env.clock.is_of_system() && !env.disk.is_simulated()).then(CachePool::of_process)
+            }
+            CacheMemory::Fixed => None,
+            CacheMemory::Pool(pool) => Some(Arc::clone(pool)),
+        }
+    }
+
     /// Bytes of indexes and filters of large tables to keep in memory, over all shards. They are loaded at
-    /// their first use. With less than they need, gets read more blocks. Large tables also cache blocks, up to
-    /// [`Options::value_cache`] bytes. Default: half of the machine's memory, or of its control group's limit.
+    /// their first use. With less than they need, gets read more blocks. Large tables also cache blocks, as
+    /// [`Options::value_cache`] allows. Default: half of the machine's memory, or of its control group's limit.
     /// Under `ulimit -d` or `-v`, the default is at most a quarter of the free memory.
     #[must_use]
     pub const fn large_memory(mut self, bytes: u64) -> Self {
@@ -496,7 +528,8 @@ pub struct TableOptions {
     pub(crate) ordered: bool,
 }
 
-/// Default of [`Options::value_cache`], in bytes.
+/// Without [`Options::value_cache`], the bytes of values that a store keeps in memory before they are read: once for the
+/// newest writes, and once for the values that an opening loads. With a simulated disk or clock, the size of the whole cache.
 pub const VALUE_CACHE_DEFAULT: u64 = 64 << 20;
 
 /// Default of [`TableOptions::slot_count_max`], unless the slots are too large for [`ADDRESS_SPACE_DEFAULT`].

@@ -13,4 +13,7 @@ pub struct Stats {
     pub tables: Vec<TableInfo>,
     /// Open snapshots, including those of iterators.
     pub snapshots: SnapshotStats,
+    /// Limit of the value cache in bytes: [`Options::value_cache`](crate::Options::value_cache), or else the amount that
+    /// the stores of the process may share now.
+    pub cache_limit: u64,
 }

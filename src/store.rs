@@ -427,8 +427,10 @@ impl Store {
 impl StoreInner {
     fn stats(&self) -> Stats {
         let tables = self.table_infos();
+        let shared = self.cache_client().map(|client| client.pool().limit() as u64);
+        let cache_limit = shared.unwrap_or(self.options.value_cache);
         if self.read_only {
-            return Stats { shards: self.found.clone(), tables, ..Stats::default() };
+            return Stats { shards: self.found.clone(), tables, cache_limit, ..Stats::default() };
         }
         let now = self.env.clock.monotonic();
         let snapshots = self.shards.first().map(|shard| shard.snapshots.stats(now));
@@ -436,7 +438,13 @@ impl StoreInner {
             shards: self.shards.iter().map(|shard| shard.stats()).collect(),
             tables,
             snapshots: snapshots.unwrap_or_default(),
+            cache_limit,
         }
+    }
+
+    /// The store's access to the pool, unless its caches have a fixed size.
+    fn cache_client(&self) -> Option<&slotcask_io::CacheClient> {
+        self.shelves.first()?.cache.client()
     }
 
     pub(crate) fn check_open(&self) -> Result<()> {
@@ -590,6 +598,7 @@ impl StoreInner {
             let tables: Vec<_> = self.names.read().values().cloned().collect();
             tables.iter().for_each(names::NamedTable::release_layers);
         }
+        self.cache_client().into_iter().for_each(slotcask_io::CacheClient::close);
         *closed_well = first.is_ok();
         first
     }

@@ -335,6 +335,7 @@ fn context(
         checkpoint_batch: options.checkpoint_batch,
         map_data: options.map_data,
         value_cache: options.value_cache / shards,
+        cache_client: options.cache_pool(env).map(|pool| pool.client(options.background)),
         large_memory: options.large_memory,
         large_threads: options.background,
         snapshots: Arc::new(Snapshots::new(options.snapshot_size)),

@@ -178,7 +178,7 @@ impl State {
 ///
 /// # Safety
 /// The bytes are part of a private anonymous mapping, and no reference to them exists.
-unsafe fn discard(start: NonNull<u8>, len: usize) {
+pub(crate) unsafe fn discard(start: NonNull<u8>, len: usize) {
     if cfg!(miri) {
         return;
     }

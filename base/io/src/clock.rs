@@ -11,6 +11,10 @@ pub trait Clock: Send + Sync + Debug {
     fn monotonic(&self) -> Duration;
     /// Returns the wall clock time in milliseconds since 1970. It may jump.
     fn wall_ms(&self) -> u64;
+    /// False for the clock of a simulation, whose stores must depend neither on the machine nor on each other.
+    fn is_of_system(&self) -> bool {
+        false
+    }
     /// Like [`Clock::wall_ms`], at the clock's full precision.
     fn wall(&self) -> Duration {
         Duration::from_millis(self.wall_ms())
@@ -83,6 +87,10 @@ impl Default for SystemClock {
 }
 
 impl Clock for SystemClock {
+    fn is_of_system(&self) -> bool {
+        true
+    }
+
     fn monotonic(&self) -> Duration {
         since_boot().saturating_sub(self.start)
     }

@@ -6,6 +6,7 @@
 
 mod block_pool;
 pub mod buffer;
+mod cache_pool;
 pub mod clock;
 pub mod disk;
 pub mod entropy;
@@ -28,6 +29,7 @@ mod words;
 
 pub use block_pool::{Block, BlockPool};
 pub use buffer::AlignedBuf;
+pub use cache_pool::{CacheClient, CachePool, Share};
 pub use clock::{Clock, SystemClock};
 pub use disk::{Arrived, DirEntry, Disk, File, FileLock, LockedName, OpenMode, Stat, Write};
 pub use entropy::{Entropy, OsEntropy};

@@ -127,23 +127,81 @@ pub fn machine_bytes() -> Option<u64> {
 /// group.
 #[must_use]
 pub fn resident_limit() -> Option<u64> {
-    let groups = kernel_text("/proc/self/cgroup").unwrap_or_default();
-    system::physical_bytes().into_iter().chain(group_limit(&groups, |path| kernel_text(path))).min()
+    Resident::now().map(|resident| resident.limit)
 }
 
-/// Returns the lowest limit on memory among the control groups in `/proc/self/cgroup` and their ancestors.
-fn group_limit(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let of_line = |line: &str| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
-            "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
-            _ => return None,
-        };
-        let limit = |group| read(&Path::new(root).join(group).join(file))?.trim().parse().ok();
-        Path::new(group).ancestors().filter_map(limit).min()
-    };
-    groups.lines().filter_map(of_line).min()
+/// The memory of the machine, within the limits of the control groups in `/proc/self/cgroup` and their ancestors.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Resident {
+    /// The lowest limit in bytes.
+    pub limit: u64,
+    /// Bytes that are free or in the page cache, if the system tells.
+    pub available: Option<u64>,
+}
+
+/// The place and the file names of one version of control groups.
+struct GroupFiles {
+    root: &'static str,
+    limits: &'static [&'static str],
+    usage: &'static str,
+    /// The fields of `memory.stat` that count the page cache.
+    page_cache: [&'static str; 2],
+}
+
+const VERSION_1: GroupFiles = GroupFiles {
+    root: "/sys/fs/cgroup/memory",
+    limits: &["memory.limit_in_bytes"],
+    usage: "memory.usage_in_bytes",
+    page_cache: ["total_active_file ", "total_inactive_file "],
+};
+
+const VERSION_2: GroupFiles = GroupFiles {
+    root: "/sys/fs/cgroup",
+    limits: &["memory.max", "memory.high"],
+    usage: "memory.current",
+    page_cache: ["active_file ", "inactive_file "],
+};
+
+impl Resident {
+    pub(crate) fn now() -> Option<Self> {
+        Self::read(system::physical_bytes(), |path| kernel_text(path))
+    }
+
+    /// Measures a machine of `physical` bytes, whose files `read` returns.
+    pub(crate) fn read(
+        physical: Option<u64>,
+        read: impl Fn(&Path) -> Option<String>,
+    ) -> Option<Self> {
+        let info = read(Path::new("/proc/meminfo")).unwrap_or_default();
+        let (mut lowest, mut available) = (physical, bytes_in(&info, "MemAvailable:"));
+        let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+        let lines = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(":/"));
+        for (controllers, group) in lines {
+            let files = match controllers {
+                "" => VERSION_2,
+                _ if controllers.split(',').any(|name| name == "memory") => VERSION_1,
+                _ => continue,
+            };
+            for group in Path::new(group).ancestors() {
+                let text = |file: &str| read(&Path::new(files.root).join(group).join(file));
+                let number = |file: &str| text(file)?.trim().parse::<u64>().ok();
+                let limit = files.limits.iter().filter_map(|file| number(file)).min();
+                let Some(limit) = limit.filter(|it| physical.is_none_or(|all| *it < all)) else {
+                    continue;
+                };
+                let stat = text("memory.stat").unwrap_or_default();
+                let field = |name: &&str| {
+                    stat.lines().find_map(|line| line.strip_prefix(name))?.parse::<u64>().ok()
+                };
+                let page_cache: u64 = files.page_cache.iter().filter_map(field).sum();
+                let free =
+                    number(files.usage).map(|used| (limit + page_cache).saturating_sub(used));
+                lowest = lowest.into_iter().chain([limit]).min();
+                available = available.into_iter().chain(free).min();
+            }
+        }
+        Some(Self { limit: lowest?, available })
+    }
 }
 
 /// Returns the bytes of all writable mappings that hold tables, over all stores of the process.
@@ -202,7 +260,14 @@ mod tests {
             _ => None,
         };
         let limits = ["0::/a/b\n", "5:cpu:/a\n4:memory:/host/path\n0::/a\n", "0::/\n", ""];
-        assert_eq!(limits.map(|it| group_limit(it, read)), [Some(300), Some(200), None, None]);
+        let group_limit = |groups: &str| {
+            let read = |path: &Path| match path.ends_with("self/cgroup") {
+                true => Some(groups.to_owned()),
+                false => read(path),
+            };
+            Resident::read(None, read).map(|resident| resident.limit)
+        };
+        assert_eq!(limits.map(group_limit), [Some(300), Some(200), None, None]);
     }
 
     /// The size bounds the addresses that a fixed table reserves.

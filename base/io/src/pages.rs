@@ -1,10 +1,12 @@
 //! Anonymous memory mappings that are aligned to huge pages.
 
+use crate::block_pool::discard;
 use crate::limits::check_memory;
 use crate::system::{self, Advice};
 use std::fmt;
 use std::ops::{Deref, DerefMut, Range};
 use std::ptr::NonNull;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 /// Size and alignment of a huge page in bytes.
@@ -105,10 +107,10 @@ impl Pages {
         self.advise(0..self.len.next_multiple_of(STEP), Advice::HugePages);
     }
 
-    /// Collapses the complete huge pages within the first `len` bytes. Takes a few hundred
+    /// Collapses the huge pages that a range of bytes touches. Takes a few hundred
     /// microseconds per huge page.
-    fn collapse(&self, len: usize) {
-        self.advise(0..len / STEP * STEP, Advice::Collapse);
+    fn collapse(&self, range: Range<usize>) {
+        self.advise(range.start / STEP * STEP..range.end.next_multiple_of(STEP), Advice::Collapse);
     }
 
     /// Zeroes the mapping from step `first` on, and releases that memory. Returns false if the system does not support
@@ -137,22 +139,67 @@ impl Drop for Pages {
 
 /// A zeroed byte buffer whose memory is allocated on first use. It starts with small pages, and can
 /// switch to huge pages.
-pub struct PageBuf(Pages);
+pub struct PageBuf {
+    start: NonNull<u8>,
+    len: usize,
+    owner: Owner,
+}
+
+/// Keeps the bytes of a [`PageBuf`] allocated. Nothing accesses them through it.
+enum Owner {
+    /// Other buffers may have other ranges of the mapping.
+    Mapping(Arc<Pages>),
+    Heap {
+        _bytes: Vec<u8>,
+    },
+}
+
+// SAFETY: no other value refers to the bytes, they are not tied to a thread, and access follows the usual borrow rules.
+unsafe impl Send for PageBuf {}
+// SAFETY: the argument for `Send` applies.
+unsafe impl Sync for PageBuf {}
 
 impl PageBuf {
-    /// A buffer of `len` bytes, a multiple of 8; `None` when memory is short. Such buffers hold caches, so a buffer
-    /// never takes the last 64 MiB below a limit.
+    /// Maps `count` buffers of `len` bytes, a multiple of 8, which may share huge pages. Returns `None` when memory is
+    /// short. Such buffers hold caches, so they never take the last 64 MiB below a limit.
     #[must_use]
-    pub fn new(len: usize) -> Option<Self> {
-        check_memory("a cache", (len as u64).saturating_add(LEFT_TO_TABLES)).ok()?;
-        Pages::map(len).map(Self)
+    pub fn neighbours(len: usize, count: usize) -> Option<Vec<Self>> {
+        let all = len.checked_mul(count)?;
+        check_memory("a cache", (all as u64).saturating_add(LEFT_TO_TABLES)).ok()?;
+        let pages = Arc::new(Pages::map(all)?);
+        let buffer = |number| {
+            let owner = Owner::Mapping(Arc::clone(&pages));
+            Some(Self { start: pages.at(number * len)?, len, owner })
+        };
+        (0..count).map(buffer).collect()
     }
 
-    /// Switches to huge pages and moves the first `used` bytes to them. Takes a few hundred
+    /// Allocates a buffer that is too small for a mapping. Returns `None` as [`PageBuf::neighbours`] does.
+    #[must_use]
+    pub fn on_heap(len: usize) -> Option<Self> {
+        check_memory("a cache", (len as u64).saturating_add(LEFT_TO_TABLES)).ok()?;
+        let mut bytes = vec![0; len];
+        let start = NonNull::new(bytes.as_mut_ptr())?;
+        Some(Self { start, len, owner: Owner::Heap { _bytes: bytes } })
+    }
+
+    /// Switches the mapping to huge pages and moves the first `used` bytes to them. Takes a few hundred
     /// microseconds per 2 MiB moved.
     pub fn use_huge_pages(&mut self, used: usize) {
-        self.0.advise_huge();
-        self.0.collapse(used.min(self.0.len).next_multiple_of(STEP));
+        let Owner::Mapping(pages) = &self.owner else { return };
+        pages.advise_huge();
+        if used > 0 {
+            let offset = self.start.addr().get() - pages.base.addr().get();
+            pages.collapse(offset..offset + used.min(self.len));
+        }
+    }
+
+    /// Drops the buffer, and returns its memory even if neighbours still use the mapping.
+    pub fn release(self) {
+        if matches!(&self.owner, Owner::Mapping(pages) if Arc::strong_count(pages) > 1) {
+            // SAFETY: the bytes lie in a private anonymous mapping, and `self` was the only way to reach them.
+            unsafe { discard(self.start, self.len) };
+        }
     }
 }
 
@@ -161,10 +208,10 @@ impl Deref for PageBuf {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        // SAFETY: `len` bytes from `base` are mapped, readable and initialised while `self` lives.
-        // A `PageBuf` never exposes them as atomic words, so they change only through `deref_mut`,
-        // which borrows exclusively.
-        unsafe { std::slice::from_raw_parts(self.0.base.as_ptr(), self.0.len) }
+        // SAFETY: `len` bytes from `start` are allocated, readable and initialised while `owner` lives. The ranges of
+        // neighbours are disjoint, and nothing exposes the bytes as atomic words, so they change only through
+        // `deref_mut`, which borrows exclusively.
+        unsafe { std::slice::from_raw_parts(self.start.as_ptr(), self.len) }
     }
 }
 
@@ -172,7 +219,7 @@ impl DerefMut for PageBuf {
     #[inline]
     fn deref_mut(&mut self) -> &mut [u8] {
         // SAFETY: the argument in `deref` applies, the bytes are writable, and `&mut self` is the only borrow.
-        unsafe { std::slice::from_raw_parts_mut(self.0.base.as_ptr(), self.0.len) }
+        unsafe { std::slice::from_raw_parts_mut(self.start.as_ptr(), self.len) }
     }
 }
 
@@ -188,7 +235,7 @@ mod tests {
 
     #[test]
     fn bytes_stay_when_pages_become_huge() {
-        let mut buf = PageBuf::new(5 << 20).unwrap();
+        let mut buf = PageBuf::neighbours(5 << 20, 1).unwrap().remove(0);
         assert!(buf.len() == 5 << 20 && buf.iter().all(|byte| *byte == 0));
         for (at, byte) in buf[..3 << 20].iter_mut().enumerate() {
             *byte = (at % 251) as u8;
@@ -198,6 +245,15 @@ mod tests {
         let wanted = |(at, byte): (usize, &u8)| *byte == (at % 251) as u8;
         assert!(buf[..3 << 20].iter().enumerate().all(wanted));
         assert!(buf[4 << 20] == 9 && buf[3 << 20..4 << 20].iter().all(|byte| *byte == 0));
-        assert!(PageBuf::new(usize::MAX - 7).is_none());
+        assert!(PageBuf::neighbours(usize::MAX - 7, 1).is_none());
+    }
+
+    #[test]
+    fn a_released_buffer_leaves_its_neighbours_alone() {
+        let mut buffers = PageBuf::neighbours(10_000, 3).unwrap();
+        buffers.extend(PageBuf::on_heap(10_000));
+        buffers.iter_mut().zip(1..).for_each(|(buf, byte)| buf.fill(byte));
+        buffers.remove(1).release();
+        assert!(buffers.iter().zip([1, 3, 4]).all(|(buf, byte)| **buf == [byte; 10_000]));
     }
 }

@@ -10,39 +10,50 @@
 //! A reader that loads an old record from disk never overwrites a newer cached record of the same
 //! key. Merges update the locations of cached records.
 //!
+//! By default, a cache [grows within the pool of the process](shared). A cache with a limit of its own divides it:
+//!
 //! | memory | share of the limit |
 //! | --- | --- |
 //! | cached records | up to 15/16; less once pages have claimed a share |
 //! | values in pages | the unused part of those 15/16; if that is not enough, up to half of the 15/16 |
 //! | the log's memory | the rest of the limit |
 
+mod buffers;
 mod long;
 mod part;
 mod ring;
+mod shared;
 
 pub use long::{Excerpt, LONG_FROM, Outline, PIECE};
 
 use crate::hash::KeyHash;
 use crate::location::Location;
 use crate::record::{CachedRecord, RecordImage};
+use buffers::Buffers;
 use parking_lot::RwLock;
-use part::{Part, Slot, home_of};
+use part::{LARGE, Part, Slot, home_of};
+use shared::Shared;
 use slotcask_format::record::Record;
 use slotcask_ordered::{Budget, Pages, Row};
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 /// The cache is split into up to `PARTS_MAX` parts, each with its own lock. A part has at least
 /// this many bytes, unless the whole cache is smaller.
-const PART_MIN: u64 = 4 << 20;
+const PART_MIN: u64 = 768 << 10;
 const PARTS_MAX: u64 = 64;
+/// Neighbouring parts share a mapping of up to this many bytes.
+const MAPPING_MAX: usize = 8 << 20;
 /// Maximum number of steps that evict values from pages to make room for one new value.
 const STEPS_MAX: usize = 8;
 /// The first share that pages claim is at least 1/`SHARE_PART_MIN` of the capacity.
 const SHARE_PART_MIN: usize = 32;
 /// The cache leaves 1/`BESIDE_PART` of the limit to the log's memory.
 const BESIDE_PART: u64 = 16;
+
+/// The limit that [`Cache::fit`] applies to a shared cache, which only its pool limits.
+const UNLIMITED: usize = usize::MAX / 16;
 
 /// The key of a [`Cache`] entry. A lookup also compares the location of the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,21 +78,25 @@ impl CacheKey {
 /// own lock, held for tens of nanoseconds plus the time to copy a value.
 #[derive(Default)]
 pub struct Cache {
-    /// Limit of the cache, the values in pages and the log's memory together.
+    /// Limit of the cache, the values in pages and the log's memory together; see also [`Cache::shared`].
     limit: u64,
     /// The part of `limit` that the limits of the process allow; see [`Cache::fit`].
     allowed: AtomicUsize,
+    /// Bytes that `memory` and the values in pages may have now.
+    capacity: AtomicUsize,
     huge_pages: bool,
     /// Values in the pages of ordered tables.
     pages: Arc<Budget>,
     /// Bytes of the capacity that the parts leave to pages.
     share: AtomicUsize,
-    /// Total memory of the parts in bytes.
+    /// Total memory of the parts in bytes; 0 in a shared cache, where the pool counts it.
     memory: AtomicUsize,
-    /// Empty if the capacity is 0.
-    parts: Box<[OneLine]>,
-    /// False until the first insert, so that lookups in an unused cache cost nothing.
-    is_used: AtomicBool,
+    /// A power of two, or 0 if the capacity is 0.
+    part_count: usize,
+    /// Created by the first insert, so that an unused cache costs neither memory nor lookups.
+    parts: OnceLock<Box<[OneLine]>>,
+    buffers: Arc<Buffers>,
+    shared: Option<Box<Shared>>,
 }
 
 /// A part aligned to cache lines, so that the locks of different parts never share a cache line.
@@ -103,7 +118,7 @@ impl OneLine {
 
     /// Runs `f` on the part under its write lock, and adds any newly used memory to `all`.
     #[inline]
-    fn change(&self, all: &AtomicUsize, f: impl FnOnce(&mut Part)) {
+    fn change(&self, all: Option<&AtomicUsize>, f: impl FnOnce(&mut Part)) {
         let mut part = self.part.write();
         f(&mut part);
         let slots = part.slots();
@@ -111,6 +126,7 @@ impl OneLine {
             self.slots.store(slots.as_ptr().cast_mut(), Ordering::Relaxed);
             self.slot_count.store(slots.len(), Ordering::Relaxed);
         }
+        let Some(all) = all else { return };
         // A part gives memory back only when it is replaced.
         let (before, memory) = (self.memory.load(Ordering::Relaxed), part.memory());
         if memory > before {
@@ -122,25 +138,31 @@ impl OneLine {
 
 impl Cache {
     /// Creates a cache that shares `limit` bytes with the log's memory. A limit of 0 disables the
-    /// cache. Each part has at least 4 MiB, or 1/64 of the capacity from 256 MiB on. Records larger
-    /// than a third of a part are cached in pieces, up to an eighth of the capacity. With `huge_pages`, large parts
-    /// request huge pages.
+    /// cache. Each part has at least 768 KiB, or 1/64 of the capacity from 48 MiB on. Records larger than a third of
+    /// a part are cached in pieces. With `huge_pages`, parts that fill up request huge pages.
     #[must_use]
     pub fn new(limit: u64, huge_pages: bool) -> Self {
         let capacity = limit - limit / BESIDE_PART;
         let most = (capacity / PART_MIN).clamp(1, PARTS_MAX);
-        let count = if capacity == 0 { 0 } else { 1 << most.ilog2() };
-        let part = |_| OneLine::new(Part::new(capacity / count, huge_pages));
-        let parts = (0..count).map(part).collect();
-        let pages = Arc::new(Budget::new(huge_pages));
         Self {
             limit,
             allowed: AtomicUsize::new(limit as usize),
+            capacity: AtomicUsize::new(capacity as usize),
             huge_pages,
-            pages,
-            parts,
+            pages: Arc::new(Budget::new(huge_pages)),
+            part_count: if capacity == 0 { 0 } else { 1 << most.ilog2() },
             ..Self::default()
         }
+    }
+
+    /// Creates an empty part.
+    fn new_part(&self) -> Part {
+        if self.shared.is_some() {
+            return Part::default();
+        }
+        let capacity = (self.capacity() - self.share.load(Ordering::Relaxed)) / self.part_count;
+        let neighbours = 1 << (MAPPING_MAX / capacity.max(1)).clamp(1, self.part_count).ilog2();
+        Part::new(capacity as u64, self.huge_pages, (Arc::clone(&self.buffers), neighbours))
     }
 
     /// The configured limit in bytes.
@@ -160,17 +182,31 @@ impl Cache {
         (self.limit - self.limit / BESIDE_PART) as usize
     }
 
+    /// The capacity that the limits of the process allow.
+    fn allowed_capacity(&self) -> usize {
+        let allowed = self.allowed.load(Ordering::Relaxed);
+        allowed - allowed / BESIDE_PART as usize
+    }
+
+    /// Called after the limits of the process or the share of the pages have changed.
+    fn note_capacity(&self) {
+        let share = self.shared.as_ref().map_or(usize::MAX, |shared| shared.pages.size());
+        self.capacity.store(self.allowed_capacity().min(share), Ordering::Relaxed);
+    }
+
     /// Maximum size of the values in pages.
     #[inline]
     pub(crate) fn room_for_pages(&self) -> usize {
-        let allowed = self.allowed.load(Ordering::Relaxed);
-        let capacity = allowed - allowed / BESIDE_PART as usize;
-        capacity.saturating_sub(self.memory.load(Ordering::Relaxed))
+        self.capacity.load(Ordering::Relaxed).saturating_sub(self.memory.load(Ordering::Relaxed))
     }
 
-    /// Bytes that pages can take without evicting values.
+    /// Bytes that an opening may add to the pages. It calls [`Cache::settle_pages`] afterwards.
     pub(crate) fn room_left_for_pages(&self) -> usize {
-        self.room_for_pages().saturating_sub(self.pages.bytes())
+        let room = match &self.shared {
+            Some(shared) => shared.pages.room().min(self.capacity()).min(self.allowed_capacity()),
+            None => self.room_for_pages(),
+        };
+        room.saturating_sub(self.pages.bytes())
     }
 
     /// Returns the bytes of memory that the process needs if the pages of ordered tables grow by `bytes`.
@@ -187,15 +223,18 @@ impl Cache {
     /// Returns the memory of free pages; see [`slotcask_io::BlockPool::trim`].
     pub fn trim_pages(&self) {
         self.pages.pool().trim();
+        self.settle_pages();
     }
 
     /// Lets the cache and the log's memory grow by `change` bytes, or makes them shrink, within the configured limit.
     /// `beside` is the present size of the log's memory. Tables thus get the memory below a limit of the process.
     pub fn fit(&self, beside: usize, change: isize) {
         let used = self.memory.load(Ordering::Relaxed) + self.pages.bytes() + beside;
-        let allowed = used.saturating_add_signed(change).min(self.limit as usize);
+        let limit = if self.shared.is_some() { UNLIMITED } else { self.limit as usize };
+        let allowed = used.saturating_add_signed(change).min(limit);
         if allowed != self.allowed.load(Ordering::Relaxed) {
             self.allowed.store(allowed, Ordering::Relaxed);
+            self.note_capacity();
         }
     }
 
@@ -209,7 +248,7 @@ impl Cache {
     #[must_use]
     #[inline]
     pub fn has_room_for(&self, cost: usize) -> bool {
-        self.pages.bytes() + cost < self.room_for_pages()
+        self.pages.bytes() + cost < self.room_for_pages() || self.grow_pages(cost)
     }
 
     /// Makes room in the pages for the value of `row`, evicting other values if necessary. Returns
@@ -229,8 +268,11 @@ impl Cache {
     /// Returns whether it succeeded.
     #[cold]
     fn shrink_pages(&self, cost: usize) -> bool {
+        if self.grow_pages(cost) {
+            return true;
+        }
         let (wanted, half) = (self.pages.bytes() + cost, self.capacity() / 2);
-        if wanted < half {
+        if wanted < half && self.shared.is_none() {
             self.leave_share((wanted * 2).max(self.capacity() / SHARE_PART_MIN).min(half));
         }
         let room = self.room_for_pages().checked_sub(cost);
@@ -244,35 +286,56 @@ impl Cache {
         if share <= before {
             return;
         }
-        for line in &self.parts {
-            line.change(&self.memory, |part| {
-                let left = self.capacity() - self.share.load(Ordering::Relaxed);
-                *part = Part::new((left / self.parts.len()) as u64, self.huge_pages);
+        self.buffers.clear();
+        for line in self.parts.get().into_iter().flatten() {
+            line.change(Some(&self.memory), |part| {
+                *part = self.new_part();
                 self.memory.fetch_sub(line.memory.swap(0, Ordering::Relaxed), Ordering::Relaxed);
             });
         }
     }
 
     /// Returns the budget of the log's memory: the limit minus the memory of cached records and
-    /// pages, but at least 1/16 of the limit.
+    /// pages, but at least 1/16 of the limit. In a shared cache, the budget is as much of the limit as the pool has.
     #[must_use]
     #[inline]
     pub fn room_beside(&self) -> usize {
         let used = self.memory.load(Ordering::Relaxed) + self.pages.bytes();
         let allowed = self.allowed.load(Ordering::Relaxed);
-        allowed.saturating_sub(used).max(allowed / BESIDE_PART as usize)
-    }
-
-    #[inline]
-    fn part(&self, key: CacheKey) -> Option<&OneLine> {
-        let at = usize::from(key.stripe) & self.parts.len().wrapping_sub(1);
-        self.parts.get(at)
+        let room = allowed.saturating_sub(used).max(allowed / BESIDE_PART as usize);
+        match &self.shared {
+            // Without any room, the log would not offer its records to the cache.
+            Some(shared) => room.min(self.limit as usize).min(shared.log.room()).max(1),
+            None => room,
+        }
     }
 
     /// Returns the cache part that `key` maps to, or `None` if no record has ever been cached.
     #[inline]
     fn used_part(&self, key: CacheKey) -> Option<&OneLine> {
-        if self.is_used.load(Ordering::Relaxed) { self.part(key) } else { None }
+        let parts = self.parts.get()?;
+        parts.get(usize::from(key.stripe) & parts.len().wrapping_sub(1))
+    }
+
+    /// Runs `f`, which adds a record of `len` bytes, on the part of `key`.
+    #[inline]
+    fn add(&self, key: CacheKey, len: usize, f: impl FnOnce(&mut Part)) {
+        if self.part_count == 0 {
+            return;
+        }
+        let new_line = |_| OneLine::new(self.new_part());
+        let parts = self.parts.get_or_init(|| (0..self.part_count).map(new_line).collect());
+        let line = &parts[usize::from(key.stripe) & (parts.len() - 1)];
+        if let Some(shared) = &self.shared {
+            return line.change(None, |part| {
+                shared.make_room(part, len, (&self.buffers, self.huge_pages));
+                f(part);
+            });
+        }
+        line.change(Some(&self.memory), f);
+        if self.pages.bytes() > self.room_for_pages() {
+            self.shrink_pages(0);
+        }
     }
 
     /// Prefetches the slot of a key.
@@ -304,9 +367,8 @@ impl Cache {
             self.insert_pieces(key, at, 0, record.value());
             let excerpt = Excerpt { whole: Some(record), ..Excerpt::of(record.image(), &(0..0)) };
             self.insert_outline(key, at, &excerpt);
-        } else if let Some(part) = self.part(key) {
-            part.change(&self.memory, |part| part.insert(key.hash, at, record));
-            self.note_use();
+        } else {
+            self.add(key, record.image().bytes().len(), |part| part.insert(key.hash, at, record));
         }
     }
 
@@ -314,19 +376,13 @@ impl Cache {
     /// uncompressed.
     #[inline]
     pub fn write(&self, key: CacheKey, at: Location, record: &Record<'_>) {
-        if let Some(part) = self.part(key) {
-            part.change(&self.memory, |part| part.write(key.hash, at, record));
-            self.note_use();
-        }
+        self.add(key, room_for(record), |part| part.write(key.hash, at, record));
     }
 
     /// Offers a record that was evicted from the log's memory. The record is cached if it was read while in the log's
     /// memory, if the cache has an older record of its key, or if there is free space. The value must be uncompressed.
     pub fn write_evicted(&self, key: CacheKey, at: Location, record: &Record<'_>, was_read: bool) {
-        if let Some(part) = self.part(key) {
-            part.change(&self.memory, |part| part.write_evicted(key.hash, at, record, was_read));
-            self.note_use();
-        }
+        self.add(key, room_for(record), |part| part.write_evicted(key.hash, at, record, was_read));
     }
 
     /// Moves the entry of a key from the old location `from` to the new location `to`, and keeps
@@ -341,27 +397,23 @@ impl Cache {
         written: Option<&Record<'_>>,
     ) {
         if let Some(part) = self.used_part(key) {
-            part.change(&self.memory, |part| part.follow(key.hash, from, to, written));
-        }
-    }
-
-    /// Called after a record was added.
-    #[inline]
-    fn note_use(&self) {
-        if self.pages.bytes() > self.room_for_pages() {
-            self.shrink_pages(0);
-        }
-        if !self.is_used.load(Ordering::Relaxed) {
-            self.is_used.store(true, Ordering::Relaxed);
+            let memory = self.shared.is_none().then_some(&self.memory);
+            part.change(memory, |part| part.follow(key.hash, from, to, written));
         }
     }
 
     /// Bytes in use, including the values in pages.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        let records: u64 = self.parts.iter().map(|part| part.part.read().bytes()).sum();
+        let parts = self.parts.get().into_iter().flatten();
+        let records: u64 = parts.map(|part| part.part.read().bytes()).sum();
         records + self.pages.bytes() as u64
     }
+}
+
+/// Returns the bytes by which a part may grow for a written record. Large records wait for their first read.
+fn room_for(record: &Record<'_>) -> usize {
+    Some(RecordImage::len_of(record)).filter(|len| *len < LARGE).unwrap_or(0)
 }
 
 impl fmt::Debug for Cache {

@@ -157,6 +157,7 @@ pub fn load_pages(
     for (table, runs) in all {
         ordered(&table).map_or(Ok(()), |rows| rows.load(runs))?;
     }
+    cache.settle_pages();
     Ok(())
 }
 

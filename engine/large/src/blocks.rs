@@ -3,15 +3,24 @@
 //! Each partition has a young and an old half. A hit moves a block to the young half. When that is
 //! full, it replaces the old one. From the first eviction on, a block enters only at its second read
 //! in a short time, so that scattered gets neither pay for the cache nor empty it.
+//!
+//! A cache with a share of the process's pool starts empty, and tries to grow before a young half is replaced.
 
 use parking_lot::Mutex;
 use slotcask_format::BLOCK_SIZE;
+use slotcask_io::Share;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const PARTITIONS: usize = 16;
 /// Estimated bytes of an entry without its block.
 const ENTRY_SIZE: u64 = 96;
+
+/// Number of halves in all partitions.
+const HALVES: u64 = 2 * PARTITIONS as u64;
+/// A shared cache grows by this part of its size.
+const GROWTH_PART: u64 = 8;
 
 /// Generation of the file, and number of the block.
 type Place = (u64, usize);
@@ -20,6 +29,24 @@ type Place = (u64, usize);
 struct Half {
     blocks: HashMap<Place, Arc<[u8]>>,
     bytes: u64,
+}
+
+impl Half {
+    fn remove(&mut self, place: Place) -> Option<Arc<[u8]>> {
+        let body = self.blocks.remove(&place)?;
+        self.bytes -= body.len() as u64 + ENTRY_SIZE;
+        Some(body)
+    }
+
+    /// Drops arbitrary blocks until at most `bytes` are left.
+    fn shrink(&mut self, bytes: u64) {
+        self.blocks.retain(|_, body| {
+            let stays = self.bytes <= bytes;
+            self.bytes -= if stays { 0 } else { body.len() as u64 + ENTRY_SIZE };
+            stays
+        });
+        self.blocks.shrink_to_fit();
+    }
 }
 
 #[derive(Debug, Default)]
@@ -42,13 +69,51 @@ impl Partition {
 
 #[derive(Debug)]
 pub(crate) struct Blocks {
-    half_max: u64,
+    half_max: AtomicU64,
+    /// The share of the pool, and its maximum size.
+    pub share: Option<(Arc<Share>, u64)>,
     partitions: [Mutex<Partition>; PARTITIONS],
 }
 
 impl Blocks {
     pub(crate) fn new(bytes: u64) -> Self {
-        Self { half_max: bytes / PARTITIONS as u64 / 2, partitions: Default::default() }
+        Self { half_max: (bytes / HALVES).into(), share: None, partitions: Default::default() }
+    }
+
+    pub(crate) fn shared(share: Arc<Share>, bytes_max: u64) -> Self {
+        Self { share: Some((share, bytes_max)), ..Self::new(0) }
+    }
+
+    /// Makes each half of a shared cache larger by at least `size` bytes, if the pool has the memory.
+    fn grow(&self, size: u64) -> bool {
+        let Some((share, bytes_max)) = &self.share else { return false };
+        let step = size.max(self.half_max.load(Relaxed) / GROWTH_PART);
+        let grows = share.size() as u64 + step * HALVES <= *bytes_max
+            && share.grow((step * HALVES) as usize);
+        if grows {
+            self.half_max.fetch_add(step, Relaxed);
+        }
+        grows
+    }
+
+    /// Shrinks a shared cache to `bytes`.
+    pub(crate) fn shrink(&self, bytes: usize) {
+        let Some((share, _)) = &self.share else { return };
+        let half_max = bytes as u64 / HALVES;
+        let before = self.half_max.fetch_min(half_max, Relaxed);
+        for mut partition in self.partitions.iter().map(Mutex::lock) {
+            partition.young.shrink(half_max);
+            partition.old.shrink(half_max);
+        }
+        share.release((before.saturating_sub(half_max) * HALVES) as usize);
+    }
+
+    /// Drops the first `count` blocks of a file from a shared cache, which would otherwise grow around them.
+    pub(crate) fn forget(&self, generation: u64, count: usize) {
+        for place in (0..self.share.as_ref().map_or(0, |_| count)).map(|at| (generation, at)) {
+            let Partition { young, old, .. } = &mut *self.partition(place).lock();
+            drop((young.remove(place), old.remove(place)));
+        }
     }
 
     fn partition(&self, (generation, block): Place) -> &Mutex<Partition> {
@@ -61,9 +126,7 @@ impl Blocks {
             if let Some(body) = young.blocks.get(&place) {
                 return Some(Arc::clone(body));
             }
-            let body = old.blocks.remove(&place)?;
-            old.bytes -= body.len() as u64 + ENTRY_SIZE;
-            body
+            old.remove(place)?
         };
         self.insert(place, &body);
         Some(body)
@@ -71,7 +134,7 @@ impl Blocks {
 
     /// Keeps a block that was read from disk, if it deserves the room.
     pub(crate) fn offer(&self, place: Place, body: &Arc<[u8]>) {
-        let blocks_max = 2 * self.half_max / BLOCK_SIZE as u64;
+        let blocks_max = 2 * self.half_max.load(Relaxed) / BLOCK_SIZE as u64;
         let is_admitted = self.partition(place).lock().admits(place, blocks_max);
         if is_admitted {
             self.insert(place, body);
@@ -80,13 +143,17 @@ impl Blocks {
 
     fn insert(&self, place: Place, body: &Arc<[u8]>) {
         let size = body.len() as u64 + ENTRY_SIZE;
-        if size > self.half_max {
-            return;
-        }
         let mut partition = self.partition(place).lock();
         let Partition { young, old, has_evicted, .. } = &mut *partition;
-        let evicted = (young.bytes + size > self.half_max)
-            .then(|| std::mem::replace(old, std::mem::take(young)));
+        if young.bytes + size > self.half_max.load(Relaxed) && self.grow(size) {
+            *has_evicted = false;
+        }
+        let half_max = self.half_max.load(Relaxed);
+        if size > half_max {
+            return;
+        }
+        let evicted =
+            (young.bytes + size > half_max).then(|| std::mem::replace(old, std::mem::take(young)));
         *has_evicted |= evicted.as_ref().is_some_and(|half| half.bytes > 0);
         if young.blocks.insert(place, Arc::clone(body)).is_none() {
             young.bytes += size;

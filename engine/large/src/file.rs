@@ -83,6 +83,17 @@ pub struct LayerFile {
     index: RwLock<Option<Arc<Charged<Index>>>>,
     filter: RwLock<Option<Arc<Charged<Filter>>>>,
     misses: AtomicU32,
+    /// No block from this number on is in the cache.
+    cached_end: AtomicU32,
+}
+
+impl Drop for LayerFile {
+    fn drop(&mut self) {
+        // The cache of a closed store goes as a whole.
+        if !matches!(self.handle.get_mut(), Handle::Released) {
+            self.home.blocks.forget(self.generation, *self.cached_end.get_mut() as usize);
+        }
+    }
 }
 
 impl LayerFile {
@@ -99,6 +110,7 @@ impl LayerFile {
             index: RwLock::default(),
             filter: RwLock::default(),
             misses: AtomicU32::new(0),
+            cached_end: AtomicU32::new(0),
         })
     }
 
@@ -340,6 +352,7 @@ impl LayerFile {
         let (window, mut unpacked) = (self.read(extent.clone(), None)?, Vec::new());
         let body = self.rows(extent.start, window.bytes(&extent), &mut unpacked)?;
         let body = Arc::from(body.unwrap_or(&unpacked));
+        self.cached_end.fetch_max(number as u32 + 1, Relaxed);
         self.home.blocks.offer(place, &body);
         Ok(Some((body, extent.start)))
     }

@@ -4,7 +4,7 @@ use crate::blocks::Blocks;
 use crate::memory::Memory;
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::{BLOCK_SIZE, StoreId};
-use slotcask_io::{Env, FreeMemory};
+use slotcask_io::{CacheClient, Env, FreeMemory};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -106,12 +106,28 @@ impl Home {
     /// Touches no file.
     #[must_use]
     pub fn new(settings: Settings) -> Arc<Self> {
+        Self::sharing(settings, None)
+    }
+
+    /// As [`Home::new`]. With a `client`, cached blocks take their memory from its pool, whatever [`Settings::cache`] is.
+    #[must_use]
+    pub fn sharing(settings: Settings, client: Option<&Arc<CacheClient>>) -> Arc<Self> {
         // Gets fill both without asking for the memory, and a refused allocation aborts the process.
         let part_of_free = |part| FreeMemory::now().map_or(u64::MAX, |free| free.bytes / part);
         let memory = Memory::new(settings.memory, part_of_free(INDEXES_PART), settings.shards);
-        let blocks = Blocks::new(settings.cache.min(part_of_free(BLOCKS_PART * settings.shards)));
+        let blocks_max = part_of_free(BLOCKS_PART * settings.shards);
+        let blocks = match client {
+            Some(client) => Blocks::shared(client.share(), blocks_max),
+            None => Blocks::new(settings.cache.min(blocks_max)),
+        };
         let (counters, has_frozen) = Default::default();
-        Arc::new(Self { settings, counters, has_frozen, memory, blocks })
+        let home = Arc::new(Self { settings, counters, has_frozen, memory, blocks });
+        if let Some((share, _)) = &home.blocks.share {
+            let home = Arc::downgrade(&home);
+            share
+                .on_shrink(move |size| home.upgrade().iter().for_each(|it| it.blocks.shrink(size)));
+        }
+        home
     }
 
     /// Path of a layer file.

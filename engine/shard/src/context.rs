@@ -4,14 +4,14 @@ use crate::clock_mark::ClockMark;
 use crate::error::{Error, Result};
 use crate::versions::Snapshots;
 use parking_lot::Mutex;
-use slotcask_cask::CaskIdent;
+use slotcask_cask::{Cache, CaskIdent};
 use slotcask_fixed::{FixedOptions, GrowthOptions, Loading, ShardIdent, SlotBudget};
 use slotcask_format::StoreId;
 use slotcask_format::file_name::HISTORY;
 use slotcask_format::history::History;
 use slotcask_format::schema::TableSchema;
 use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, Superblock};
-use slotcask_io::{Env, FreeMemory};
+use slotcask_io::{CacheClient, Env, FreeMemory};
 use slotcask_large::{Home, Settings, Sizes};
 use slotcask_log::recovery::ScanReport;
 use slotcask_log::{LogConfig, LogIdent};
@@ -60,8 +60,10 @@ pub struct ShardContext {
     pub checkpoint_batch: usize,
     /// Read data files through memory mappings.
     pub map_data: bool,
-    /// Size of the value cache per shard in bytes.
+    /// Size of the value cache per shard in bytes. With `cache_client`, see [`Cache::shared`].
     pub value_cache: u64,
+    /// The store's access to the memory that it shares with others; `None` if its caches have a fixed size.
+    pub cache_client: Option<Arc<CacheClient>>,
     /// Bytes of indexes and filters of large tables in the whole store; `None` for the default.
     pub large_memory: Option<u64>,
     /// Number of shards.
@@ -118,6 +120,7 @@ impl ShardContext {
             checkpoint_batch: 1 << 20,
             map_data: false,
             value_cache: 0,
+            cache_client: None,
             large_memory: None,
             shard_count: superblock.shard_count.get(),
             large_threads: false,
@@ -150,6 +153,14 @@ impl ShardContext {
             batch_bytes: self.checkpoint_batch,
             small_bytes: small_bytes(self.small),
             load_threads: self.threads_now(),
+        }
+    }
+
+    /// Creates the value cache of a shard.
+    pub(crate) fn new_cache(&self) -> Cache {
+        match &self.cache_client {
+            Some(client) => Cache::shared(client, self.value_cache, self.huge_pages),
+            None => Cache::new(self.value_cache, self.huge_pages),
         }
     }
 
@@ -200,7 +211,7 @@ impl ShardContext {
     /// Creates what the large tables of a shard share.
     #[must_use]
     pub fn large_home(&self, shard: u8) -> Arc<Home> {
-        Home::new(Settings {
+        let settings = Settings {
             env: self.env.clone(),
             dir: self.ident(shard).dir,
             store: self.store,
@@ -214,7 +225,8 @@ impl ShardContext {
             shards: self.shard_count.max(1).into(),
             cache: self.value_cache,
             threads: self.large_threads && !self.small,
-        })
+        };
+        Home::sharing(settings, self.cache_client.as_ref())
     }
 
     /// The identity of a shard's log.

@@ -2,26 +2,40 @@
 //!
 //! Recently written flushes stay in memory as images, and reads of cask tables find records there
 //! by location (values stored in the pages of ordered tables are the exception). Images and the
-//! value cache share one memory limit. Evicting an image that was never read drops all of its
+//! value cache share one memory limit, or the pool of the process. Evicting an image that was never read drops all of its
 //! records. In any other image, a live record moves to the cache if it was read, if the cache has
 //! an older record of its key, or if the cache has free space.
 
+use crate::record_reader::RecordReader;
 use crate::shard::Shard;
-use slotcask_cask::{CacheKey, KeyHash, Keydir, Location, uncompressed};
+use slotcask_cask::{Cache, CacheKey, KeyHash, Keydir, Location, uncompressed};
 use slotcask_format::record::{FLAG_LZ4, RecordKind, SLOT_NONE};
 use slotcask_log::{EvictedImage, ImagePolicy};
 use std::sync::{Arc, Weak};
+
+/// Lets the pool of the process shrink the value cache and the log's memory of a shard.
+pub(crate) fn attach_cache(reader: &Arc<RecordReader>) {
+    Cache::attach(
+        reader,
+        |reader| &reader.cache,
+        |reader, generation| reader.files.get(generation).is_some(),
+        |reader| reader.files.images().settle(),
+    );
+}
 
 /// The image policy that moves records from evicted images to the shard's value cache.
 pub struct EvictToCache(pub Weak<Shard>);
 
 impl ImagePolicy for EvictToCache {
     fn room(&self) -> usize {
-        self.0.upgrade().map_or(0, |shard| shard.shelf.cache.room_beside())
+        let Some(shard) = self.0.upgrade() else { return 0 };
+        shard.shelf.cache.note_beside(shard.shelf.files.images().bytes());
+        shard.shelf.cache.room_beside()
     }
 
     fn evict(&self, evicted: &EvictedImage<'_>) {
         let Some(shard) = self.0.upgrade() else { return };
+        shard.shelf.cache.ask_beside();
         let keydir_of = |table| shard.lock().state_ref().casks.get(&table).cloned();
         let mut last: Option<(u32, Option<Arc<Keydir>>)> = None;
         let mut value = Vec::new();

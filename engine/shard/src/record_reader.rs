@@ -98,7 +98,7 @@ impl RecordReader {
     #[inline]
     pub fn join(&self, key: CacheKey, at: Location) -> Option<CachedRecord> {
         // LZ4 shrinks a value to a 255th at best.
-        let may_be_split = at.size_max() * 255 >= slotcask_cask::LONG_FROM * 4;
+        let may_be_split = at.size_max() * 255 >= slotcask_cask::LONG_FROM;
         may_be_split.then(|| self.cache.get_joined(key, at, CachedRecord::of_image))?
     }
 

@@ -293,6 +293,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
         witness,
         damage: Damage::default(),
     });
+    crate::log_memory::attach_cache(&shelf);
     Ok(OpenedShard {
         log,
         readers,

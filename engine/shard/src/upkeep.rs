@@ -194,6 +194,9 @@ impl Shard {
     /// if the flush interval has passed since the last idle round.
     pub fn round(&self, idle: bool) -> Result<bool> {
         self.bell.rung.store(false, Ordering::Relaxed);
+        if let Some(client) = self.shelf.cache.client().filter(|_| idle && self.number == 0) {
+            client.tend();
+        }
         let mut upkeep = self.upkeep_of_round()?;
         if self.closed.load(Ordering::Acquire) {
             return Ok(false);

@@ -3,7 +3,8 @@
 use crate::logging::LogFormat;
 use crate::serve::ports::AuthClients;
 use crate::text::{parse_duration, parse_size, parse_time_limit};
-use slotcask_io::{FreeMemory, resident_limit};
+use slotcask::Options;
+use slotcask_io::{CachePool, FreeMemory, resident_limit};
 use slotcask_redis::Policy;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -138,7 +139,7 @@ pub struct ServeArgs {
     /// Use epoll for sockets, even if the kernel has io_uring
     #[arg(long, env = "SLOTCASK_NO_IO_URING")]
     pub no_io_uring: bool,
-    /// Memory for recently read values [default: 256M, or 1G with --etcd; less under a memory limit below 2G]
+    /// Memory for recently read values [default: up to a quarter of the memory]
     #[arg(long, env = "SLOTCASK_VALUE_CACHE", value_name = "SIZE", value_parser = parse_size)]
     pub value_cache: Option<u64>,
     /// Maximum size of all keys and values, such as 1G; 0: no limit; see docs/library/CACHE.md
@@ -209,19 +210,25 @@ pub struct ServeArgs {
 }
 
 impl ServeArgs {
-    /// Size of the value cache. Clients of etcd's API list many keys at once, and expect them to be in memory.
+    /// Limit of the value cache now.
     pub fn value_cache(&self) -> u64 {
+        self.value_cache.unwrap_or_else(|| CachePool::of_process().limit() as u64)
+    }
+
+    /// Sets the cache of the served store. By default, a server keeps more unread values in memory than the library:
+    /// clients of etcd's API list many keys at once, and expect them to be there.
+    pub fn with_cache(&self, options: Options) -> Options {
         // Measured before the first store takes memory.
         static LIMIT: LazyLock<u64> = LazyLock::new(|| {
             let limits = [FreeMemory::now().map(|free| free.bytes), resident_limit()];
             limits.into_iter().flatten().min().unwrap_or(u64::MAX)
         });
         let usual = if self.etcd.is_on() { 1 << 30 } else { 256 << 20 };
-        self.value_cache.unwrap_or(if *LIMIT < 2 << 30 {
-            (*LIMIT / 8).max(64 << 20)
-        } else {
-            usual
-        })
+        let unread = if *LIMIT < 2 << 30 { (*LIMIT / 8).max(64 << 20) } else { usual };
+        match self.value_cache {
+            Some(bytes) => options.value_cache(bytes),
+            None => options.shared_cache(CachePool::of_process(), unread),
+        }
     }
 
     /// Returns whether Redis clients can connect.

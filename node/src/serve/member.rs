@@ -94,7 +94,7 @@ impl Member {
                 "make one with `openssl rand -hex 32`",
             ));
         };
-        let store = crate::keys::options().value_cache(args.value_cache());
+        let store = args.with_cache(crate::keys::options());
         let options = ClusterOptions::new(args.cluster.iter().cloned(), first)
             .timing(args.cluster_heartbeat, 4 * args.cluster_heartbeat);
         let mut options =

@@ -188,6 +188,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                     backups: backups.clone(),
                     archiving: Arc::clone(&archiving),
                     has_etcd,
+                    value_cache: args.value_cache,
                     next_role: Mutex::new(NextRole::End),
                     ending: tokio::sync::Notify::new(),
                 });
@@ -362,6 +363,7 @@ fn say_where(
         replicate,
         leader_addr = follows,
         encrypted = crate::keys::given().is_some(),
+        value_cache = args.value_cache(),
         "the server starts"
     );
     let mut object = json!({

@@ -34,6 +34,8 @@ pub struct Serving {
     pub archiving: Arc<Archiving>,
     /// The server has a port for etcd's API.
     pub has_etcd: bool,
+    /// The size of the value cache, if it is set.
+    pub value_cache: Option<u64>,
     pub next_role: Mutex<NextRole>,
     /// Wakes the server when it should stop or change its role.
     pub ending: Notify,
@@ -47,7 +49,7 @@ impl Host for Serving {
 
     fn info(&self, section: Section, server: &Server, text: &mut String) {
         match (section, &self.member) {
-            (Section::Memory, _) => info::memory(server, text),
+            (Section::Memory, _) => info::memory(self, server, text),
             (Section::Persistence, _) => info::persistence(self, text),
             (Section::Cpu, _) => info::cpu(text),
             (Section::Replication, None) => role_info::info(&self.role, text),

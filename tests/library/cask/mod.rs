@@ -30,4 +30,5 @@ mod ordered_edges;
 mod ordered_pages;
 mod ordered_removals;
 mod ordered_short_ranges;
+mod shared_cache;
 mod sorted_files;

@@ -21,6 +21,8 @@ pub const PIECE: usize = 16 << 10;
 
 /// The cache takes all pieces of a value of up to 1/`VALUE_PART` of its capacity.
 const VALUE_PART: usize = 8;
+/// In a small cache, that limit is 2/5 of the capacity, but at most this many bytes. A shared cache splits longer values.
+pub(super) const SMALL_VALUE_MAX: usize = 3 << 20;
 
 /// Number of bytes in [`Excerpt::start`].
 const START: usize = 32;
@@ -118,10 +120,23 @@ impl Cache {
     /// Returns whether a value of `len` bytes is cached as its pieces.
     #[inline]
     pub(super) fn splits(&self, len: usize) -> bool {
-        let capacity = || self.capacity() - self.share.load(Ordering::Relaxed);
-        len >= 4 * LONG_FROM
-            && len * 3 * self.parts.len() > capacity()
-            && len * VALUE_PART <= capacity()
+        if len < LONG_FROM {
+            return false;
+        }
+        let (capacity, whole_max) = match &self.shared {
+            // A part grows to several times the size of its longest record.
+            Some(shared) => {
+                let limit = shared.client.pool().limit();
+                (limit, (limit / self.part_count / 8).min(SMALL_VALUE_MAX))
+            }
+            None if self.part_count < 2 => return false,
+            None => {
+                let capacity = self.capacity() - self.share.load(Ordering::Relaxed);
+                (capacity, capacity / self.part_count / 3)
+            }
+        };
+        len > whole_max
+            && len <= (capacity / VALUE_PART).max((capacity / 5 * 2).min(SMALL_VALUE_MAX))
     }
 
     /// Adds the outline of the record at `at`, whose value has at least [`LONG_FROM`] bytes.

@@ -11,11 +11,15 @@
 //!  - Each slot lies at or after its home position, with no empty slot in between (linear probing).
 //!  - Each slot points to an entry in one of the rings. An entry without a slot is dead.
 
+mod resize;
+
+use super::buffers::Buffers;
 use super::ring::{Header, Ring, size_of_entry};
 use crate::location::Location;
 use crate::record::{CachedRecord, RecordImage};
 use slotcask_format::record::Record;
 use slotcask_io::PageBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The lowest bits of a tag hold the number of reads and the ring. The other bits come from the hash.
@@ -34,11 +38,12 @@ const FULL: usize = 4;
 /// Maximum number of reinsertions before a record is evicted regardless of its reads. This bounds
 /// the time of an insert.
 const ROUNDS_MAX: usize = 64;
-/// Request huge pages after the rings have used this much memory.
+/// Request huge pages after the rings have used this much memory, or 1/`HUGE_PART` of the capacity.
 const HUGE_FROM: usize = 512 << 10;
+const HUGE_PART: usize = 8;
 /// Records of at least this size are cached only when read, not when written: the copy would cost
 /// the writer more than it saves the reader.
-const LARGE: usize = 256 << 10;
+pub(super) const LARGE: usize = 256 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Slot {
@@ -52,6 +57,8 @@ pub(super) struct Part {
     capacity: usize,
     /// Allocated at the first insert.
     buf: Option<PageBuf>,
+    /// The source of `buf`, and the number of parts that share a mapping. `None` if [`Part::move_to`] provides it.
+    source: Option<(Arc<Buffers>, usize)>,
     /// Number of records to turn away before `buf` is requested again.
     skipped: u16,
     /// Huge pages may still be requested. Cleared after the request.
@@ -87,6 +94,17 @@ pub(super) fn home_of(hash: u64, slots: usize) -> usize {
 #[inline]
 fn tag_of(hash: u64) -> u32 {
     (hash >> 32) as u32 & !NOTES
+}
+
+/// The capacity of a part, including its slots, with a buffer of `size` bytes.
+pub(super) const fn capacity_of(size: usize) -> usize {
+    size + size / (SLOTS_SHARE - 1)
+}
+
+/// The small and the main ring in a buffer of `size` bytes.
+fn rings_in(size: usize) -> (Ring, Ring) {
+    let small = size * SMALL_PERCENT / 100 / 8 * 8;
+    (Ring::new(0, small), Ring::new(small, size - small))
 }
 
 /// The bits of a hash that a mark stores.
@@ -127,10 +145,10 @@ impl Image<'_> {
 }
 
 impl Part {
-    pub(super) fn new(capacity: u64, huge_pages: bool) -> Self {
+    pub(super) fn new(capacity: u64, huge_pages: bool, source: (Arc<Buffers>, usize)) -> Self {
         // Offsets are stored in 32 bits, in units of 8 bytes.
         let capacity = usize::try_from(capacity).unwrap_or(usize::MAX).min(16 << 30);
-        Self { capacity, may_be_huge: huge_pages, ..Self::default() }
+        Self { capacity, may_be_huge: huge_pages, source: Some(source), ..Self::default() }
     }
 
     /// Bytes in use.
@@ -318,7 +336,8 @@ impl Part {
                 *known = 0;
                 true
             }
-            // A record that is too large for the small ring is cached when it is read for the second time.
+            _ if !self.small.can_hold(size) && self.main.has_room(size) => true,
+            // A record that is too large for the small ring evicts others only when it is read for the second time.
             Some(known) if !self.small.can_hold(size) => {
                 *known = mark(hash);
                 return;
@@ -330,19 +349,33 @@ impl Part {
 
     /// Allocates the buffer at the first call. Returns false if that fails.
     fn is_ready(&mut self) -> bool {
-        if self.buf.is_none() {
-            if self.skipped > 0 {
-                self.skipped -= 1;
-                return false;
-            }
-            self.skipped = SKIPPED_MAX;
+        if self.buf.is_none()
+            && let Some((buffers, count)) = self.source.clone()
+            && !self.skips()
+        {
+            self.skip_long();
             let size = (self.capacity - self.capacity / SLOTS_SHARE) / 8 * 8;
-            let small = size * SMALL_PERCENT / 100 / 8 * 8;
-            self.buf = if size == 0 { None } else { PageBuf::new(size) };
-            self.small = Ring::new(0, small);
-            self.main = Ring::new(small, size - small);
+            self.buf = if size == 0 { None } else { buffers.take(size, count) };
+            (self.small, self.main) = rings_in(size);
         }
         self.buf.is_some()
+    }
+
+    /// Puts off the next request for memory by `count` records.
+    pub(super) fn skip(&mut self, count: u16) {
+        self.skipped = count;
+    }
+
+    /// As [`Part::skip`], after the system has refused memory.
+    pub(super) fn skip_long(&mut self) {
+        self.skip(SKIPPED_MAX);
+    }
+
+    /// Counts a record. Returns true while requests for memory are put off.
+    pub(super) fn skips(&mut self) -> bool {
+        let skips = self.skipped > 0;
+        self.skipped -= u16::from(skips);
+        skips
     }
 
     /// Adds an entry, if a ring can hold it. The caller has made sure of a free slot.
@@ -362,7 +395,7 @@ impl Part {
         self.place(slot);
         self.len += 1;
         let touched = self.small.touched() + self.main.touched();
-        if self.may_be_huge && touched >= HUGE_FROM {
+        if self.may_be_huge && touched >= HUGE_FROM.min(self.capacity / HUGE_PART) {
             self.may_be_huge = false;
             let used = self.small.size() + self.main.touched();
             if let Some(buf) = &mut self.buf {
@@ -404,6 +437,11 @@ impl Part {
             }
             return self.len < before;
         };
+        self.resize_slots(count);
+        true
+    }
+
+    fn resize_slots(&mut self, count: usize) {
         let mut more = Vec::new();
         more.reserve_exact(count);
         more.resize_with(count, Slot::default);
@@ -418,7 +456,6 @@ impl Part {
         for (at, mark) in marks.iter().enumerate().filter(|(_, mark)| **mark != 0) {
             self.left[at * count / marks.len()] = *mark;
         }
-        true
     }
 
     /// Inserts a slot at the first free position from its home on.

@@ -72,7 +72,7 @@ impl CaskRedo {
             .collect();
         let history = |epoch, sequence| context.history.holds(shard, epoch, sequence);
         let (ident, threads) = (context.cask_ident(shard), context.threads_now());
-        let cache = Cache::new(context.value_cache, huge_pages);
+        let cache = context.new_cache();
         if let Some(free) = FreeMemory::now() {
             cache.fit(0, (free.bytes / CACHE_PART) as isize);
         }

@@ -3,9 +3,10 @@
 use crate::serve::process::{Memory, ProcessorTime};
 use crate::serve::serving::Serving;
 use crate::text::display_size;
+use slotcask_io::CachePool;
 use slotcask_redis::{Server, fields};
 
-pub fn memory(server: &Server, text: &mut String) {
+pub fn memory(serving: &Serving, server: &Server, text: &mut String) {
     if let Some(memory) = Memory::of_this_process() {
         fields!(text,
             "used_memory": memory.resident,
@@ -19,7 +20,10 @@ pub fn memory(server: &Server, text: &mut String) {
     if let Some(total) = slotcask_io::resident_limit() {
         fields!(text, "total_system_memory": total, "total_system_memory_human": display_size(total));
     }
+    let cache = serving.value_cache.unwrap_or_else(|| CachePool::of_process().limit() as u64);
     fields!(text,
+        "value_cache_limit": cache,
+        "value_cache_limit_human": display_size(cache),
         "mem_clients_normal": server.clients.buffers.size(),
         "client_buffers_bytes": server.clients.buffers.size(),
         "number_of_cached_scripts": server.clients.scripts.count(),

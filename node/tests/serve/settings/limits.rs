@@ -33,6 +33,7 @@ fn the_default_cache_follows_the_memory() {
     assert!(shown.contains(&format!("total_system_memory:{}\r", kib << 10)), "{shown}");
     for options in [&[][..], &["--etcd=127.0.0.1:0"]] {
         let shown = start("800000000", options);
-        assert!(shown.contains("value_cache=100000000\n"), "{shown}");
+        assert!(shown.contains("value_cache=200000000\n"), "{shown}");
+        assert!(shown.contains("value_cache_limit:200000000\r"), "{shown}");
     }
 }

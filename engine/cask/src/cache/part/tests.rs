@@ -28,6 +28,10 @@ impl Part {
     }
 }
 
+fn part_of(capacity: u64) -> Part {
+    Part::new(capacity, true, (Arc::default(), 1))
+}
+
 fn with<T>(number: u64, len: usize, f: impl FnOnce(&Record<'_>) -> T) -> T {
     let value = vec![number as u8; len];
     f(&Record {
@@ -68,7 +72,7 @@ proptest! {
             0..800,
         ),
     ) {
-        let mut part = Part::new(capacity, true);
+        let mut part = part_of(capacity);
         let mut model = BTreeMap::new();
         for (number, (kind, key, crowd, len)) in steps.into_iter().enumerate() {
             // Three kinds of hashes: evenly distributed, clustered at the end (so that probing
@@ -112,7 +116,7 @@ proptest! {
 
 #[test]
 fn a_reader_does_not_displace_what_was_written_since() {
-    let mut part = Part::new(64 << 10, true);
+    let mut part = part_of(64 << 10);
     // A reader reads the first record from disk while a writer replaces it.
     with(2, 100, |newer| part.write(spread(1), place(2), newer));
     part.keeps(spread(1), place(1), 1, 100);
@@ -126,7 +130,7 @@ fn a_reader_does_not_displace_what_was_written_since() {
 #[test]
 fn what_fits_stays() {
     for len in [100, 3000, 6000] {
-        let mut part = Part::new(1000 * (len as u64 + 100) * 8 / 7, true);
+        let mut part = part_of(1000 * (len as u64 + 100) * 8 / 7);
         for number in 0..900 {
             part.keeps(spread(number), place(number), number, len);
         }
@@ -141,7 +145,7 @@ fn what_fits_stays() {
 #[test]
 fn what_an_opening_reads_evicts_nothing() {
     for len in [4, 100, 3000] {
-        let mut part = Part::new(400 << 10, true);
+        let mut part = part_of(400 << 10);
         let fill = |part: &mut Part, number: u64, len: usize| {
             with(number, len, |record| part.fill(spread(number), place(number), record));
             part.get(spread(number), place(number)).is_some()
@@ -164,7 +168,7 @@ fn what_an_opening_reads_evicts_nothing() {
 fn what_is_read_once_does_not_drive_out_what_is_read_often() {
     // With short records, the slots run out before the rings.
     for len in [4, 16, 32, 100, 2000] {
-        let mut part = Part::new(400 << 10, true);
+        let mut part = part_of(400 << 10);
         let mut read = |number: u64| {
             let is_there = part.get(spread(number), place(number)).is_some();
             if !is_there {
@@ -197,7 +201,7 @@ fn what_is_read_once_does_not_drive_out_what_is_read_often() {
 
 #[test]
 fn a_record_that_no_ring_holds_drives_nothing_out() {
-    let mut part = Part::new(64 << 10, true);
+    let mut part = part_of(64 << 10);
     for number in 0..100 {
         part.keeps(spread(number), place(number), number, 100);
     }
@@ -206,7 +210,11 @@ fn a_record_that_no_ring_holds_drives_nothing_out() {
     part.check();
     assert!(part.get(spread(0), place(500)).is_none());
     assert!((1..100).all(|number| part.get(spread(number), place(number)).is_some()));
-    // A record that fits only in the main ring is cached when it is read again.
+    // A record that fits only in the main ring enters free space at once, and otherwise when it is read again.
+    for number in [600, 601] {
+        part.keeps(spread(number), place(number), number, 18 << 10);
+        assert!(part.get(spread(number), place(number)).is_some());
+    }
     part.keeps(spread(777), place(502), 502, 20 << 10);
     assert!(part.get(spread(777), place(502)).is_none());
     part.keeps(spread(777), place(502), 502, 20 << 10);
@@ -216,7 +224,7 @@ fn a_record_that_no_ring_holds_drives_nothing_out() {
 
 #[test]
 fn a_large_record_is_kept_when_it_is_read() {
-    let mut part = Part::new(64 << 20, true);
+    let mut part = part_of(64 << 20);
     let (hash, at) = (spread(1), place(1));
     with(1, LARGE, |record| part.write(hash, at, record));
     assert_eq!(part.len, 0);
@@ -229,7 +237,7 @@ fn a_large_record_is_kept_when_it_is_read() {
 
 #[test]
 fn pages_become_huge_under_what_is_kept() {
-    let mut part = Part::new(8 << 20, true);
+    let mut part = part_of(8 << 20);
     for number in 0..20_000 {
         part.keeps(spread(number), place(number), number, 100);
     }
@@ -237,5 +245,29 @@ fn pages_become_huge_under_what_is_kept() {
     for number in 0..20_000 {
         let found = part.get(spread(number), place(number)).map(CachedRecord::of_image);
         assert_eq!(found, Some(made(number, 100)));
+    }
+}
+
+#[test]
+fn a_part_that_moves_keeps_all_records_or_those_that_were_read() {
+    for len in [4, 100, 3000] {
+        let mut part = Part::default();
+        for number in 0..1000 {
+            while part.is_full_for(len + 100) {
+                part.move_to(PageBuf::on_heap((2 * part.buffer_size()).max(1024)));
+            }
+            part.keeps(spread(number), place(number), number, len);
+        }
+        let has = |part: &Part, number| {
+            let found = part.get(spread(number), place(number)).map(CachedRecord::of_image);
+            found == Some(made(number, len))
+        };
+        assert_eq!(part.len, 1000, "{len}");
+        for _ in 0..3 {
+            assert!((0..1000).step_by(20).all(|number| has(&part, number)), "{len}");
+            part.move_to(PageBuf::on_heap(part.buffer_size() / 2));
+            part.check();
+        }
+        assert!(part.len < 500 && (0..1000).step_by(20).all(|number| has(&part, number)), "{len}");
     }
 }
