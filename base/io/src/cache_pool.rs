@@ -271,10 +271,15 @@ impl Share {
         (self.size() + pool.limit()).saturating_sub(pool.used()).min(self.size_max())
     }
 
-    fn size_max(&self) -> usize {
+    /// True for a moment after the pool has demanded that the share shrinks.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
         let until_ms = self.held_until_ms.load(Relaxed);
-        let is_held = until_ms > 0 && self.client.pool.now_ms() < until_ms;
-        if is_held { self.held_size.load(Relaxed) } else { usize::MAX }
+        until_ms > 0 && self.client.pool.now_ms() < until_ms
+    }
+
+    fn size_max(&self) -> usize {
+        if self.is_held() { self.held_size.load(Relaxed) } else { usize::MAX }
     }
 
     /// Takes `bytes` more from the pool. If that fails, other shares may shrink for a later attempt.

@@ -35,7 +35,9 @@ impl ImagePolicy for EvictToCache {
 
     fn evict(&self, evicted: &EvictedImage<'_>) {
         let Some(shard) = self.0.upgrade() else { return };
-        shard.shelf.cache.ask_beside();
+        if !shard.shelf.cache.takes_evicted() {
+            return;
+        }
         let keydir_of = |table| shard.lock().state_ref().casks.get(&table).cloned();
         let mut last: Option<(u32, Option<Arc<Keydir>>)> = None;
         let mut value = Vec::new();

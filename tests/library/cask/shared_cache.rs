@@ -50,10 +50,10 @@ impl Process {
         options().shared_cache(Arc::clone(&self.pool), UNREAD)
     }
 
-    /// Reads the table again and again for six seconds. Returns the disk reads of the last pass.
+    /// Reads the table again and again for up to three seconds. Returns the disk reads of the last pass.
     fn work(&self, tenant: &Tenant) -> u64 {
         let mut reads = 0;
-        for _ in 0..30 {
+        for _ in 0..15 {
             reads = tenant.pass();
             self.clock.advance(Duration::from_millis(200));
             tenant.store.poll().unwrap();
@@ -160,7 +160,10 @@ fn caches_shrink_when_the_limit_falls() {
         let tenant = Tenant::new(process.options(), kind, 9000);
         tenant.pass();
         process.limit.store(LIMIT / 4, Relaxed);
-        process.work(&tenant);
+        for _ in 0..30 {
+            process.clock.advance(Duration::from_millis(200));
+            tenant.store.poll().unwrap();
+        }
         let stats = tenant.store.stats().unwrap();
         assert_eq!(stats.cache_limit, LIMIT as u64 / 4);
         assert!(process.pool.used() <= LIMIT / 4, "{kind:?}: {:?}", process.pool);

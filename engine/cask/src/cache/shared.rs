@@ -141,12 +141,18 @@ impl Cache {
         }
     }
 
-    /// Called when the log's memory evicts records. Asks the pool for room, if that is the cause.
-    pub fn ask_beside(&self) {
-        if let Some(shared) = self.shared.as_ref().filter(|it| it.log.room() < self.limit as usize)
-        {
-            shared.log.ask();
+    /// Called when the log's memory evicts records. Asks the pool for room, if that is the cause. Returns false if the
+    /// records must not move to the cache, because the pool wants their memory back.
+    #[must_use]
+    pub fn takes_evicted(&self) -> bool {
+        let Some(Shared { log, .. }) = self.shared.as_deref() else { return true };
+        if log.is_held() {
+            return false;
         }
+        if log.room() < self.limit as usize {
+            log.ask();
+        }
+        true
     }
 
     /// Takes room for `cost` more bytes in pages from the pool. Returns whether the pages then have that room.
