@@ -57,11 +57,11 @@ impl Read {
     fn holds(&self) -> bool {
         let presence_will_do = mutants::active("transact_compares_presence");
         match &self.0 {
+            // The slots of a dropped table stay readable, but say nothing about the store.
+            What::Slot { table, .. } if table.shared.dropped.load(Relaxed) => false,
             What::Slot { table, route, key, sequence } => {
                 let found = table.reader(route.shard).contains(route.hash, key);
-                let is_dropped = table.shared.dropped.load(Relaxed);
-                let live = found.filter(|meta| !is_dropped && !table.is_over(meta));
-                let now = live.map(|meta| meta.sequence);
+                let now = found.filter(|meta| !table.is_over(meta)).map(|meta| meta.sequence);
                 now == *sequence || presence_will_do && now.is_some() == sequence.is_some()
             }
             What::Record { table, route, at, deadline_ms } => {

@@ -205,14 +205,16 @@ impl Block {
     /// Size of a block in bytes.
     pub const SIZE: usize = 8 << 10;
 
-    /// Allocates `len` zeros on the heap.
+    /// Makes a block of bytes on the heap.
     ///
     /// # Panics
-    /// Panics if `len` exceeds [`Block::SIZE`].
+    /// Panics if their length exceeds [`Block::SIZE`].
     #[must_use]
-    pub fn on_heap(len: usize) -> Self {
+    pub fn on_heap(bytes: impl Into<Box<[u8]>>) -> Self {
+        let bytes: Box<[u8]> = bytes.into();
+        let len = bytes.len();
         assert!(len <= Self::SIZE);
-        let start = Start(NonNull::from(Box::leak(vec![0_u8; len].into_boxed_slice())).cast());
+        let start = Start(NonNull::from(Box::leak(bytes)).cast());
         Self { start, pool: std::ptr::without_provenance(len) }
     }
 

@@ -1,5 +1,7 @@
 //! All interleavings of the protocol of `BiasedLock`: no reader overlaps a writer, and readers see earlier writes.
 //!
+//! Loom has no `SeqCst` accesses, so the model cannot tell whether `bias.rs` and `seats.rs` still use them.
+//!
 //! Run with `RUSTFLAGS="--cfg loom" cargo test -p slotcask-io --test loom --release`.
 
 #![cfg(loom)]

@@ -78,7 +78,7 @@ fn shared(traces: [Vec<Written>; 2]) -> BTreeMap<usize, f64> {
 fn count(workers: &[Worker], shards: u32, row: Row) -> Outcome<bool> {
     let Row { name, allowed, warm_rounds, call } = row;
     // This thread goes first, so that state that is allocated at its first use lies outside the heaps of the traced ones.
-    call(2 * CALLS);
+    (0..=2 * CALLS).for_each(&*call);
     for worker in workers {
         let call = Arc::clone(&call);
         worker.run(move |_| call(2 * CALLS))?;

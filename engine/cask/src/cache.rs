@@ -30,10 +30,10 @@ use crate::hash::KeyHash;
 use crate::location::Location;
 use crate::record::{CachedRecord, RecordImage};
 use buffers::Buffers;
-use parking_lot::RwLock;
 use part::{LARGE, Part, Slot, home_of};
 use shared::Shared;
 use slotcask_format::record::Record;
+use slotcask_io::BiasedLock;
 use slotcask_ordered::{Budget, Pages, Row};
 use std::fmt;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
@@ -102,7 +102,7 @@ pub struct Cache {
 /// A part aligned to cache lines, so that the locks of different parts never share a cache line.
 #[repr(align(64))]
 struct OneLine {
-    part: RwLock<Part>,
+    part: BiasedLock<Part>,
     /// Address of the slots, for prefetching without the lock. May be outdated.
     slots: AtomicPtr<Slot>,
     slot_count: AtomicUsize,
@@ -113,7 +113,7 @@ struct OneLine {
 impl OneLine {
     fn new(part: Part) -> Self {
         let (slots, slot_count) = (AtomicPtr::default(), AtomicUsize::new(0));
-        Self { part: RwLock::new(part), slots, slot_count, memory: AtomicUsize::new(0) }
+        Self { part: BiasedLock::new(part), slots, slot_count, memory: AtomicUsize::new(0) }
     }
 
     /// Runs `f` on the part under its write lock, and adds any newly used memory to `all`.

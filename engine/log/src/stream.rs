@@ -30,6 +30,8 @@ const FREE_SEGMENTS: u64 = 16;
 /// What the writers have done recently. The shard lock protects it.
 #[derive(Debug, Default)]
 pub(crate) struct Stream {
+    /// A flush was filled while writers wait for their records, and no writer has paused for it yet.
+    delays_waiters: bool,
     /// Bytes of the flushes that writers have filled since the last flush that was not full.
     run: u64,
     /// The run before the present one was longer than a large flush. The flush interval ends a run, but not a stream.
@@ -78,6 +80,7 @@ impl<S> ShardLog<S> {
         let now = self.env.clock.monotonic();
         let has_waiters = self.has_waiters(now);
         if has_waiters && filled > 0 {
+            stream.delays_waiters = true;
             self.owe_pace();
         }
         let streams =
@@ -100,10 +103,12 @@ impl<S> ShardLog<S> {
 
     /// The last sequence before the newest full flush, while writers wait for their records. They wait for all queued
     /// flushes, so a writer that has filled one must wait for this sequence. The device then has the next flush at hand.
+    /// Only the first call after each such flush returns it.
     #[must_use]
     pub fn delaying_waiters(&self) -> Option<u64> {
-        let newest = self.locked.lock().writer.queue.back()?.first_sequence;
-        self.has_waiters(self.env.clock.monotonic()).then(|| newest - 1)
+        let writer = &mut self.locked.lock().writer;
+        let is_due = std::mem::take(&mut writer.stream.delays_waiters);
+        writer.queue.back().filter(|_| is_due).map(|newest| newest.first_sequence - 1)
     }
 
     /// True while writers fill large flushes.

@@ -76,3 +76,17 @@ fn a_range_or_transaction_of_an_ended_thread_keeps_the_store_open_until_it_is_dr
         assert_eq!(open().unwrap().cask("cask").unwrap().get("key").unwrap().unwrap(), b"value");
     }
 }
+
+#[test]
+fn a_read_of_a_missing_key_conflicts_with_a_put_under_the_tables_new_name() {
+    let (store, _disk) = crate::common::store(1, 1);
+    let (old, other, key) = (table(&store, "old"), table(&store, "other"), [7_u8; 8]);
+    let tx = store.begin(&WriteOptions::new()).unwrap();
+    assert_eq!(tx.get(&old, &key[..]).unwrap(), None);
+    store.rename_table("old", "new").unwrap();
+    let mut batch = store.batch();
+    batch.put(&store.open_table("new").unwrap(), key, key).unwrap().put(&other, key, key).unwrap();
+    batch.commit().unwrap();
+    assert!(tx.get(&other, &key[..]).unwrap().is_some());
+    assert!(!store.commit(tx).unwrap(), "it has seen half of the batch");
+}

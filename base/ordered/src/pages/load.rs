@@ -118,7 +118,7 @@ impl Pages {
             }
             let mut page = match sorted.peek() {
                 Some(_) => self.new_page(is_small),
-                None => Page::new(Block::on_heap(0)),
+                None => Page::new(Block::on_heap([])),
             };
             page.fill(&rows);
             rows.clear();
@@ -176,7 +176,7 @@ impl Pages {
                 merge.advance(|run| Some(runs[run].row(next[run])?.key));
             };
             let mut page = match pages.is_empty() && is_last {
-                true => Page::new(Block::on_heap(0)),
+                true => Page::new(Block::on_heap([])),
                 false => self.new_page(pages.len() < HEAP_PAGES),
             };
             page.fill(&rows);

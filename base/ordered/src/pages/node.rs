@@ -46,7 +46,7 @@ pub(super) struct Siblings<'a> {
 
 impl Default for Node {
     fn default() -> Self {
-        let page = Slot(Page::new(Block::on_heap(0)).into());
+        let page = Slot(Page::new(Block::on_heap([])).into());
         Self { separators: Separators::default(), children: Children::Pages(vec![page]) }
     }
 }

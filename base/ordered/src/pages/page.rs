@@ -327,8 +327,7 @@ impl Page {
 
     /// Returns a copy of the page, from which the page can then be rebuilt.
     pub(super) fn detach(&mut self) -> Self {
-        let mut bytes = Block::on_heap(self.bytes.len());
-        bytes.copy_from_slice(&self.bytes);
+        let bytes = Block::on_heap(&*self.bytes);
         let marks = self.marks.load(Relaxed).into();
         Self { bytes, long: self.long.take(), marks, soonest: self.soonest().into(), ..*self }
     }
@@ -412,7 +411,8 @@ impl Page {
     fn fill_behind(&mut self, prefix: &[u8], rows: &[Moved<'_>]) {
         let size: usize = rows.iter().map(|moved| moved.row.size()).sum();
         if self.capacity() < PAGE_SIZE && size + size / 4 > self.capacity() {
-            self.bytes = Block::on_heap((size + size / 4).next_power_of_two().min(PAGE_SIZE));
+            self.bytes =
+                Block::on_heap(vec![0; (size + size / 4).next_power_of_two().min(PAGE_SIZE)]);
         }
         let room = self.capacity().checked_sub(size).expect("the rows fit");
         // A one-byte prefix is not worth the extra comparison.

@@ -65,7 +65,7 @@ impl Pages {
     /// once.
     pub(super) fn new_page(&self, is_small: bool) -> Page {
         Page::new(match is_small {
-            true => Block::on_heap(PAGE_SIZE),
+            true => Block::on_heap(vec![0; PAGE_SIZE]),
             false => self.budget.pool.take(),
         })
     }

@@ -62,13 +62,15 @@ pub(super) fn each(
     let rows = [
         row!("control: nothing", 0.0, [], |n| n),
         Row { allowed: 1.0..=1.0, ..row!("control: one Arc", 1.0, [counter], |_| counter.clone()) },
-        row!("fixed: get", NONE, [fixed], |n| fixed.get(key(n))?),
-        row!("cask: get from the log's memory", NONE, [cask], |n| cask.get(key(n))?),
-        row!("ordered: get", NONE, [ordered], |n| ordered.get(key(n))?),
-        row!("ordered: get of one key", NONE, [ordered], |_| ordered.get(key(0))?),
-        row!("large: cached get", NONE, [large], |n| large.get(key(n))?),
-        row!("map: get of a number", NONE, [numbers], |n| numbers.get(&mix(n))?),
-        row!("map: get of a text", NONE, [texts], |n| texts.get(&mix(n))?),
+        row!("fixed: get", NONE, [fixed], |n| fixed.get(key(n))?.expect("a row")),
+        row!("cask: get from the log's memory", NONE, [cask], |n| cask
+            .get(key(n))?
+            .expect("a row")),
+        row!("ordered: get", NONE, [ordered], |n| ordered.get(key(n))?.expect("a row")),
+        row!("ordered: get of one key", NONE, [ordered], |_| ordered.get(key(0))?.expect("a row")),
+        row!("large: cached get", NONE, [large], |n| large.get(key(n))?.expect("a row")),
+        row!("map: get of a number", NONE, [numbers], |n| numbers.get(&mix(n))?.expect("a row")),
+        row!("map: get of a text", NONE, [texts], |n| texts.get(&mix(n))?.expect("a row")),
         row!("fixed: range", NONE, [fixed], |n| rows!(10, fixed.range(key(n)..))),
         row!("ordered: range", NONE, [ordered], |n| rows!(10, ordered.range(key(n)..))),
         row!("ordered: range of any length", NONE, [ordered], |n| rows!(
@@ -79,7 +81,10 @@ pub(super) fn each(
             .range(mix(n)..)
             .take(10)
             .count()),
-        row!("map: range of texts", NONE, [texts], |n| texts.range(mix(n)..).take(10).count()),
+        row!("map: range of texts", NONE, [texts], |n| texts
+            .range(mix(n)..)
+            .take(10)
+            .try_for_each(|pair| pair.map(drop))?),
         row!("transaction that reads two maps", NONE, [store, numbers, texts], |n| {
             store.transact_with(&synced, |tx| {
                 Ok((tx.get(&numbers, &mix(n))?, tx.get(&texts, &mix(n))?))
@@ -89,15 +94,18 @@ pub(super) fn each(
             store.transact_with(&synced, |tx| tx.get(&large, &key(n)[..]))?
         }),
         // These calls share lines by design. Their limits are today's counts, and one line for alignment.
-        few(row!("large: range from disk", by_shards(0.0, 0.0), [large], |n| rows!(
+        row!("cask: get of one key", 2.0, [cask], |_| cask.get(key(0))?.expect("a row")),
+        row!("large: get of one key", 2.0, [large], |_| large.get(key(0))?.expect("a row")),
+        few(row!("large: range from disk", by_shards(9.0, 58.0), [large], |n| rows!(
             10,
             large.range(key(n)..)
         ))),
-        few(row!("snapshot and get", by_shards(0.0, 0.0), [store, texts], |n| texts
+        few(row!("snapshot and get", by_shards(11.0, 32.0), [store, texts], |n| texts
             .at(&store.snapshot()?)
-            .get(&mix(n))?)),
-        few(row!("fixed: put", by_shards(0.0, 0.0), [fixed], |n| fixed.put(key(n), [2; 64])?)),
-        few(row!("cask: put", by_shards(0.0, 0.0), [cask], |n| cask.put(key(n), [2; 100])?)),
+            .get(&mix(n))?
+            .expect("a row"))),
+        few(row!("fixed: put", by_shards(10.0, 2.0), [fixed], |n| fixed.put(key(n), [2; 64])?)),
+        few(row!("cask: put", by_shards(13.5, 3.0), [cask], |n| cask.put(key(n), [2; 100])?)),
     ];
     for row in rows {
         // This thread begins the next flushes, so that both traces cover their buffers.
@@ -114,6 +122,8 @@ pub(super) fn each(
     let store = options.clone().open(dir)?;
     let cask = store.cask("cask")?;
     (0..ROWS).try_for_each(|n| cask.get(key(n)).map(drop))?;
-    count(row!("cask: get from the value cache", NONE, [cask], |n| cask.get(key(n))?))?;
+    count(row!("cask: get from the value cache", NONE, [cask], |n| cask
+        .get(key(n))?
+        .expect("a row")))?;
     Ok(store.close()?)
 }

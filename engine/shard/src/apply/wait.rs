@@ -276,6 +276,8 @@ impl Shard {
         }
         let (share, anew) = (f64::from(over) / f64::from(rest), self.log.take_pace_anew());
         let (time, is_late) = match left {
+            // The pause is due once for each flush, not whenever a writer comes here for another reason.
+            0 if !anew => return Duration::ZERO,
             0 => (PAUSES_MAX.mul_f64(share * share) * self.log.pace_weight(), false),
             left => (Duration::from_micros(left), anew || self.pause_late.load(Ordering::Relaxed)),
         };
