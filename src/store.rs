@@ -365,6 +365,9 @@ impl Store {
     pub fn poll(&self) -> Result<bool> {
         refuse_in_update()?;
         self.inner.check_open()?;
+        if self.inner.read_only {
+            self.inner.cache_client().into_iter().for_each(slotcask_io::CacheClient::tend);
+        }
         // Run all shards, even after an error.
         let (mut done, mut first) = (self.inner.watches.poll(), Ok(()));
         for shard in &self.inner.shards {

@@ -244,6 +244,14 @@ impl CacheClient {
         }
     }
 
+    /// Checks whether the system is short of memory. Callers may hold locks, so this is a no-op without threads.
+    pub fn watch(&self) {
+        if self.may_start_thread && self.pool.used() > size::FLOOR {
+            let round = self.pool.begin_round(self.pool.now_ms(), ROUND_MS);
+            round.into_iter().for_each(Round::run_elsewhere);
+        }
+    }
+
     /// Offers all memory of the store to the others, although handles may keep its caches alive.
     pub fn close(&self) {
         self.is_closed.store(true, Relaxed);
@@ -262,6 +270,12 @@ impl Share {
     #[inline]
     pub fn size(&self) -> usize {
         self.size.load(Relaxed)
+    }
+
+    /// Bytes of the share that its cache may fill: fewer than its size while it must shrink.
+    #[must_use]
+    pub fn usable(&self) -> usize {
+        self.size().min(self.size_max())
     }
 
     /// The size that the share may have now. Less than its size if it must shrink.
@@ -286,17 +300,14 @@ impl Share {
     #[must_use]
     pub fn grow(&self, bytes: usize) -> bool {
         let (client, pool) = (&self.client, &self.client.pool);
-        let now_ms = pool.now_ms();
-        self.idle_from_ms.store(now_ms + IDLE_MS, Relaxed);
         let take = |used: usize| used.checked_add(bytes).filter(|used| *used <= pool.limit());
         let is_granted = !client.is_closed.load(Relaxed)
             && self.size() + bytes <= self.size_max()
             && pool.used.fetch_update(Relaxed, Relaxed, take).is_ok();
         if is_granted {
             self.size.fetch_add(bytes, Relaxed);
-            if client.may_start_thread && pool.used() > size::FLOOR {
-                pool.begin_round(now_ms, ROUND_MS).into_iter().for_each(Round::run_elsewhere);
-            }
+            self.idle_from_ms.store(pool.now_ms() + IDLE_MS, Relaxed);
+            client.watch();
         } else {
             self.ask();
         }
@@ -333,10 +344,11 @@ impl Share {
             return;
         }
         let pool = &self.client.pool;
-        // Added first, so that the sum never falls below zero.
-        pool.used.fetch_add(size, Relaxed);
+        // Growth is added first, so that the sum never falls below zero.
+        let growth = size.saturating_sub(self.size());
+        pool.used.fetch_add(growth, Relaxed);
         let before = self.size.swap(size, Relaxed);
-        pool.used.fetch_sub(before, Relaxed);
+        pool.used.fetch_sub((before + growth).wrapping_sub(size), Relaxed);
         if size > before {
             self.idle_from_ms.store(pool.now_ms() + IDLE_MS, Relaxed);
         }

@@ -14,6 +14,7 @@
 //! Only Linux reports what the limits count, so all checks pass on other systems.
 
 use crate::system::{self, kernel_text};
+use std::cell::LazyCell;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -143,6 +144,8 @@ pub(crate) struct Resident {
 struct GroupFiles {
     root: &'static str,
     limits: &'static [&'static str],
+    /// The field of `memory.stat` with the lowest limit of all ancestors.
+    inherited: Option<&'static str>,
     usage: &'static str,
     /// The fields of `memory.stat` that count the page cache.
     page_cache: [&'static str; 2],
@@ -151,6 +154,7 @@ struct GroupFiles {
 const VERSION_1: GroupFiles = GroupFiles {
     root: "/sys/fs/cgroup/memory",
     limits: &["memory.limit_in_bytes"],
+    inherited: Some("hierarchical_memory_limit "),
     usage: "memory.usage_in_bytes",
     page_cache: ["total_active_file ", "total_inactive_file "],
 };
@@ -158,6 +162,7 @@ const VERSION_1: GroupFiles = GroupFiles {
 const VERSION_2: GroupFiles = GroupFiles {
     root: "/sys/fs/cgroup",
     limits: &["memory.max", "memory.high"],
+    inherited: None,
     usage: "memory.current",
     page_cache: ["active_file ", "inactive_file "],
 };
@@ -182,16 +187,20 @@ impl Resident {
                 _ if controllers.split(',').any(|name| name == "memory") => VERSION_1,
                 _ => continue,
             };
+            let mut inherited = files.inherited;
             for group in Path::new(group).ancestors() {
                 let text = |file: &str| read(&Path::new(files.root).join(group).join(file));
                 let number = |file: &str| text(file)?.trim().parse::<u64>().ok();
-                let limit = files.limits.iter().filter_map(|file| number(file)).min();
-                let Some(limit) = limit.filter(|it| physical.is_none_or(|all| *it < all)) else {
-                    continue;
-                };
-                let stat = text("memory.stat").unwrap_or_default();
+                let own = files.limits.iter().filter_map(|file| number(file)).min();
+                let stat = LazyCell::new(|| text("memory.stat").unwrap_or_default());
                 let field = |name: &&str| {
                     stat.lines().find_map(|line| line.strip_prefix(name))?.parse::<u64>().ok()
+                };
+                // The limit of a parent that a container cannot see. The innermost group has that of all its parents.
+                let inherited = own.and_then(|_| inherited.take()).and_then(|name| field(&name));
+                let limit = own.into_iter().chain(inherited).min();
+                let Some(limit) = limit.filter(|it| physical.is_none_or(|all| *it < all)) else {
+                    continue;
                 };
                 let page_cache: u64 = files.page_cache.iter().filter_map(field).sum();
                 let free =

@@ -174,6 +174,12 @@ impl PageBuf {
         (0..count).map(buffer).collect()
     }
 
+    /// Maps one buffer; see [`PageBuf::neighbours`].
+    #[must_use]
+    pub fn new(len: usize) -> Option<Self> {
+        Self::neighbours(len, 1)?.pop()
+    }
+
     /// Allocates a buffer that is too small for a mapping. Returns `None` as [`PageBuf::neighbours`] does.
     #[must_use]
     pub fn on_heap(len: usize) -> Option<Self> {
@@ -235,7 +241,7 @@ mod tests {
 
     #[test]
     fn bytes_stay_when_pages_become_huge() {
-        let mut buf = PageBuf::neighbours(5 << 20, 1).unwrap().remove(0);
+        let mut buf = PageBuf::new(5 << 20).unwrap();
         assert!(buf.len() == 5 << 20 && buf.iter().all(|byte| *byte == 0));
         for (at, byte) in buf[..3 << 20].iter_mut().enumerate() {
             *byte = (at % 251) as u8;

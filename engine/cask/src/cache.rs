@@ -29,8 +29,7 @@ pub use long::{Excerpt, LONG_FROM, Outline, PIECE};
 use crate::hash::KeyHash;
 use crate::location::Location;
 use crate::record::{CachedRecord, RecordImage};
-use buffers::Buffers;
-use part::{LARGE, Part, Slot, home_of};
+use part::{Part, Slot, home_of};
 use shared::Shared;
 use slotcask_format::record::Record;
 use slotcask_io::BiasedLock;
@@ -41,10 +40,8 @@ use std::sync::{Arc, OnceLock};
 
 /// The cache is split into up to `PARTS_MAX` parts, each with its own lock. A part has at least
 /// this many bytes, unless the whole cache is smaller.
-const PART_MIN: u64 = 768 << 10;
+const PART_MIN: u64 = 4 << 20;
 const PARTS_MAX: u64 = 64;
-/// Neighbouring parts share a mapping of up to this many bytes.
-const MAPPING_MAX: usize = 8 << 20;
 /// Maximum number of steps that evict values from pages to make room for one new value.
 const STEPS_MAX: usize = 8;
 /// The first share that pages claim is at least 1/`SHARE_PART_MIN` of the capacity.
@@ -95,7 +92,6 @@ pub struct Cache {
     part_count: usize,
     /// Created by the first insert, so that an unused cache costs neither memory nor lookups.
     parts: OnceLock<Box<[OneLine]>>,
-    buffers: Arc<Buffers>,
     shared: Option<Box<Shared>>,
 }
 
@@ -138,7 +134,7 @@ impl OneLine {
 
 impl Cache {
     /// Creates a cache that shares `limit` bytes with the log's memory. A limit of 0 disables the
-    /// cache. Each part has at least 768 KiB, or 1/64 of the capacity from 48 MiB on. Records larger than a third of
+    /// cache. Each part has at least 4 MiB, or 1/64 of the capacity from 256 MiB on. Records larger than a third of
     /// a part are cached in pieces. With `huge_pages`, parts that fill up request huge pages.
     #[must_use]
     pub fn new(limit: u64, huge_pages: bool) -> Self {
@@ -161,8 +157,7 @@ impl Cache {
             return Part::default();
         }
         let capacity = (self.capacity() - self.share.load(Ordering::Relaxed)) / self.part_count;
-        let neighbours = 1 << (MAPPING_MAX / capacity.max(1)).clamp(1, self.part_count).ilog2();
-        Part::new(capacity as u64, self.huge_pages, (Arc::clone(&self.buffers), neighbours))
+        Part::new(capacity as u64, self.huge_pages)
     }
 
     /// The configured limit in bytes.
@@ -190,8 +185,12 @@ impl Cache {
 
     /// Called after the limits of the process or the share of the pages have changed.
     fn note_capacity(&self) {
-        let share = self.shared.as_ref().map_or(usize::MAX, |shared| shared.pages.size());
-        self.capacity.store(self.allowed_capacity().min(share), Ordering::Relaxed);
+        let share = self.shared.as_ref().map_or(usize::MAX, |shared| shared.pages.usable());
+        let capacity = self.allowed_capacity().min(share);
+        // A full cache comes here for each row, and readers load this word.
+        if capacity != self.capacity.load(Ordering::Relaxed) {
+            self.capacity.store(capacity, Ordering::Relaxed);
+        }
     }
 
     /// Maximum size of the values in pages.
@@ -286,7 +285,6 @@ impl Cache {
         if share <= before {
             return;
         }
-        self.buffers.clear();
         for line in self.parts.get().into_iter().flatten() {
             line.change(Some(&self.memory), |part| {
                 *part = self.new_part();
@@ -317,9 +315,9 @@ impl Cache {
         parts.get(usize::from(key.stripe) & parts.len().wrapping_sub(1))
     }
 
-    /// Runs `f`, which adds a record of `len` bytes, on the part of `key`.
+    /// Runs `f`, which adds a record, on the part of `key`. A shared cache may grow for a record of `len` bytes.
     #[inline]
-    fn add(&self, key: CacheKey, len: usize, f: impl FnOnce(&mut Part)) {
+    fn add(&self, key: CacheKey, len: Option<usize>, f: impl FnOnce(&mut Part)) {
         if self.part_count == 0 {
             return;
         }
@@ -327,8 +325,9 @@ impl Cache {
         let parts = self.parts.get_or_init(|| (0..self.part_count).map(new_line).collect());
         let line = &parts[usize::from(key.stripe) & (parts.len() - 1)];
         if let Some(shared) = &self.shared {
+            shared.watch_memory(key.hash, len.unwrap_or(0));
             return line.change(None, |part| {
-                shared.make_room(part, len, (&self.buffers, self.huge_pages));
+                len.into_iter().for_each(|len| shared.make_room(part, len, self.huge_pages));
                 f(part);
             });
         }
@@ -368,7 +367,9 @@ impl Cache {
             let excerpt = Excerpt { whole: Some(record), ..Excerpt::of(record.image(), &(0..0)) };
             self.insert_outline(key, at, &excerpt);
         } else {
-            self.add(key, record.image().bytes().len(), |part| part.insert(key.hash, at, record));
+            self.add(key, Some(record.image().bytes().len()), |part| {
+                part.insert(key.hash, at, record)
+            });
         }
     }
 
@@ -376,13 +377,15 @@ impl Cache {
     /// uncompressed.
     #[inline]
     pub fn write(&self, key: CacheKey, at: Location, record: &Record<'_>) {
-        self.add(key, room_for(record), |part| part.write(key.hash, at, record));
+        self.add(key, self.growth_for(record, false), |part| part.write(key.hash, at, record));
     }
 
     /// Offers a record that was evicted from the log's memory. The record is cached if it was read while in the log's
     /// memory, if the cache has an older record of its key, or if there is free space. The value must be uncompressed.
     pub fn write_evicted(&self, key: CacheKey, at: Location, record: &Record<'_>, was_read: bool) {
-        self.add(key, room_for(record), |part| part.write_evicted(key.hash, at, record, was_read));
+        self.add(key, self.growth_for(record, was_read), |part| {
+            part.write_evicted(key.hash, at, record, was_read)
+        });
     }
 
     /// Moves the entry of a key from the old location `from` to the new location `to`, and keeps
@@ -409,11 +412,6 @@ impl Cache {
         let records: u64 = parts.map(|part| part.part.read().bytes()).sum();
         records + self.pages.bytes() as u64
     }
-}
-
-/// Returns the bytes by which a part may grow for a written record. Large records wait for their first read.
-fn room_for(record: &Record<'_>) -> usize {
-    Some(RecordImage::len_of(record)).filter(|len| *len < LARGE).unwrap_or(0)
 }
 
 impl fmt::Debug for Cache {

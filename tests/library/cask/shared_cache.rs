@@ -232,3 +232,18 @@ fn values_of_all_lengths_are_cached_in_parts_of_a_fixed_size() {
         }
     }
 }
+
+#[test]
+fn writes_that_are_not_read_do_not_fill_the_pool() {
+    let process = Process::new();
+    let tenant = Tenant::new(process.options(), Kind::Cask, 0);
+    let table = tenant.store.open_cask("t").unwrap();
+    for row in 0..9000_u32 {
+        table.put(row.to_le_bytes(), [7; 500]).unwrap();
+        if row % 20 == 0 {
+            tenant.store.sync().unwrap();
+            assert!(table.get(row.to_le_bytes()).unwrap().is_some());
+        }
+    }
+    assert!(process.pool.used() < LIMIT / 4 * 3, "{:?}", process.pool);
+}

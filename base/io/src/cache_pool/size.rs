@@ -56,6 +56,11 @@ mod tests {
         // A container of version 1 sees its group as the root, but under the host's name.
         let old = [("memory/memory.limit_in_bytes", mib(1024))];
         assert_eq!(limit("4:cpu,memory:/docker/1\n0::/\n", &old, 0), 256);
+        let inherited = [
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n".to_owned()),
+            ("memory/memory.stat", format!("cache 0\nhierarchical_memory_limit {}", mib(512))),
+        ];
+        assert_eq!(limit("4:memory:/task/container\n", &inherited, 0), 128);
         assert_eq!(limit("0::/\n", &[("memory.max", mib(128))], 0), 32);
         let throttled = [("memory.max", mib(2048)), ("memory.high", mib(1024))];
         assert_eq!(limit("0::/\n", &throttled, 0), 256);

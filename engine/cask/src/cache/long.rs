@@ -21,7 +21,7 @@ pub const PIECE: usize = 16 << 10;
 
 /// The cache takes all pieces of a value of up to 1/`VALUE_PART` of its capacity.
 const VALUE_PART: usize = 8;
-/// In a small cache, that limit is 2/5 of the capacity, but at most this many bytes. A shared cache splits longer values.
+/// A shared cache splits longer values.
 pub(super) const SMALL_VALUE_MAX: usize = 3 << 20;
 
 /// Number of bytes in [`Excerpt::start`].
@@ -129,14 +129,12 @@ impl Cache {
                 let limit = shared.client.pool().limit();
                 (limit, (limit / self.part_count / 8).min(SMALL_VALUE_MAX))
             }
-            None if self.part_count < 2 => return false,
             None => {
                 let capacity = self.capacity() - self.share.load(Ordering::Relaxed);
-                (capacity, capacity / self.part_count / 3)
+                (capacity, (capacity / self.part_count.max(1) / 3).max(4 * LONG_FROM - 1))
             }
         };
-        len > whole_max
-            && len <= (capacity / VALUE_PART).max((capacity / 5 * 2).min(SMALL_VALUE_MAX))
+        len > whole_max && len <= capacity / VALUE_PART
     }
 
     /// Adds the outline of the record at `at`, whose value has at least [`LONG_FROM`] bytes.

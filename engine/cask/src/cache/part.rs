@@ -13,13 +13,11 @@
 
 mod resize;
 
-use super::buffers::Buffers;
 use super::ring::{Header, Ring, size_of_entry};
 use crate::location::Location;
 use crate::record::{CachedRecord, RecordImage};
 use slotcask_format::record::Record;
 use slotcask_io::PageBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The lowest bits of a tag hold the number of reads and the ring. The other bits come from the hash.
@@ -38,9 +36,8 @@ const FULL: usize = 4;
 /// Maximum number of reinsertions before a record is evicted regardless of its reads. This bounds
 /// the time of an insert.
 const ROUNDS_MAX: usize = 64;
-/// Request huge pages after the rings have used this much memory, or 1/`HUGE_PART` of the capacity.
+/// Request huge pages after the rings have used this much memory.
 const HUGE_FROM: usize = 512 << 10;
-const HUGE_PART: usize = 8;
 /// Records of at least this size are cached only when read, not when written: the copy would cost
 /// the writer more than it saves the reader.
 pub(super) const LARGE: usize = 256 << 10;
@@ -55,10 +52,8 @@ pub(super) struct Slot {
 #[derive(Debug, Default)]
 pub(super) struct Part {
     capacity: usize,
-    /// Allocated at the first insert.
+    /// Allocated at the first insert, or by [`Part::move_to`] in a part that began without capacity.
     buf: Option<PageBuf>,
-    /// The source of `buf`, and the number of parts that share a mapping. `None` if [`Part::move_to`] provides it.
-    source: Option<(Arc<Buffers>, usize)>,
     /// Number of records to turn away before `buf` is requested again.
     skipped: u16,
     /// Huge pages may still be requested. Cleared after the request.
@@ -145,10 +140,10 @@ impl Image<'_> {
 }
 
 impl Part {
-    pub(super) fn new(capacity: u64, huge_pages: bool, source: (Arc<Buffers>, usize)) -> Self {
+    pub(super) fn new(capacity: u64, huge_pages: bool) -> Self {
         // Offsets are stored in 32 bits, in units of 8 bytes.
         let capacity = usize::try_from(capacity).unwrap_or(usize::MAX).min(16 << 30);
-        Self { capacity, may_be_huge: huge_pages, source: Some(source), ..Self::default() }
+        Self { capacity, may_be_huge: huge_pages, ..Self::default() }
     }
 
     /// Bytes in use.
@@ -349,13 +344,10 @@ impl Part {
 
     /// Allocates the buffer at the first call. Returns false if that fails.
     fn is_ready(&mut self) -> bool {
-        if self.buf.is_none()
-            && let Some((buffers, count)) = self.source.clone()
-            && !self.skips()
-        {
+        if self.buf.is_none() && self.capacity > 0 && !self.skips() {
             self.skip_long();
             let size = (self.capacity - self.capacity / SLOTS_SHARE) / 8 * 8;
-            self.buf = if size == 0 { None } else { buffers.take(size, count) };
+            self.buf = if size == 0 { None } else { PageBuf::new(size) };
             (self.small, self.main) = rings_in(size);
         }
         self.buf.is_some()
@@ -395,7 +387,7 @@ impl Part {
         self.place(slot);
         self.len += 1;
         let touched = self.small.touched() + self.main.touched();
-        if self.may_be_huge && touched >= HUGE_FROM.min(self.capacity / HUGE_PART) {
+        if self.may_be_huge && touched >= HUGE_FROM {
             self.may_be_huge = false;
             let used = self.small.size() + self.main.touched();
             if let Some(buf) = &mut self.buf {

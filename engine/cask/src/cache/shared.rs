@@ -8,14 +8,20 @@
 
 use super::buffers::Buffers;
 use super::long::SMALL_VALUE_MAX;
-use super::part::{Part, capacity_of};
+use super::part::{LARGE, Part, capacity_of};
 use super::{Cache, PARTS_MAX, UNLIMITED};
+use crate::record::RecordImage;
+use slotcask_format::record::Record;
 use slotcask_io::{CacheClient, PageBuf, Share};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
+/// The cache has enough parts that none exceeds about this size, because readers and merges wait while a part is copied.
+const PART_SIZE: usize = 64 << 20;
+/// The pool checks the system's memory after about this many bytes of new records.
+const WATCH_BYTES: u64 = 256 << 10;
 /// Size of the smallest buffer of a part.
 const BUFFER_MIN: usize = 1 << 10;
 /// Offsets within a part have 32 bits, in units of 8 bytes.
@@ -42,21 +48,31 @@ pub(super) struct Shared {
     pub pages: Arc<Share>,
     pub log: Arc<Share>,
     has_file: OnceLock<HasFile>,
+    buffers: Buffers,
 }
 
 impl Shared {
+    /// Lets the pool check the system's memory, at random by the `hash` of a new record of `len` bytes. A buffer takes
+    /// memory only as it fills, long after the pool has granted it.
+    #[inline]
+    pub(super) fn watch_memory(&self, hash: u64, len: usize) {
+        if hash % WATCH_BYTES < len as u64 {
+            self.client.watch();
+        }
+    }
+
     /// Doubles a part that would otherwise evict a record for a new one of `len` bytes. If much of the part is dead,
     /// drops that instead.
     #[inline]
-    pub(super) fn make_room(&self, part: &mut Part, len: usize, memory: (&Buffers, bool)) {
+    pub(super) fn make_room(&self, part: &mut Part, len: usize, huge_pages: bool) {
         // A part would need much of the pool for a value that is too long even to be split.
         if len <= 2 * SMALL_VALUE_MAX && part.is_full_for(len) && !part.skips() {
-            self.grow(part, len, memory);
+            self.grow(part, len, huge_pages);
         }
     }
 
     #[cold]
-    fn grow(&self, part: &mut Part, len: usize, memory: (&Buffers, bool)) {
+    fn grow(&self, part: &mut Part, len: usize, huge_pages: bool) {
         let (size, needed) = (part.buffer_size(), (4 * len).next_power_of_two());
         let larger = (2 * size).max(needed).max(BUFFER_MIN);
         let more = capacity_of(larger) - capacity_of(size);
@@ -67,18 +83,18 @@ impl Shared {
         let has_file = |generation| self.has_file.get().is_none_or(|has| has(generation));
         let live = part.retain(|file| *known.entry(file).or_insert_with(|| has_file(file)));
         let new = if needed <= size && live < size / 3 { size } else { larger };
-        match self.buffer(new, memory) {
+        match self.buffer(new, huge_pages) {
             Some(buf) => part.move_to(Some(buf)),
             None => part.skip_long(),
         }
         self.records.release(capacity_of(larger) - capacity_of(part.buffer_size()));
     }
 
-    fn buffer(&self, size: usize, (buffers, huge_pages): (&Buffers, bool)) -> Option<PageBuf> {
+    fn buffer(&self, size: usize, huge_pages: bool) -> Option<PageBuf> {
         if size < HUGE_BUFFER || size < HUGE_PAGE && self.records.size() < HUGE_SHARE {
             return PageBuf::on_heap(size);
         }
-        let mut buf = buffers.take(size, (HUGE_PAGE / size).max(1))?;
+        let mut buf = self.buffers.take(size, (HUGE_PAGE / size).max(1))?;
         if huge_pages {
             buf.use_huge_pages(0);
         }
@@ -92,11 +108,12 @@ impl Cache {
     #[must_use]
     pub fn shared(client: &Arc<CacheClient>, limit: u64, huge_pages: bool) -> Self {
         let [records, pages, log] = std::array::from_fn(|_| client.share());
-        let (client, has_file) = (Arc::clone(client), OnceLock::new());
+        let parts = (client.pool().limit() / PART_SIZE).next_power_of_two();
+        let (client, has_file, buffers) = (Arc::clone(client), OnceLock::new(), Buffers::default());
         let cache = Self {
-            part_count: PARTS_MAX as usize,
+            part_count: parts.clamp(PARTS_MAX as usize, crate::hash::STRIPES),
             allowed: AtomicUsize::new(UNLIMITED),
-            shared: Some(Box::new(Shared { client, records, pages, log, has_file })),
+            shared: Some(Box::new(Shared { client, records, pages, log, has_file, buffers })),
             ..Self::new(limit, huge_pages)
         };
         cache.note_capacity();
@@ -125,6 +142,15 @@ impl Cache {
         let weak = Arc::downgrade(owner);
         let has_file = move |generation| weak.upgrade().is_some_and(|it| has_file(&it, generation));
         let _ = shared.has_file.set(Box::new(has_file));
+    }
+
+    /// The bytes by which a shared cache may grow for a written record. Records that were not read get only
+    /// [`Cache::limit`], and large ones wait for their first read.
+    #[inline]
+    pub(super) fn growth_for(&self, record: &Record<'_>, was_read: bool) -> Option<usize> {
+        let size = self.shared.as_ref()?.records.size();
+        let len = RecordImage::len_of(record);
+        (len < LARGE && (was_read || (size as u64) < self.limit)).then_some(len)
     }
 
     /// The store's access to the pool, if the cache is shared.
@@ -204,11 +230,10 @@ impl Cache {
             line.change(None, |part| {
                 let before = part.buffer_size();
                 let half = Some(before / 2).filter(|half| size > 0 && *half >= BUFFER_MIN);
-                let memory = (&*self.buffers, self.huge_pages);
-                part.move_to(half.and_then(|half| shared.buffer(half, memory)));
+                part.move_to(half.and_then(|half| shared.buffer(half, self.huge_pages)));
                 shared.records.release(capacity_of(before) - capacity_of(part.buffer_size()));
             });
         }
-        self.buffers.clear();
+        shared.buffers.clear();
     }
 }

@@ -28,10 +28,6 @@ impl Part {
     }
 }
 
-fn part_of(capacity: u64) -> Part {
-    Part::new(capacity, true, (Arc::default(), 1))
-}
-
 fn with<T>(number: u64, len: usize, f: impl FnOnce(&Record<'_>) -> T) -> T {
     let value = vec![number as u8; len];
     f(&Record {
@@ -72,7 +68,7 @@ proptest! {
             0..800,
         ),
     ) {
-        let mut part = part_of(capacity);
+        let mut part = Part::new(capacity, true);
         let mut model = BTreeMap::new();
         for (number, (kind, key, crowd, len)) in steps.into_iter().enumerate() {
             // Three kinds of hashes: evenly distributed, clustered at the end (so that probing
@@ -116,7 +112,7 @@ proptest! {
 
 #[test]
 fn a_reader_does_not_displace_what_was_written_since() {
-    let mut part = part_of(64 << 10);
+    let mut part = Part::new(64 << 10, true);
     // A reader reads the first record from disk while a writer replaces it.
     with(2, 100, |newer| part.write(spread(1), place(2), newer));
     part.keeps(spread(1), place(1), 1, 100);
@@ -130,7 +126,7 @@ fn a_reader_does_not_displace_what_was_written_since() {
 #[test]
 fn what_fits_stays() {
     for len in [100, 3000, 6000] {
-        let mut part = part_of(1000 * (len as u64 + 100) * 8 / 7);
+        let mut part = Part::new(1000 * (len as u64 + 100) * 8 / 7, true);
         for number in 0..900 {
             part.keeps(spread(number), place(number), number, len);
         }
@@ -145,7 +141,7 @@ fn what_fits_stays() {
 #[test]
 fn what_an_opening_reads_evicts_nothing() {
     for len in [4, 100, 3000] {
-        let mut part = part_of(400 << 10);
+        let mut part = Part::new(400 << 10, true);
         let fill = |part: &mut Part, number: u64, len: usize| {
             with(number, len, |record| part.fill(spread(number), place(number), record));
             part.get(spread(number), place(number)).is_some()
@@ -168,7 +164,7 @@ fn what_an_opening_reads_evicts_nothing() {
 fn what_is_read_once_does_not_drive_out_what_is_read_often() {
     // With short records, the slots run out before the rings.
     for len in [4, 16, 32, 100, 2000] {
-        let mut part = part_of(400 << 10);
+        let mut part = Part::new(400 << 10, true);
         let mut read = |number: u64| {
             let is_there = part.get(spread(number), place(number)).is_some();
             if !is_there {
@@ -201,7 +197,7 @@ fn what_is_read_once_does_not_drive_out_what_is_read_often() {
 
 #[test]
 fn a_record_that_no_ring_holds_drives_nothing_out() {
-    let mut part = part_of(64 << 10);
+    let mut part = Part::new(64 << 10, true);
     for number in 0..100 {
         part.keeps(spread(number), place(number), number, 100);
     }
@@ -224,7 +220,7 @@ fn a_record_that_no_ring_holds_drives_nothing_out() {
 
 #[test]
 fn a_large_record_is_kept_when_it_is_read() {
-    let mut part = part_of(64 << 20);
+    let mut part = Part::new(64 << 20, true);
     let (hash, at) = (spread(1), place(1));
     with(1, LARGE, |record| part.write(hash, at, record));
     assert_eq!(part.len, 0);
@@ -237,7 +233,7 @@ fn a_large_record_is_kept_when_it_is_read() {
 
 #[test]
 fn pages_become_huge_under_what_is_kept() {
-    let mut part = part_of(8 << 20);
+    let mut part = Part::new(8 << 20, true);
     for number in 0..20_000 {
         part.keeps(spread(number), place(number), number, 100);
     }
