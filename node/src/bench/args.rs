@@ -5,12 +5,14 @@ use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
 Creates a store below DIR, measures, and removes the store. The phases: plain writes of one block with a sync each \
-(the limit of the device), filling, buffered puts, durable puts by 1, 16 and 64 threads, gets. Keys and values are \
+(the limit of the device), filling, buffered puts, durable puts by 1, 16 and 64 threads, gets. Then the gain \
+from more cores: gets, ranges, reading transactions and puts by 1, 2, 4, ... threads. Keys and values are \
 pseudo-random with a fixed seed. Needs space for the log and the rows.
 
 Examples:
   slotcask bench .
   slotcask bench /mnt/nvme --seconds 10 --keys 1000000
+  slotcask bench . --threads 8,16,32
   slotcask --json bench . --seconds 1 --keys 10000 --value-len 1000";
 
 /// Arguments of `bench`.
@@ -38,6 +40,9 @@ pub struct BenchArgs {
     /// Disk space for the logs of all shards together
     #[arg(long, value_name = "SIZE", default_value = "256M", value_parser = parse_size)]
     pub log_size: u64,
+    /// Numbers of threads to compare with one thread, such as 4,16 [default: 2, 4, ... up to the cores]
+    #[arg(long, value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub threads: Vec<u16>,
 }
 
 fn parse_seconds(text: &str) -> Result<f64, String> {

@@ -1,6 +1,7 @@
 //! Benchmarks a machine and a directory.
 
 mod args;
+mod curve;
 mod directory;
 mod keys;
 mod phase;

@@ -1,5 +1,6 @@
 //! Report of a measurement.
 
+use super::curve::Point;
 use super::keys::SEED;
 use super::phase::Phase;
 use crate::bench::args::BenchArgs;
@@ -10,7 +11,8 @@ const PERCENTILES: [(&str, f64); 4] =
     [("p50", 50.0), ("p90", 90.0), ("p99", 99.0), ("p99_9", 99.9)];
 
 impl Phase {
-    fn per_second(&self) -> f64 {
+    /// Operations per second.
+    pub fn per_second(&self) -> f64 {
         self.operations as f64 / self.elapsed.as_secs_f64().max(1e-9)
     }
 
@@ -65,7 +67,7 @@ impl Phase {
 }
 
 /// The report as JSON. Latencies are in nanoseconds. A histogram is a list of pairs: upper bound and count.
-pub fn object(args: &BenchArgs, shards: u32, phases: &[Phase]) -> Value {
+pub fn object(args: &BenchArgs, shards: u32, phases: &[Phase], curve: &[Point]) -> Value {
     json!({
         "dir": args.dir.display().to_string(),
         "keys": args.keys,
@@ -76,6 +78,7 @@ pub fn object(args: &BenchArgs, shards: u32, phases: &[Phase]) -> Value {
         "seconds_per_phase": args.seconds,
         "seed": SEED,
         "phases": phases.iter().map(Phase::object).collect::<Vec<_>>(),
+        "curve": curve.iter().map(Point::object).collect::<Vec<_>>(),
     })
 }
 

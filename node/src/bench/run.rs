@@ -3,7 +3,7 @@
 use super::directory::Directory;
 use super::keys::{Random, key_of};
 use super::phase::{Phase, Plan, latencies, measure};
-use super::report;
+use super::{curve, report};
 use crate::bench::args::BenchArgs;
 use crate::errors::{Exit, Failure};
 use crate::opening::environment;
@@ -37,11 +37,14 @@ pub fn run(args: &BenchArgs, output: &mut Output) -> Result<Exit, Failure> {
     }
     bench.done(probe, output)?;
     bench.store_phases(&store, output)?;
-    if output.is_json() {
-        output.json(&report::object(args, shards, &bench.phases))?;
-    }
     store.close()?;
-    if bench.interrupt.is_requested() {
+    let Bench { interrupt, phases, table, .. } = bench;
+    drop((table, store));
+    let curve = curve::run(directory.path(), args, &interrupt, output)?;
+    if output.is_json() {
+        output.json(&report::object(args, shards, &phases, &curve))?;
+    }
+    if interrupt.is_requested() {
         return Err(Failure::new(
             Exit::Interrupted,
             "interrupted",
@@ -94,10 +97,19 @@ struct Bench<'a> {
 }
 
 /// State of a thread of a phase.
-struct Worker {
-    random: Random,
-    key: Vec<u8>,
-    value: Vec<u8>,
+pub(super) struct Worker {
+    pub random: Random,
+    pub key: Vec<u8>,
+    pub value: Vec<u8>,
+}
+
+impl Worker {
+    pub(super) fn new(args: &BenchArgs, thread: u64) -> Self {
+        let mut random = Random::new(thread + 1);
+        let mut value = vec![0; args.value_len as usize];
+        random.fill(&mut value);
+        Self { random, key: vec![0; args.key_len as usize], value }
+    }
 }
 
 impl Bench<'_> {
@@ -125,17 +137,10 @@ impl Bench<'_> {
         Ok(())
     }
 
-    fn worker(&self, thread: u64) -> Worker {
-        let mut random = Random::new(thread + 1);
-        let mut value = vec![0; self.args.value_len as usize];
-        random.fill(&mut value);
-        Worker { random, key: vec![0; self.args.key_len as usize], value }
-    }
-
     /// Writes all keys once in batches, then syncs.
     fn fill(&self, store: &Store) -> Result<Phase, Failure> {
         let options = WriteOptions::new().durability(Durability::Buffered);
-        let mut worker = self.worker(0);
+        let mut worker = Worker::new(self.args, 0);
         let start = Instant::now();
         let mut next = 0;
         while next < self.args.keys && !self.interrupt.is_requested() {
@@ -179,7 +184,7 @@ impl Bench<'_> {
         measure(
             plan,
             &self.interrupt,
-            |thread| self.worker(thread),
+            |thread| Worker::new(self.args, thread),
             |worker| {
                 key_of(worker.random.below(self.args.keys), &mut worker.key);
                 let changed = worker.value.len().min(8);
@@ -194,7 +199,7 @@ impl Bench<'_> {
         measure(
             self.plan("get", 1, "in memory"),
             &self.interrupt,
-            |thread| self.worker(thread),
+            |thread| Worker::new(self.args, thread),
             |worker| {
                 key_of(worker.random.below(self.args.keys), &mut worker.key);
                 let found = self.table.get(&worker.key)?;

@@ -7,7 +7,8 @@ fn a_tiny_run_reports_every_phase_and_cleans_up() {
     let place = Place::new();
     let dir = place.path("bench");
     let size = ["--seconds", "0.02", "--keys", "200", "--shards", "1", "--log-size", "16M"];
-    let run = slotcask(&[&["--json", "bench", &dir][..], &size[..]].concat()).exits(0);
+    let run =
+        slotcask(&[&["--json", "bench", &dir, "--threads", "3"][..], &size[..]].concat()).exits(0);
     let report = run.json();
     let phases = report["phases"].as_array().unwrap();
     assert_eq!(phases.len(), 7);
@@ -19,6 +20,15 @@ fn a_tiny_run_reports_every_phase_and_cleans_up() {
     }
     assert_eq!(phases[5]["threads"], 64);
     assert!(phases[6]["latency_ns"]["p99"].as_u64().unwrap() > 0);
+    let curve = report["curve"].as_array().unwrap();
+    let column = |key| curve.iter().map(|point| point[key].as_u64().unwrap()).collect::<Vec<_>>();
+    assert_eq!(column("threads"), [1, 3].repeat(5));
+    assert_eq!(column("shards"), [1, 1, 1, 1, 1, 1, 1, 1, 1, 3]);
+    for pair in curve.chunks(2) {
+        let figure = |at: usize, key| pair[at][key].as_f64().unwrap();
+        let ratio = figure(1, "operations_per_second") / figure(0, "operations_per_second");
+        assert!(ratio > 0.0 && (figure(1, "gain") / ratio - 1.0).abs() < 1e-9, "{pair:?}");
+    }
     assert!(!std::path::Path::new(&dir).exists());
 }
 
