@@ -73,6 +73,8 @@ pub(super) struct Worth {
     live: u64,
     /// The part of `gain` that a merge frees only if it checks the tombstones against hints.
     tombstones: u64,
+    /// The file has more bytes of live records than of tombstones.
+    is_mostly_puts: bool,
 }
 
 impl Worth {
@@ -98,7 +100,8 @@ impl Worth {
         };
         let needed = size - gain;
         let tombstones = (used.tombstone_bytes - kept).min(gain);
-        Self { gain, needed, live: used.live_bytes.min(needed), tombstones }
+        let is_mostly_puts = used.live_bytes > used.tombstone_bytes;
+        Self { gain, needed, live: used.live_bytes.min(needed), tombstones, is_mostly_puts }
     }
 
     fn size(self) -> u64 {
@@ -202,7 +205,12 @@ impl Shard {
         let mut chosen = BTreeSet::new();
         // Generations count the files that the shard has begun, so they measure age, also across openings.
         let newest = data.iter().map(|file| file.generation).max().unwrap_or(0);
-        let merit = |file: &DataFileState, worth: &Worth| worth.merit(newest - file.generation + 1);
+        let oldest = data.iter().map(|file| file.generation).min().unwrap_or(0);
+        let merit = |file: &DataFileState, worth: &Worth| {
+            // No write makes a tombstone die, so waiting does not pay.
+            let born = if worth.is_mostly_puts { file.generation } else { oldest };
+            worth.merit(newest - born + 1)
+        };
         // Among equals, older records come first: while they exist, newer files must keep their deletes.
         files.sort_by_cached_key(|(file, worth)| (Reverse(merit(file, worth)), file.sequence_min));
         let (slack, margin) = match is_thorough {
