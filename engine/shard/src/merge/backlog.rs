@@ -204,6 +204,7 @@ mod tests {
             let (excess, rates) = run(&mut backlog, 0, speed, 30);
             let late = &rates[rates.len() / 2..];
             assert!(late.iter().all(|rate| rate.abs_diff(speed) < speed / 10), "{speed}");
+            backlog.fit(excess, (LIVE, SEGMENT), None);
             assert!((450..550).contains(&backlog.behind(excess, BAND)), "{speed}");
         }
     }
