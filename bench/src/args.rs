@@ -26,14 +26,21 @@ pub struct Args {
     /// Number of rounds; each figure is their median
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     pub rounds: u64,
-    /// Groups of rows: data, sync, tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge,
-    /// cask-space, cask-memory, cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold, public, ycsb,
-    /// writers, beside-load, app-index, app-queue, app-async; `cask`, `ordered` and `app` select all groups with that
+    /// Measure the rows of BENCHMARKS.md: the headline groups, some with fewer keys
+    #[arg(long, conflicts_with = "earlier")]
+    pub headline: bool,
+    /// Shards of slotcask, in the rows that need no single shard and no child process. Not passed to --earlier
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
+    pub shards: u32,
+    /// Groups of rows. Headline groups: defaults, lookups, loads, sync, overwrites, replication, public, ycsb,
+    /// writers. Others: data, tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge, cask-memory,
+    /// cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold,
+    /// beside-load, app-index, app-queue, app-async; `cask`, `ordered` and `app` select all groups with that
     /// prefix; `large` runs only if it is named [default: all others]
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     pub only: Vec<String>,
     /// Engines: slotcask, armdb-const, armdb-fixed, armdb-varmap, armdb-vartree, armdb-fixedtree, armdb-typed,
-    /// armdb-zero, armdb-queue, armdb-varqueue, fjall, lmdb, redb; rocksdb, for the group large only
+    /// armdb-zero, armdb-queue, armdb-varqueue, candystore, fjall, lmdb, redb, rocksdb, surrealkv
     /// [default: all that are built in]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub engines: Vec<String>,

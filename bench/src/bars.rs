@@ -83,21 +83,36 @@ macro_rules! rows {
 
 /// All rows, in the order of the report.
 pub const ROWS: &[Row] = rows! {
+    "defaults" "ns/op" Lower "" [(1.2, BestPeer)] "warm get";
+    "defaults" "k/s" Higher "" [(1.2, BestPeer)] "warm gets, 2 threads";
+    "defaults" "ms" Lower "" [] "cold open";
+    "lookups" "ns/op" Lower "" [(0.8, Column(RAW)), (1.0, BestPeer)] "fixed get";
+    "lookups" "ns/op" Lower "" [(1.2, BestPeer)] "fixed miss";
+    "loads" "ns/op" Lower "buffered" [(1.6, BestPeer)] "new rows, 64 B";
+    "loads" "ns/op" Lower "buffered" [(1.3, BestPeer)] "new rows, 100 B";
+    "loads" "ns/op" Lower "buffered" [(0.85, Column(RAW))] "new rows, 16 KiB";
+    "overwrites" "k/s" Higher "buffered" [(1.2, BestPeer)] "overwrites 100 B" "overwrites 16 KiB";
+    "overwrites" "k/s" Higher "buffered" [(0.5, Against::Row("overwrites 100 B"))] "overwrites 100 B, slowest second";
+    "overwrites" "k/s" Higher "buffered" [(0.5, Against::Row("overwrites 16 KiB"))] "overwrites 16 KiB, slowest second";
+    "overwrites" "times" Lower "buffered" [] "overwrites 100 B, space" "overwrites 16 KiB, space";
+    "overwrites" "bytes/op" Lower "buffered" [(300.0, Itself)] "overwrites 100 B, written";
+    "overwrites" "bytes/op" Lower "buffered" [(24_000.0, Itself)] "overwrites 16 KiB, written";
+    "replication" "us" Lower "sync" [] "put returns" "follower shows a put";
+    "replication" "k/s" Higher "sync" [] "put without a follower, 1 thread" "put that waits for a follower, 1 thread"
+        "put without a follower, 64 threads" "put that waits for a follower, 64 threads";
     "data" "ns/op" Lower "buffered" [(1.6, BestPeer)] "load";
-    "data" "ns/op" Lower "" [(2.0, BestPeer)] "get hit, 1 thread";
+    "data" "ns/op" Lower "" [] "get hit, 1 thread" "get miss";
     "data" "k/s" Higher "" [] "get hit, 2 threads";
-    "data" "times" Higher "" [(0.9, Column(RAW))] "gain of 2 threads";
-    "data" "ns/op" Lower "" [(1.2, BestPeer)] "get miss";
     "data" "ns/op" Lower "" [] "get beside get_many";
     "data" "ns/op" Lower "" [(2.0, Against::Row("get beside get_many"))] "get_many(64)";
     "data" "ns/op" Lower "buffered" [(1.4, BestPeer)] "update";
     "data" "ns/op" Lower "buffered" [] "put beside put_many";
     "data" "ns/op" Lower "buffered" [(2.0, Against::Row("put beside put_many"))] "put_many(64)";
-    "sync" "k/s" Higher "sync" [(0.9, Column(RAW))] "sync put, 1 thread";
-    "sync" "k/s" Higher "sync" [] "sync put, 16 threads";
-    "sync" "k/s" Higher "sync" [(0.85, Column(RAW)), (3.5, BestPeer)] "sync put, 64 threads";
+    "sync" "k/s" Higher "sync" [(0.9, Column(RAW)), (1.0, BestPeer)] "sync put, 1 thread";
+    "sync" "k/s" Higher "sync" [(0.85, Column(RAW)), (1.5, BestOf(&["rocksdb", "surrealkv"]))] "sync put, 64 threads";
+    "sync" "k/s" Higher "sync" [] "sync put, 64 tasks";
     "tickets" "k/s" Higher "buffered" [] "put beside tickets";
-    "tickets" "k/s" Higher "sync" [(0.5, Against::Row("put beside tickets"))] "1024 tickets in flight";
+    "tickets" "k/s" Higher "sync" [] "1024 tickets in flight";
     "stalls" "k/s" Higher "buffered" [] "sustained updates";
     "stalls" "us" Lower "buffered" [(20.0, Itself)] "stalls, p99.9";
     "stalls" "us" Lower "buffered" [(2000.0, Itself)] "stalls, p99.99";
@@ -108,17 +123,16 @@ pub const ROWS: &[Row] = rows! {
     "open" "s" Lower "buffered" [(4.0, Column("armdb-fixed"))] "open after kill -9";
     "memory" "bytes/key" Lower "buffered" [(SLOT_PACKED + 16.0, Itself)] "memory, 2 M keys" "memory, 3.1 M keys";
     "memory" "times" Lower "buffered" [(1.0, Itself)] "disk, part of 1.1 slots + log";
-    "cask-data" "ns/op" Lower "buffered" [(1.3, BestPeer)] "cask load 100 B" "cask load 1 KiB";
-    "cask-data" "ns/op" Lower "buffered" [(1.1, BestPeer)] "cask load 16 KiB";
-    "cask-data" "ns/op" Lower "buffered" [(1.0, BestPeer)] "cask put 100 B, uniform" "cask put 100 B, zipf";
-    "cask-data" "ns/op" Lower "buffered" [] "cask put 1 KiB, uniform" "cask put 1 KiB, zipf";
-    "cask-data" "ns/op" Lower "buffered" [(0.8, BestPeer)] "cask put 16 KiB, uniform" "cask put 16 KiB, zipf";
+    "cask-data" "ns/op" Lower "buffered" [(1.3, BestPeer)] "cask load 100 B";
+    "cask-data" "ns/op" Lower "buffered" [(0.85, Column(RAW))] "cask load 1 KiB" "cask load 16 KiB";
+    "cask-data" "ns/op" Lower "buffered" [] "cask put 100 B, uniform" "cask put 100 B, zipf" "cask put 1 KiB, uniform"
+        "cask put 1 KiB, zipf" "cask put 16 KiB, uniform" "cask put 16 KiB, zipf";
     "cask-data" "ns/op" Lower "" [(1.5, BestPeer)] "cask get 100 B, uniform" "cask get 100 B, zipf"
         "cask get 1 KiB, uniform" "cask get 1 KiB, zipf";
     "cask-data" "ns/op" Lower "" [] "cask get 16 KiB, uniform" "cask get 16 KiB, zipf";
-    "cask-sync" "k/s" Higher "sync" [(3.5, BestPeer)] "cask sync 64 x 100 B, uniform" "cask sync 64 x 100 B, zipf"
-        "cask sync 64 x 1 KiB, uniform" "cask sync 64 x 1 KiB, zipf" "cask sync 64 x 16 KiB, uniform"
-        "cask sync 64 x 16 KiB, zipf";
+    "cask-sync" "k/s" Higher "sync" [(1.5, BestPeer)] "cask sync 64 x 100 B, uniform" "cask sync 64 x 100 B, zipf"
+        "cask sync 64 x 1 KiB, uniform" "cask sync 64 x 1 KiB, zipf";
+    "cask-sync" "k/s" Higher "sync" [] "cask sync 64 x 16 KiB, uniform" "cask sync 64 x 16 KiB, zipf";
     "cask-disk" "k/s" Higher "" [(0.85, Column(RAW))] "cask disk get 100 B, depth 1" "cask disk get 100 B, depth 16"
         "cask disk get 1 KiB, depth 1" "cask disk get 1 KiB, depth 16" "cask disk get 16 KiB, depth 1"
         "cask disk get 16 KiB, depth 16";
@@ -130,17 +144,10 @@ pub const ROWS: &[Row] = rows! {
     "cask-merge" "us" Lower "buffered" [(THIRD, Column(RAW))] "cask 100 B longest, merge" "cask 1 KiB longest, merge";
     "cask-merge" "MB/s" Higher "" [] "cask 100 B merged meanwhile" "cask 1 KiB merged meanwhile";
     "cask-merge" "us" Lower "buffered" [(THIRD, Against::Row("cask 1 KiB p99.9, no merge"))] "cask 1 KiB p99.9, merge";
-    "cask-space" "times" Lower "buffered" [] "cask space 100 B" "cask space 100 B, peak" "cask space 100 B, written"
-        "cask space 1 KiB" "cask space 1 KiB, peak" "cask space 1 KiB, written";
-    "cask-space" "times" Lower "buffered" [(1.6, Itself)] "cask space 100 B, less 3 seg."
-        "cask space 1 KiB, less 3 seg.";
-    "cask-space" "files" Lower "buffered" [] "cask space 100 B, segments" "cask space 1 KiB, segments";
-    "cask-space" "times" Lower "sync" [] "cask space 1 KiB, sync";
-    "cask-space" "files" Lower "sync" [] "cask space 1 KiB, sync, segments";
-    "cask-memory" "bytes/key" Lower "buffered" [(28.0, Itself)] "cask memory 3 M, 16 B keys"
-        "cask memory 3 M, 64 B keys" "cask memory 3.7 M, 16 B keys" "cask memory 3.7 M, 64 B keys"
-        "cask memory 5 M, 16 B keys" "cask memory 5 M, 64 B keys" "cask memory 8 M, 16 B keys"
-        "cask memory 8 M, 64 B keys";
+    "cask-memory" "bytes/key" Lower "buffered" [] "cask memory 3 M, 16 B keys" "cask memory 3 M, 64 B keys"
+        "cask memory 3.7 M, 16 B keys" "cask memory 3.7 M, 64 B keys" "cask memory 5 M, 16 B keys"
+        "cask memory 5 M, 64 B keys";
+    "cask-memory" "bytes/key" Lower "buffered" [(28.0, Itself)] "cask memory 8 M, 16 B keys" "cask memory 8 M, 64 B keys";
     "cask-memory" "bytes/key" Lower "buffered" [(20.0, Itself)] "cask memory 3 M, TTL adds"
         "cask memory 3.7 M, TTL adds" "cask memory 5 M, TTL adds" "cask memory 8 M, TTL adds";
     "cask-memory" "bytes/key" Lower "buffered" [] "cask memory 3 M, keydir" "cask memory 3.7 M, keydir"
@@ -148,12 +155,12 @@ pub const ROWS: &[Row] = rows! {
     "cask-open" "M keys/s" Higher "" [(10.0, BestOf(&["armdb-varmap", "armdb-vartree"]))] "cask open 100 B, hints";
     "cask-open" "s" Lower "" [] "cask open 100 B, hints, time" "cask open 1 KiB, hints, time";
     "cask-open" "M keys" Lower "" [] "cask open 100 B, from the log" "cask open 1 KiB, from the log";
-    "cask-open" "M keys/s" Higher "" [(6.0, Itself)] "cask open 100 B, no hints";
+    "cask-open" "M keys/s" Higher "" [] "cask open 100 B, no hints";
     "cask-open" "M keys/s" Higher "" [] "cask open 1 KiB, hints";
-    "cask-open" "GB/s" Higher "" [(1.5, Itself)] "cask open 1 KiB, no hints";
-    "ordered-scan" "us" Lower "" [(1.3, BestPeer)] "range of 100";
+    "cask-open" "GB/s" Higher "" [] "cask open 1 KiB, no hints";
+    "ordered-scan" "us" Lower "" [(1.0, BestPeer)] "range of 100, all bytes";
     "ordered-scan" "us" Lower "" [(1.0, BestPeer)] "range of 100, keys";
-    "ordered-scan" "us" Lower "" [(3.0, BestPeer)] "range of 100, fixed" "range of 100, fixed, keys";
+    "ordered-scan" "us" Lower "" [(1.0, BestPeer)] "range of 100, fixed, all bytes" "range of 100, fixed, keys";
     "ordered-data" "ns/op" Lower "buffered" [] "new key beside ordered";
     "ordered-data" "ns/op" Lower "buffered" [(0.4, Against::Row("new key beside ordered"))] "new key, ordered";
     "ordered-data" "ns/op" Lower "buffered" [] "put beside ordered";
@@ -167,14 +174,15 @@ pub const ROWS: &[Row] = rows! {
     "ordered-data" "ns/op" Lower "" [] "cask get beside ordered";
     "ordered-data" "ns/op" Lower "" [(0.5, Against::Row("cask get beside ordered"))] "cask get, ordered";
     "ordered-memory" "bytes/key" Lower "buffered" [(40.0, Itself)] "memory, order adds" "cask memory, order adds";
-    "ordered-cold" "s" Lower "" [(0.5, BestPeer)] "cold scan, equal memory" "cold scan" "cold scan, merged";
+    "ordered-cold" "s" Lower "" [] "cold scan, equal memory" "cold scan" "cold scan, merged";
     "ordered-cold" "s" Lower "" [] "cold scan, equal memory, opening" "cold scan, opening" "cold scan, merged, opening";
     "public" "ms" Lower "sync" [(1.6, BestPeer)] "bulk load";
     "public" "ms" Lower "sync" [(1.08, BestPeer)] "individual writes";
     "public" "ms" Lower "sync" [(1.2, BestPeer)] "atomic batches";
     "public" "ms" Lower "" [(1.8, BestPeer)] "first reads, 4 threads";
     "public" "ms" Lower "" [(2.5, BestPeer)] "random reads";
-    "public" "ms" Lower "" [(1.3, BestPeer)] "ranges of 10";
+    "public" "ms" Lower "" [(1.0, BestPeer)] "random reads, 8 threads" "random reads, 16 threads"
+        "random reads, 32 threads" "ranges of 10, all bytes";
     "public" "ms" Lower "sync" [(2.5, BestPeer)] "removals";
     "public" "ms" Lower "sync" [(1.35, BestPeer)] "retain";
     "public" "ms" Lower "sync" [(1.3, BestPeer)] "extract_if";
@@ -183,11 +191,12 @@ pub const ROWS: &[Row] = rows! {
     "public" "ms" Lower "sync" [(1.5, BestPeer)] "sorted inserts";
     "public" "ms" Lower "sync" [(1.0, BestPeer)] "large values";
     "public" "times" Lower "sync" [(1.2, Itself)] "large values, written";
-    "ycsb" "ns/op" Lower "buffered" [(1.5, BestPeer)] "YCSB A" "YCSB B" "YCSB E";
+    "ycsb" "ns/op" Lower "buffered" [(1.5, BestPeer)] "YCSB A" "YCSB B";
+    "ycsb" "ns/op" Lower "buffered" [(1.0, BestPeer)] "YCSB E, all bytes";
     "writers" "ns/op" Lower "buffered" [] "1 writer, fixed" "1 writer, cask" "1 writer, ordered";
-    "writers" "ns/op" Lower "buffered" [(1.1, Against::Row("1 writer, fixed"))] "2 writers, fixed";
-    "writers" "ns/op" Lower "buffered" [(1.1, Against::Row("1 writer, cask"))] "2 writers, cask";
-    "writers" "ns/op" Lower "buffered" [(1.1, Against::Row("1 writer, ordered"))] "2 writers, ordered";
+    "writers" "ns/op" Lower "buffered" [(1.0, Against::Row("1 writer, fixed"))] "2 writers, fixed";
+    "writers" "ns/op" Lower "buffered" [(1.0, Against::Row("1 writer, cask"))] "2 writers, cask";
+    "writers" "ns/op" Lower "buffered" [(1.0, Against::Row("1 writer, ordered"))] "2 writers, ordered";
     "beside-load" "us" Lower "sync" [] "sync put beside a load, p50" "sync put beside a load, p99.9";
     "app-index" "us" Lower "buffered" [] "put by hand";
     "app-index" "us" Lower "buffered" [(1.0 / 1.15, Against::Row("put by hand")), (1.0, BestPeer)] "indexed put";

@@ -1,6 +1,7 @@
 //! Measurements in child processes: memory is compared before and after, opening starts without data in memory, and
 //! `kill -9` is real. `compare` starts itself again with [`CHILD`] as the first argument and a [`Task`] as the second.
 
+use crate::bars::OURS;
 use crate::engine::{Durability::Buffered, Engine, Outcome, Setup, Table};
 use crate::engines::slotcask::{SlotcaskCask, SlotcaskFixed, buffered};
 use crate::machine;
@@ -19,6 +20,8 @@ pub const CHILD: &str = "__child";
 const KEYS_CHECKED: u64 = 1000;
 /// Longest key of [`Work::Overwrite`].
 const KEY_LEN_MAX: usize = 64;
+/// slotcask's cache. The default depends on the machine, and would hide the memory of the keys.
+const CACHE: u64 = 64 << 20;
 /// Time to live for the values that have one: longer than the measurement.
 const TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -83,6 +86,8 @@ impl Task {
     pub fn run(&self) -> Outcome<Done> {
         let mut child = Command::new(std::env::current_exe()?)
             .args([CHILD, &serde_json::to_string(self)?])
+            // Huge pages for `malloc` would add to the memory of the peers.
+            .env_remove("GLIBC_TUNABLES")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
@@ -109,7 +114,8 @@ impl Task {
 
     fn open<E: Engine>(&self) -> Outcome<E> {
         let setup = Setup::new(self.size().table(), Buffered);
-        E::open(&self.dir, Setup { ordered: self.ordered, ..setup })
+        let cache = (E::NAME == OURS).then_some(CACHE);
+        E::open(&self.dir, Setup { ordered: self.ordered, cache, ..setup })
     }
 }
 

@@ -5,7 +5,7 @@ use crate::child::{self, CHILD};
 use crate::engine::Outcome;
 use crate::report::Report;
 use crate::rows::{Part, parts};
-use crate::{earlier, large, machine, workload};
+use crate::{earlier, headline, large, machine, workload};
 use clap::Parser;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -37,6 +37,10 @@ pub fn run() -> Outcome<ExitCode> {
     if let Some(unknown) = args.only.iter().find(|name| !is_group(name)) {
         return Err(format!("there is no group {unknown:?}; see --help").into());
     }
+    let is_headline = |name: &str| headline::scaled(&args, name).is_some();
+    if let Some(other) = args.only.iter().find(|name| args.headline && !is_headline(name)) {
+        return Err(format!("{other} is no headline group; see --help").into());
+    }
     parts.retain(|part| args.wants_engine(part.engine));
     if let Some(program) = &args.earlier {
         if args.wants_large() {
@@ -48,7 +52,7 @@ pub fn run() -> Outcome<ExitCode> {
         return earlier::run(program, &args, &groups);
     }
     std::fs::create_dir_all(&args.dir)?;
-    let machine = machine::facts(&args.dir);
+    let (machine, build) = (machine::facts(&args.dir), machine::build());
     eprintln!("{machine:#}");
     let start = Instant::now();
     let mut report = measure(&args, &parts, start)?;
@@ -69,6 +73,7 @@ pub fn run() -> Outcome<ExitCode> {
         "version": env!("CARGO_PKG_VERSION"),
         "unix_time": SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(),
         "seconds": seconds,
+        "build": build,
         "machine": machine,
         "parameters": {
             "keys": args.keys,
@@ -77,6 +82,7 @@ pub fn run() -> Outcome<ExitCode> {
             "key_len": size_of::<workload::Key>(),
             "value_len": size_of::<workload::Value>(),
             "rounds": args.rounds,
+            "shards": args.shards,
             "seed": args.seed,
             "slice_ms": args.slice.as_millis() as u64,
             "engines": parts.iter().map(|part| part.engine).collect::<BTreeSet<_>>(),
@@ -85,6 +91,9 @@ pub fn run() -> Outcome<ExitCode> {
         },
         "rows": report.json(),
     });
+    if args.headline {
+        document["headline"] = headline::lines(&report).into();
+    }
     if let Some(large) = &large {
         println!("{}", large.limit);
         document["large"] = serde_json::to_value(large)?;
@@ -101,6 +110,9 @@ pub fn run() -> Outcome<ExitCode> {
 fn measure(args: &Args, parts: &[Part], start: Instant) -> Outcome<Report> {
     let mut report = Report::default();
     for group in parts.chunk_by(|a, b| a.group == b.group).filter(|g| args.wants(g[0].group)) {
+        let scaled =
+            if args.headline { headline::scaled(args, group[0].group) } else { Some(args.clone()) };
+        let Some(args) = &scaled else { continue };
         for round in 0..args.rounds {
             for part in group.iter().filter(|part| round == 0 || !part.once) {
                 let seconds = start.elapsed().as_secs();

@@ -1,7 +1,6 @@
 //! What a row costs beside elapsed time: processor time of all threads, flushes of the device, and bytes.
 
 use crate::machine;
-use rustix::time::{ClockId, clock_gettime};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -27,10 +26,9 @@ pub struct Meter {
 }
 
 fn counters(dir: &Path) -> Cost {
-    let time = clock_gettime(ClockId::ProcessCPUTime);
     let megabytes = |bytes: Option<u64>| bytes.unwrap_or(0) as f64 / 1e6;
     Cost {
-        processor_ms: time.tv_sec as f64 * 1e3 + time.tv_nsec as f64 / 1e6,
+        processor_ms: machine::processor_time().as_secs_f64() * 1e3,
         flushes: machine::flushes(dir).unwrap_or(0) as f64,
         written_mb: megabytes(machine::written()),
         read_mb: megabytes(machine::read()),

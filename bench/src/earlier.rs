@@ -33,6 +33,9 @@ fn figures(program: &Path, args: &Args, group: &str) -> Outcome<Figures> {
     ] {
         command.arg(option).arg(number.to_string());
     }
+    if program == std::env::current_exe()? {
+        command.arg("--shards").arg(args.shards.to_string());
+    }
     let output = command.arg("--dir").arg(&args.dir).arg("--json").arg(&args.json).output();
     let output = output.map_err(|error| format!("{}: {error}", program.display()))?;
     if !output.status.success() {

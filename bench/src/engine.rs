@@ -48,15 +48,17 @@ pub struct Setup {
     pub ordered: bool,
     /// Bytes of memory for values or blocks that were read; `None` for the engine's default.
     pub cache: Option<u64>,
-    /// Number of shards of slotcask.
-    pub shards: u32,
+    /// Number of shards of slotcask, if the row needs a certain number. The default is one.
+    pub shards: Option<u32>,
+    /// Whether the peers keep their default options. Otherwise they get the fastest ones for the row.
+    pub has_defaults: bool,
 }
 
 impl Setup {
-    /// A table without an order and with the engine's default cache. slotcask gets two shards.
+    /// A table without an order and with the engine's default cache.
     #[must_use]
     pub const fn new(table: Table, durability: Durability) -> Self {
-        Self { table, durability, ordered: false, cache: None, shards: 2 }
+        Self { table, durability, ordered: false, cache: None, shards: None, has_defaults: false }
     }
 }
 
@@ -111,9 +113,9 @@ pub trait Engine: Send + Sync + Sized + 'static {
         Self::pairs(reader, scan, |key, _| each(key))
     }
 
-    /// Frees disk space, for engines that do so only on request. The space rows call it between their writes.
-    fn give_space_back(&self) -> Outcome<()> {
-        Ok(())
+    /// Stores the first `keys` rows of the workload in the fastest way. Not measured.
+    fn fill(&self, size: Size, keys: u64) -> Outcome<()> {
+        size.load(self, keys).map(drop)
     }
 
     /// Number of records that this opening has read from a log, if the engine counts them.

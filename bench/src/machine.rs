@@ -1,8 +1,11 @@
 //! Facts about the machine, needed to interpret the figures, and sizes of processes and directories.
 
+use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 fn line_of(path: &str) -> String {
@@ -46,6 +49,7 @@ pub fn facts(dir: &Path) -> Value {
         "memory": field_of("/proc/meminfo", "MemTotal"),
         "kernel": line_of("/proc/sys/kernel/osrelease"),
         "transparent_huge_pages": line_of("/sys/kernel/mm/transparent_hugepage/enabled"),
+        "glibc_tunables": std::env::var("GLIBC_TUNABLES").unwrap_or_default(),
         "file_system": file_system,
         "device": device,
         "write_cache": queue("write_cache"),
@@ -53,6 +57,41 @@ pub fn facts(dir: &Path) -> Value {
         "scheduler": queue("scheduler"),
         "load_average_at_start": line_of("/proc/loadavg"),
     })
+}
+
+/// Commit, compiler and cargo profile of this program, provided that `cargo run` has just built it.
+#[must_use]
+pub fn build() -> Value {
+    let answer = |program: &str, arguments: &[&str]| {
+        let output =
+            Command::new(program).args(arguments).current_dir(env!("CARGO_MANIFEST_DIR")).output();
+        Some(String::from_utf8_lossy(&output.ok()?.stdout).trim().to_owned())
+    };
+    let program = std::env::current_exe().unwrap_or_default();
+    json!({
+        "commit": answer("git", &["describe", "--always", "--dirty", "--abbrev=8", "--exclude=*"]),
+        "compiler": answer("rustc", &["--version"]),
+        "profile": program.parent().and_then(Path::file_name).map(|name| name.to_string_lossy()),
+    })
+}
+
+/// Processor time of all threads of this process.
+#[must_use]
+pub fn processor_time() -> Duration {
+    let time = clock_gettime(ClockId::ProcessCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// Waits up to `timeout` until the other threads of this process use less than a twentieth of a core.
+pub fn wait_until_idle(timeout: Duration) {
+    let (start, pause) = (Instant::now(), timeout / 100);
+    while start.elapsed() < timeout {
+        let before = processor_time();
+        std::thread::sleep(pause);
+        if processor_time() - before < pause / 20 {
+            return;
+        }
+    }
 }
 
 /// Bytes of memory that this process has in use.
@@ -101,20 +140,25 @@ pub fn flushes(dir: &Path) -> Option<u64> {
     fs::read_to_string(device.join(stat)).ok()?.split_whitespace().nth(15)?.parse().ok()
 }
 
-/// Syncs all files under `dir`. A running engine may delete files meanwhile.
+/// Syncs all files under `dir`.
 pub fn sync_files(dir: &Path) -> io::Result<()> {
-    let sync = |entry: io::Result<fs::DirEntry>| {
+    each_file(dir, &fs::File::sync_data)
+}
+
+/// Opens each file under `dir`, except lock files. A running engine may delete files meanwhile.
+fn each_file(dir: &Path, visit: &dyn Fn(&fs::File) -> io::Result<()>) -> io::Result<()> {
+    let open = |entry: io::Result<fs::DirEntry>| {
         let entry = entry?;
         let (path, is_dir) = (entry.path(), entry.file_type()?.is_dir());
         // Closing any descriptor of a lock file would release the engine's lock on it.
         let is_lock = entry.file_name().to_string_lossy().to_lowercase().contains("lock");
         match (is_dir, is_lock) {
-            (true, _) => sync_files(&path),
+            (true, _) => each_file(&path, visit),
             (false, true) => Ok(()),
-            (false, false) => fs::File::open(path)?.sync_data(),
+            (false, false) => visit(&fs::File::open(path)?),
         }
     };
-    fs::read_dir(dir)?.try_for_each(|entry| match sync(entry) {
+    fs::read_dir(dir)?.try_for_each(|entry| match open(entry) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     })
@@ -136,16 +180,15 @@ pub fn disk_used(dir: &Path) -> io::Result<u64> {
 
 /// Drops the files under `dir` from the page cache. No process may have them mapped.
 pub fn drop_page_cache(dir: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            drop_page_cache(&path)?;
-            continue;
-        }
-        let file = fs::File::open(&path)?;
-        file.sync_all()?;
+    sync_files(dir)?;
+    evict_clean_pages(dir)
+}
+
+/// Drops the written pages of the files under `dir` from the page cache, and starts to write the others.
+pub fn evict_clean_pages(dir: &Path) -> io::Result<()> {
+    each_file(dir, &|_file| {
         #[cfg(target_os = "linux")]
-        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
-    }
-    Ok(())
+        rustix::fs::fadvise(_file, 0, None, rustix::fs::Advice::DontNeed)?;
+        Ok(())
+    })
 }

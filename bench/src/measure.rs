@@ -1,7 +1,7 @@
 //! Clocks, medians, and the loops that measure rows.
 
 use crate::engine::Outcome;
-use crate::workload::Random;
+use crate::workload::{Random, parts};
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
@@ -87,6 +87,14 @@ pub fn by_threads<T: Send>(
         let running: Vec<_> = (0..threads).map(run).collect();
         running.into_iter().map(|thread| thread.join().map_err(|_| "a thread panicked")?).collect()
     })
+}
+
+/// Returns the rate of two threads, in thousands of gets per second. Each thread calls `gets` with half of the numbers;
+/// `gets` returns nanoseconds per get.
+pub fn two_threads(numbers: &[u32], gets: impl Fn(&[u32]) -> Outcome<f64> + Sync) -> Outcome<f64> {
+    let halves = parts(numbers, 2);
+    let nanos = by_threads(2, |thread| gets(halves[thread as usize]))?;
+    Ok(nanos.iter().map(|nanos| 1e6 / nanos).sum())
 }
 
 /// Calls `operation` on `threads` threads for `time`, with the number of the thread and random numbers. Returns

@@ -3,6 +3,7 @@
 use crate::bars::{Against, Bar, Better, OURS, RAW, ROWS, Row, row};
 use crate::costs::Cost;
 use crate::measure::median;
+use crate::ratio::Ratio;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -14,6 +15,8 @@ pub struct Verdict {
     pub against: String,
     /// The ratio, or the figure itself if the bar is an absolute limit.
     pub figure: f64,
+    /// The range of the rounds' ratios; `None` for an absolute limit.
+    pub ratio: Option<Ratio>,
     /// The limit.
     pub limit: f64,
     /// Whether the limit is met.
@@ -90,7 +93,9 @@ impl Report {
             .for_each(|(column, figure)| self.add(id, column, figure));
     }
 
-    fn rounds(&self, id: &str, column: &str) -> &[f64] {
+    /// The figure of each round.
+    #[must_use]
+    pub fn rounds(&self, id: &str, column: &str) -> &[f64] {
         self.figures.get(id).and_then(|row| row.get(column)).map_or(&[], Vec::as_slice)
     }
 
@@ -117,45 +122,31 @@ impl Report {
         wanted.max_by(|a, b| goodness(a).total_cmp(&goodness(b)))
     }
 
-    /// The factor by which `ours` is better than `theirs`. This is the median of the ratios per round, because both
-    /// were measured side by side in each round. If the numbers of rounds differ, it is the ratio of the medians.
-    fn ratio(better: Better, ours: &[f64], theirs: &[f64]) -> Option<f64> {
-        let one = |(ours, theirs): (&f64, &f64)| match better {
-            Better::Higher => ours / theirs,
-            Better::Lower => theirs / ours,
+    /// Name and rounds of the figure that slotcask's is compared with; `None` if there is none.
+    #[must_use]
+    pub fn opponent(&self, row: &Row, against: Against) -> Option<(String, &[f64])> {
+        let column = match against {
+            Against::BestPeer => self.best_peer(row, &[])?,
+            Against::BestOf(kin) => self.best_peer(row, kin)?,
+            Against::Column(column) => column,
+            Against::Row(id) => return Some((format!("our {id}"), self.rounds(id, OURS))),
+            Against::Itself => return None,
         };
-        if ours.is_empty() || theirs.is_empty() {
-            None
-        } else if ours.len() == theirs.len() {
-            Some(median(&ours.iter().zip(theirs).map(one).collect::<Vec<_>>()))
-        } else {
-            Some(one((&median(ours), &median(theirs))))
-        }
+        Some((column.to_owned(), self.rounds(row.id, column)))
     }
 
     /// The result of a bar of a row; `None` when the run lacks a figure for it.
     #[must_use]
     pub fn judge(&self, row: &Row, &(limit, against): &Bar) -> Option<Verdict> {
-        let column = match against {
-            Against::BestPeer => self.best_peer(row, &[])?,
-            Against::BestOf(kin) => self.best_peer(row, kin)?,
-            Against::Column(column) => column,
-            Against::Row(_) | Against::Itself => OURS,
-        };
-        let ours = self.rounds(row.id, OURS);
-        let (against, figure) = match against {
-            Against::Itself => ("itself".to_owned(), self.median(row.id, OURS)?),
-            Against::Row(id) => {
-                (format!("our {id}"), Self::ratio(row.better, ours, self.rounds(id, OURS))?)
-            }
-            _ => {
-                let theirs = self.rounds(row.id, column);
-                (column.to_owned(), Self::ratio(row.better, ours, theirs)?)
-            }
-        };
-        let is_highest = against == "itself" && row.better == Better::Lower;
-        let met = if is_highest { figure <= limit } else { figure >= limit };
-        Some(Verdict { against, figure, limit, met })
+        if against == Against::Itself {
+            let figure = self.median(row.id, OURS)?;
+            let met = if row.better == Better::Lower { figure <= limit } else { figure >= limit };
+            return Some(Verdict { against: "itself".to_owned(), figure, ratio: None, limit, met });
+        }
+        let (against, theirs) = self.opponent(row, against)?;
+        let ratio = Ratio::of(row.better, self.rounds(row.id, OURS), theirs)?;
+        let figure = ratio.of_medians;
+        Some(Verdict { against, figure, ratio: Some(ratio), limit, met: figure >= limit })
     }
 
     /// All verdicts of the run.
@@ -178,17 +169,17 @@ impl Report {
                 columns.push(peer);
             }
         }
-        let mut text = format!("{:<32} {:>9}", "row", "unit");
+        let mut text = format!("{:<42} {:>9}", "row", "unit");
         columns.iter().for_each(|column| text += &format!(" {column:>12}"));
         text.push_str("  bar\n");
         for row in self.measured() {
-            let _ = write!(text, "{:<32} {:>9}", row.id, row.unit);
+            let _ = write!(text, "{:<42} {:>9}", row.id, row.unit);
             for column in &columns {
                 let figure = self.median(row.id, column).map_or_else(|| "-".to_owned(), short);
                 let _ = write!(text, " {figure:>12}");
             }
             for bar in row.bars {
-                let verdict = self.judge(row, bar).map(|verdict| verdict_text(row, bar, &verdict));
+                let verdict = self.judge(row, bar).map(|verdict| verdict_text(row, &verdict));
                 text = text + "  " + verdict.as_deref().unwrap_or("not measured");
             }
             text.push('\n');
@@ -219,13 +210,20 @@ impl Report {
     }
 }
 
-fn verdict_text(row: &Row, bar: &Bar, verdict: &Verdict) -> String {
+fn verdict_text(row: &Row, verdict: &Verdict) -> String {
     let word = if verdict.met { "ok" } else { "SHORT" };
     let limit = short(verdict.limit);
-    match bar.1 {
-        Against::Itself if row.better == Better::Higher => format!("at least {limit}: {word}"),
-        Against::Itself => format!("at most {limit}: {word}"),
-        _ => format!("{} of {}, at least {limit}: {word}", short(verdict.figure), verdict.against),
+    match verdict.ratio {
+        None if row.better == Better::Higher => format!("at least {limit}: {word}"),
+        None => format!("at most {limit}: {word}"),
+        Some(ratio) => {
+            let [figure, low, high] = [ratio.of_medians, ratio.low, ratio.high].map(short);
+            let level = if ratio.is_level() { ", level" } else { "" };
+            format!(
+                "{figure} ({low} to {high}{level}) of {}, at least {limit}: {word}",
+                verdict.against
+            )
+        }
     }
 }
 
@@ -279,11 +277,5 @@ mod tests {
     #[test]
     fn without_peers_there_is_no_verdict() {
         assert!(judge("load", &[(OURS, 1.0)]).is_none());
-    }
-
-    #[test]
-    fn ratios_are_made_round_by_round() {
-        let ratio = Report::ratio(Better::Higher, &[10.0, 100.0, 1000.0], &[10.0, 50.0, 1000.0]);
-        assert!((ratio.unwrap() - 1.0).abs() < 1e-9);
     }
 }

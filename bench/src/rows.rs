@@ -8,23 +8,32 @@ mod beside_load;
 mod cask;
 mod fixed;
 mod indexes;
+mod loads;
 mod mixes;
 mod ordered;
+mod overwrites;
 mod published;
 mod queues;
-mod space;
+mod reads;
+mod replication;
 mod stalls;
 mod stores;
+#[cfg(feature = "peers")]
+mod tasks;
 mod writers;
 
 use crate::args::Args;
 use crate::child::{self, Task};
 use crate::costs::Meter;
 use crate::engine::{Engine, Outcome, Setup};
+#[cfg(feature = "rocksdb")]
+use crate::engines::rocksdb::RocksDb;
 use crate::engines::slotcask::{SlotcaskCask, SlotcaskFixed};
 use crate::engines::slotcask_jobs::SlotcaskQueue;
 #[cfg(feature = "peers")]
-use crate::engines::{armdb::*, fjall::Fjall, lmdb::Lmdb, redb::*};
+use crate::engines::{
+    armdb::*, candystore::Candystore, fjall::Fjall, lmdb::Lmdb, redb::*, surrealkv::SurrealKv,
+};
 #[cfg(feature = "peers")]
 use crate::engines::{armdb_jobs::*, armdb_users::*};
 use crate::machine;
@@ -90,20 +99,32 @@ macro_rules! each {
 #[rustfmt::skip]
 pub fn parts() -> Vec<Part> {
     [
-        each!("data", fixed::data: SlotcaskFixed; ArmdbConst, ArmdbFixed, Fjall, RedbFixed),
-        each!("data", fixed::data_beside_raw),
+        once(each!("defaults", reads::defaults)),
+        once(each!("lookups", reads::lookups)),
+        each!("loads", loads::fixed: SlotcaskFixed; ArmdbConst, ArmdbFixed),
+        each!("loads", loads::raw_large),
+        each!("loads", loads::cask: SlotcaskCask; ArmdbVarMap, Candystore, Fjall),
+        #[cfg(feature = "rocksdb")] each!("loads", loads::cask: RocksDb;),
         each!("sync", fixed::sync_beside_raw),
-        each!("sync", fixed::sync: ; ArmdbFixed, Fjall, RedbFixed),
+        #[cfg(feature = "rocksdb")] each!("sync", fixed::sync: RocksDb;),
+        each!("sync", fixed::sync: ; SurrealKv, ArmdbFixed, Fjall, RedbFixed),
+        #[cfg(feature = "peers")] each!("sync", tasks::ours),
+        #[cfg(feature = "peers")] peer("sync", SurrealKv::NAME, tasks::surrealkv),
+        once(each!("overwrites", overwrites::sustained)),
+        each!("replication", replication::followed),
+        each!("data", fixed::data: SlotcaskFixed; ArmdbConst, ArmdbFixed, Fjall, RedbFixed),
+        each!("data", fixed::many_beside_single),
         each!("tickets", fixed::tickets_beside_puts),
         once(each!("stalls", stalls::checkpoints)),
         once(each!("open", stores::open: SlotcaskFixed; ArmdbConst, ArmdbFixed, Fjall, RedbFixed)),
         each!("open", stores::open_killed: SlotcaskFixed; ArmdbFixed),
         once(each!("memory", stores::memory: SlotcaskFixed; ArmdbConst, ArmdbFixed, Fjall, RedbFixed)),
-        each!("cask-data", cask::data: SlotcaskCask; ArmdbVarMap, ArmdbVarTree, Fjall, RedbCask),
-        each!("cask-sync", cask::sync: SlotcaskCask; ArmdbVarMap, ArmdbVarTree, Fjall, RedbCask),
+        each!("cask-data", cask::data: SlotcaskCask; ArmdbVarMap, ArmdbVarTree, Candystore, Fjall, RedbCask),
+        each!("cask-data", loads::raw_cask),
+        each!("cask-sync", cask::sync: SlotcaskCask; ArmdbVarMap, ArmdbVarTree, Fjall, RedbCask, SurrealKv),
+        #[cfg(feature = "rocksdb")] each!("cask-sync", cask::sync: RocksDb;),
         each!("cask-disk", cask::disk_beside_raw),
         once(each!("cask-merge", stalls::merges)),
-        each!("cask-space", space::space: SlotcaskCask; ArmdbVarMap, ArmdbVarTree, Fjall, RedbCask),
         once(each!("cask-memory", stores::cask_memory: SlotcaskCask; ArmdbVarMap, ArmdbVarTree, Fjall, RedbCask)),
         once(each!("cask-open", stores::cask_open: SlotcaskCask; ArmdbVarMap, ArmdbVarTree, Fjall, RedbCask)),
         each!("ordered-scan", ordered::fixed_ranges: SlotcaskFixed; ArmdbFixedTree),
@@ -113,7 +134,7 @@ pub fn parts() -> Vec<Part> {
         each!("ordered-memory", stores::order_memory),
         each!("ordered-cold", published::cold_scans: SlotcaskCask; Fjall, Lmdb, RedbPublished),
         each!("public", published::phases: SlotcaskCask; Fjall, Lmdb, RedbPublished),
-        each!("ycsb", mixes::gets_and_updates: SlotcaskCask; ArmdbVarMap, Fjall, Lmdb, RedbCask),
+        each!("ycsb", mixes::gets_and_updates: SlotcaskCask; ArmdbVarMap, Candystore, Fjall, Lmdb, RedbCask),
         each!("ycsb", mixes::scans_and_inserts: SlotcaskCask; ArmdbVarTree, Fjall, Lmdb, RedbCask),
         each!("writers", writers::one_and_two),
         each!("beside-load", beside_load::synced_puts),
@@ -143,7 +164,8 @@ impl Place {
     /// Creates a store in the directory `name`. Close the store before the `Place` is dropped.
     pub fn open<E: Engine>(args: &Args, name: &str, setup: Setup) -> Outcome<(Self, E)> {
         let place = Self::new(args, name)?;
-        let engine = E::open(&place.store(), setup)?;
+        let shards = setup.shards.or(Some(args.shards));
+        let engine = E::open(&place.store(), Setup { shards, ..setup })?;
         Ok((place, engine))
     }
 
@@ -224,7 +246,9 @@ mod tests {
             let args = Args { keys, slice: Duration::from_millis(2), rounds: 1, ..small.clone() };
             (part.round)(&args, 0, &mut report).unwrap();
         }
-        for row in ROWS.iter().filter(|row| !CHILDREN.contains(&row.group)) {
+        // The row of tasks needs the runtime that comes with the peers.
+        let is_built = |id| cfg!(feature = "peers") || id != "sync put, 64 tasks";
+        for row in ROWS.iter().filter(|row| !CHILDREN.contains(&row.group) && is_built(row.id)) {
             assert!(report.median(row.id, OURS).is_some(), "{}", row.id);
         }
     }

@@ -44,11 +44,21 @@ pub fn with_value<T>(number: u64, writing: u64, len: usize, f: impl FnOnce(&[u8]
     })
 }
 
-/// Checks whether a value belongs to a key. Compares both ends, so that an engine must have read all of it.
+/// Checks whether a value belongs to a key. Compares both ends.
 #[must_use]
 #[inline]
 pub fn is_value_of(found: &[u8], number: u64, len: usize) -> bool {
     found.len() == len && found[..8] == number.to_le_bytes() && found[len - 1] == number as u8
+}
+
+/// Reads every byte of a value, as a program would, and returns the value. Otherwise an engine that lends its pages
+/// would not load most of them.
+#[inline]
+pub fn read_all(value: &[u8]) -> &[u8] {
+    let (words, rest) = value.as_chunks::<8>();
+    let sum = words.iter().fold(0, |sum, word| sum ^ u64::from_le_bytes(*word));
+    std::hint::black_box(rest.iter().fold(sum, |sum, &byte| sum ^ u64::from(byte)));
+    value
 }
 
 /// The distribution of the visited keys.

@@ -20,10 +20,9 @@ const PATIENCE: Duration = Duration::from_secs(300);
 /// Number of threads that write single synced rows, and how long they run.
 const WRITERS: u64 = 64;
 const TIME: Duration = Duration::from_secs(4);
-const SHARDS: u32 = 2;
 
 fn leader(dir: &Path) -> Outcome<(Store, Table)> {
-    let store = slotcask::Options::new().shards(SHARDS).open(dir)?;
+    let store = slotcask::Options::new().open(dir)?;
     let table = store.create_table("t", TableOptions::fixed(16, 64))?;
     Ok((store, table))
 }

@@ -20,6 +20,9 @@ fn fixed_config(setup: Setup) -> FixedConfig {
 /// A sync batch of one write syncs each write before it returns. Depending on their length, values go through the block
 /// cache or the value cache, so each gets the full cache size.
 fn var_config(setup: Setup) -> Config {
+    if setup.has_defaults {
+        return Config::balanced().build();
+    }
     let cache = |item: u64| {
         let bytes = setup.cache.unwrap_or(0);
         CacheConfig { max_size: bytes, estimated_items: (bytes / item).max(1000) as usize }
@@ -35,7 +38,7 @@ fn var_config(setup: Setup) -> Config {
 macro_rules! engine {
     ($(#[$doc:meta])* $engine:ident($table:ty), $name:literal, $config:ident, $settle:ident { $($more:tt)* }) => {
         $(#[$doc])*
-        pub struct $engine($table);
+        pub struct $engine(pub(super) $table);
 
         #[allow(clippy::useless_conversion)] // Some tables take values as slices.
         impl Engine for $engine {
@@ -94,15 +97,6 @@ macro_rules! pairs {
     };
 }
 
-macro_rules! compact {
-    () => {
-        fn give_space_back(&self) -> Outcome<()> {
-            self.0.compact()?;
-            Ok(())
-        }
-    };
-}
-
 engine!(
     /// Hash index over the bitcask, values of one length.
     ArmdbConst(armdb::ConstMap<Key, 64>), "armdb-const", const_config, flush_buffers {}
@@ -117,9 +111,9 @@ engine!(
 );
 engine!(
     /// Hash index over the bitcask, values of any length.
-    ArmdbVarMap(armdb::VarMap<Key>), "armdb-varmap", var_config, flush_buffers { compact!(); }
+    ArmdbVarMap(armdb::VarMap<Key>), "armdb-varmap", var_config, flush_buffers {}
 );
 engine!(
     /// Ordered index over the bitcask.
-    ArmdbVarTree(armdb::VarTree<Key>), "armdb-vartree", var_config, flush_buffers { compact!(); pairs!(); }
+    ArmdbVarTree(armdb::VarTree<Key>), "armdb-vartree", var_config, flush_buffers { pairs!(); }
 );

@@ -26,7 +26,7 @@ impl Engine for Fjall {
             builder = builder.cache_size(bytes);
         }
         let database = builder.open()?;
-        let separation = (setup.table == Table::Cask).then(Default::default);
+        let separation = (setup.table == Table::Cask && !setup.has_defaults).then(Default::default);
         let keyspace = database.keyspace("bench", || {
             KeyspaceCreateOptions::default().with_kv_separation(separation)
         })?;

@@ -2,6 +2,8 @@
 //! cache of its own, and relies on the page cache.
 
 use crate::engine::{Bounds, Durability, Engine, LongKey, Outcome, Published, Scan, Setup};
+use crate::values::with_value;
+use crate::workload::{Size, key};
 use slotcask_bench_lmdb::heed::{
     CommitOrAbort, CompactionOption, Env, PutFlags, RoTxn, RwTxn, WithTls,
 };
@@ -73,6 +75,16 @@ impl Engine for Lmdb {
 
     fn put(&self, key: &[u8], value: &[u8]) -> Outcome<()> {
         self.write(|transaction| Ok(self.table.put(transaction, key, value)?))
+    }
+
+    fn fill(&self, size: Size, keys: u64) -> Outcome<()> {
+        self.write(|transaction| {
+            (0..keys).try_for_each(|number| {
+                with_value(number, 0, size.len, |value| {
+                    Ok(self.table.put(transaction, &key(number), value)?)
+                })
+            })
+        })
     }
 
     fn settle(&self) -> Outcome<()> {

@@ -2,7 +2,8 @@
 //! benchmark is one transaction.
 
 use crate::engine::{Bounds, Durability, Engine, LongKey, Outcome, Published, Scan, Setup};
-use crate::workload::{Key, Value};
+use crate::values::with_value;
+use crate::workload::{Key, Size, Value, key};
 use redb::{
     CompactionMode, Database, Durability::Immediate, ReadOnlyTable, ReadableDatabase,
     ReadableTable, Table, TableDefinition,
@@ -85,6 +86,17 @@ impl<K: redb::Key + 'static, V: redb::Value + 'static> Engine for Redb<K, V> {
         self.write(self.durability, |table| {
             table.insert(K::from_bytes(key), V::from_bytes(value))?;
             Ok(())
+        })
+    }
+
+    fn fill(&self, size: Size, keys: u64) -> Outcome<()> {
+        self.write(Immediate, |table| {
+            (0..keys).try_for_each(|number| {
+                with_value(number, 0, size.len, |value| {
+                    table.insert(K::from_bytes(&key(number)), V::from_bytes(value))?;
+                    Ok(())
+                })
+            })
         })
     }
 

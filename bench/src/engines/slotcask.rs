@@ -12,7 +12,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// Name of the table.
-const TABLE: &str = "bench";
+pub const TABLE: &str = "bench";
 /// Bytes of log of a store with default options.
 pub const LOG_SIZE: u64 = slotcask::LOG_SIZE_DEFAULT;
 /// Number of rows in a group, if the published benchmark requires no transaction.
@@ -42,7 +42,7 @@ pub fn buffered() -> WriteOptions {
 }
 
 fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
-    let mut options = Options::new().durability(setup.durability).shards(setup.shards);
+    let mut options = Options::new().durability(setup.durability).shards(setup.shards.unwrap_or(1));
     if let Some(bytes) = setup.cache {
         options = options.value_cache(bytes);
     }

@@ -13,15 +13,23 @@ use std::time::{Duration, Instant};
 
 /// Bytes of one write.
 pub const BLOCK: usize = 4096;
-/// Size of the file that the write loops overwrite cyclically.
-pub const FILE_SIZE: u64 = 64 << 20;
 /// Bytes read at once in sequence.
 const CHUNK: usize = 1 << 20;
-/// Number of threads for a sequential read: equal to the default number of shards on two processors.
+/// Number of threads for a sequential read.
 const SEQUENTIAL_THREADS: u64 = 2;
 /// Pause of the probe between two syncs: long enough to leave the device to the engine, and short enough to notice most
 /// of its stalls.
 const PROBE_PAUSE: Duration = Duration::from_millis(1);
+
+/// Opens or creates a file, with O_DIRECT if the file system supports it.
+pub(super) fn open_direct(path: &Path) -> std::io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(true);
+    match options.clone().custom_flags(libc::O_DIRECT).open(path) {
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => options.open(path),
+        opened => opened,
+    }
+}
 
 /// A file of random bytes, opened with O_DIRECT if the file system supports it.
 #[derive(Debug)]
@@ -33,12 +41,7 @@ pub struct RawFile {
 impl RawFile {
     /// Writes at least `size` bytes to `path`, syncs them, and opens the file.
     pub fn create(path: &Path, size: u64) -> Outcome<Self> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true);
-        let file = match options.clone().custom_flags(libc::O_DIRECT).open(path) {
-            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => options.open(path)?,
-            opened => opened?,
-        };
+        let file = open_direct(path)?;
         let mut chunk = AlignedBuf::zeroed(CHUNK);
         for (number, word) in chunk.chunks_exact_mut(8).enumerate() {
             word.copy_from_slice(&mix(number as u64).to_le_bytes());
@@ -53,43 +56,20 @@ impl RawFile {
         Ok(Self { file, size: offset })
     }
 
-    /// Writes whole blocks at `offset` modulo the size of the file, and syncs.
-    pub fn write_and_sync(&self, offset: u64, blocks: &[u8]) -> Outcome<()> {
-        let last = self.size - blocks.len() as u64;
-        let offset = if last == 0 { 0 } else { offset % (last + 1) / BLOCK as u64 * BLOCK as u64 };
-        self.file.write_all_at(blocks, offset)?;
-        Ok(self.file.sync_data()?)
-    }
-
-    /// Writes and syncs one block after the other while `goes_on` returns true. Returns the number of blocks and the
-    /// longest write and sync.
-    fn sync_while(&self, mut goes_on: impl FnMut() -> bool) -> Outcome<(u64, Duration)> {
-        let mut block = AlignedBuf::zeroed(BLOCK);
-        let (mut written, mut longest) = (0_u64, Duration::ZERO);
-        while goes_on() {
-            block[..8].copy_from_slice(&written.to_le_bytes());
-            let start = Instant::now();
-            self.write_and_sync(written * BLOCK as u64, &block)?;
-            longest = longest.max(start.elapsed());
-            written += 1;
-        }
-        Ok((written, longest))
-    }
-
-    /// Rate of synced 4 KiB writes on one thread, measured for `time`, in thousands per second.
-    pub fn sync_rate(&self, time: Duration) -> Outcome<f64> {
-        let start = Instant::now();
-        let (written, _) = self.sync_while(|| start.elapsed() < time)?;
-        Ok(written as f64 / start.elapsed().as_secs_f64() / 1e3)
-    }
-
-    /// Syncs at intervals until `stop` is set. Returns the longest write and sync.
+    /// Overwrites and syncs a block at intervals, until `stop` is set. Returns the longest write and sync.
     pub fn longest_sync(&self, stop: &AtomicBool) -> Outcome<Duration> {
-        let synced = self.sync_while(|| {
+        let mut block = AlignedBuf::zeroed(BLOCK);
+        let (mut offset, mut longest) = (0_u64, Duration::ZERO);
+        while !stop.load(Ordering::Relaxed) {
+            block[..8].copy_from_slice(&offset.to_le_bytes());
+            let start = Instant::now();
+            self.file.write_all_at(&block, offset % self.size)?;
+            self.file.sync_data()?;
+            longest = longest.max(start.elapsed());
+            offset += BLOCK as u64;
             std::thread::sleep(PROBE_PAUSE);
-            !stop.load(Ordering::Relaxed)
-        })?;
-        Ok(synced.1)
+        }
+        Ok(longest)
     }
 
     /// Rate of random reads of `len` bytes, rounded up to whole blocks, on `depth` threads for `time`, in thousands per
@@ -127,12 +107,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_read_and_written() {
+    fn a_file_is_read() {
         let dir = tempfile::tempdir().unwrap();
         let (file, time) =
             (RawFile::create(&dir.path().join("raw"), 3 << 20).unwrap(), Duration::from_millis(5));
         assert!(file.read_sequential().unwrap() > 0.0);
         assert!(file.read_rate(2, 100, 1, time).unwrap() > 0.0);
-        assert!(file.sync_rate(time).unwrap() > 0.0);
     }
 }

@@ -6,7 +6,8 @@
 //!  - a thread waits on the condition variable of its own flush's parity, so the end of a flush wakes only the threads
 //!    of that flush. Before them, one thread of the next flush is woken to lead it.
 
-use super::disk::{BLOCK, RawFile};
+use super::disk::BLOCK;
+use super::log::RawLog;
 use crate::engine::Outcome;
 use slotcask_io::AlignedBuf;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -27,20 +28,19 @@ struct State {
     flushing: bool,
     /// Number of threads that wait for the flush that is collecting records.
     waiting: usize,
-    offset: u64,
 }
 
 /// A log without a file format.
 pub struct GroupCommit<'a> {
-    file: &'a RawFile,
+    file: &'a RawLog,
     state: Mutex<State>,
     parity: [Condvar; 2],
 }
 
 impl<'a> GroupCommit<'a> {
-    /// Creates a log that overwrites `file` cyclically.
+    /// Creates a log that appends to `file`.
     #[must_use]
-    pub fn new(file: &'a RawFile) -> Self {
+    pub fn new(file: &'a RawLog) -> Self {
         Self {
             file,
             state: Mutex::new(State {
@@ -51,7 +51,6 @@ impl<'a> GroupCommit<'a> {
                 durable: 0,
                 flushing: false,
                 waiting: 0,
-                offset: 0,
             }),
             parity: [Condvar::new(), Condvar::new()],
         }
@@ -84,14 +83,13 @@ impl<'a> GroupCommit<'a> {
         let spare = state.spare.take().expect("one flush is in flight at a time");
         let buffer = std::mem::replace(&mut state.buffer, spare);
         let len = state.used.next_multiple_of(BLOCK);
-        let (mine, offset) = (state.gathering, state.offset);
+        let mine = state.gathering;
         state.used = 0;
         state.gathering += 1;
         state.waiting = 0;
-        state.offset += len as u64;
         state.flushing = true;
         drop(state);
-        let written = self.file.write_and_sync(offset, &buffer[..len]);
+        let written = self.file.append(&buffer[..len]);
         let mut state = self.lock();
         state.spare = Some(buffer);
         state.flushing = false;
@@ -113,7 +111,7 @@ mod tests {
     #[test]
     fn every_thread_gets_through() {
         let dir = tempfile::tempdir().unwrap();
-        let file = RawFile::create(&dir.path().join("log"), 4 << 20).unwrap();
+        let file = RawLog::create(&dir.path().join("log")).unwrap();
         let log = GroupCommit::new(&file);
         std::thread::scope(|scope| {
             for thread in 0..8_u8 {

@@ -17,7 +17,7 @@ const SLICES: u32 = 4;
 
 /// One thread makes synced puts, one after the other. The other has been loading values of 1 KiB for a while.
 pub fn synced_puts(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
-    let setup = Setup { shards: 1, ..Setup::new(Cask, Sync) };
+    let setup = Setup { shards: Some(1), ..Setup::new(Cask, Sync) };
     let (_place, engine) = Place::open::<SlotcaskCask>(args, "slotcask-beside-load", setup)?;
     let load = |number| {
         with_value(number, 0, Size::MEDIUM.len, |value| {

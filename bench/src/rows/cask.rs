@@ -2,6 +2,7 @@
 
 use super::{Place, in_turns};
 use crate::args::Args;
+use crate::bars::OURS;
 use crate::engine::{Durability::*, Engine, Outcome, Setup, Table::Cask};
 use crate::engines::slotcask::SlotcaskCask;
 use crate::measure::{by_threads, each_within, rate_by_threads};
@@ -31,7 +32,8 @@ pub fn data<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<
         let (place, engine) = Place::open::<E>(args, E::NAME, setup)?;
         let id = format!("cask load {}", size.name);
         place.writes(&engine, report, &id, || size.load(&engine, keys))?;
-        for (spread, visits) in &visits {
+        // Only the group `overwrites` compares puts with a peer, because it gives both the same space.
+        for (spread, visits) in visits.iter().filter(|_| E::NAME == OURS) {
             let put = |number| size.put(&engine, number, round + 1);
             let id = format!("cask put {}, {}", size.name, spread.name());
             place.writes(&engine, report, &id, || each_within(visits, args.time_max(), put))?;

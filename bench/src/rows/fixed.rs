@@ -3,17 +3,15 @@
 
 use super::{Place, in_turns};
 use crate::args::Args;
-use crate::bars::{OURS, RAW};
 use crate::engine::{
     Durability::{self, Buffered},
     Engine, Outcome, Setup,
     Table::Fixed,
 };
 use crate::engines::slotcask::{SlotcaskFixed, buffered};
-use crate::measure::{by_threads, each_within, ns_chunks, ns_each, rate_by_threads};
-use crate::raw::arena::Arena;
-use crate::raw::disk::{FILE_SIZE, RawFile};
+use crate::measure::{each_within, ns_chunks, ns_each, rate_by_threads, two_threads};
 use crate::raw::group_commit::{GroupCommit, RECORD_SIZE};
+use crate::raw::log::RawLog;
 use crate::report::Report;
 use crate::workload::{Key, Random, Size, Value, absent_key, check, key, parts, row, shuffled};
 use std::collections::VecDeque;
@@ -25,21 +23,26 @@ pub const MANY: usize = 64;
 /// Tickets in flight.
 pub const TICKETS: usize = 1024;
 /// Threads of the sync rows, with the names of the rows.
-const SYNC_THREADS: [(u64, &str); 3] =
-    [(1, "sync put, 1 thread"), (16, "sync put, 16 threads"), (64, "sync put, 64 threads")];
+const SYNC_THREADS: [(u64, &str); 2] = [(1, "sync put, 1 thread"), (64, "sync put, 64 threads")];
 /// Maximum number of keys in the sync rows, which measure the log and not the table.
-const SYNC_KEYS_MAX: u64 = 100_000;
-/// Number of times that slotcask and the raw loop alternate in a round.
+pub const SYNC_KEYS_MAX: u64 = 100_000;
+/// Number of times that the two sides of a comparison alternate in a round.
 const TURNS: u32 = 2;
 /// As `TURNS`, for the sync rows.
 const SYNC_TURNS: u32 = 4;
 
-/// Returns the rate of two threads, in thousands of gets per second. Each thread calls `gets` with half of the numbers;
-/// `gets` returns nanoseconds per get.
-fn two_threads(numbers: &[u32], gets: impl Fn(&[u32]) -> Outcome<f64> + Sync) -> Outcome<f64> {
-    let halves = parts(numbers, 2);
-    let nanos = by_threads(2, |thread| gets(halves[thread as usize]))?;
-    Ok(nanos.iter().map(|nanos| 1e6 / nanos).sum())
+/// Gets keys that no table has. Returns the nanoseconds per get.
+pub fn misses<E: Engine>(
+    reader: &E::Reader<'_>,
+    numbers: &[u32],
+    time_max: Duration,
+) -> Outcome<f64> {
+    ns_each(numbers, time_max, |number| {
+        match black_box(E::get(reader, &absent_key(number), |_| ())?) {
+            None => Ok(()),
+            Some(()) => Err(format!("key {number} is there without having been put").into()),
+        }
+    })
 }
 
 /// Load, gets and updates.
@@ -58,45 +61,21 @@ pub fn data<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<
         let gets = |half: &[u32]| size.gets::<E>(&engine.reader()?, half, time_max);
         let two = two_threads(numbers, gets)?;
         report.add("get hit, 2 threads", E::NAME, two);
-        if E::NAME != OURS {
-            report.add("gain of 2 threads", E::NAME, two * one / 1e6);
-        }
-        let miss = ns_each(numbers, time_max, |number| {
-            match black_box(E::get(&reader, &absent_key(number), |_| ())?) {
-                None => Ok(()),
-                Some(()) => Err(format!("key {number} is there without having been put").into()),
-            }
-        })?;
-        report.add("get miss", E::NAME, miss);
+        report.add("get miss", E::NAME, misses::<E>(&reader, numbers, time_max)?);
     }
     let update = |number| size.put(&engine, number, round + 1);
     place.writes(&engine, report, "update", || each_within(numbers, time_max, update))?;
     engine.close()
 }
 
-/// Measures the gain from a second thread, compared with the raw probe. Also compares `get_many` and `put_many` with
-/// single calls.
-pub fn data_beside_raw(args: &Args, round: u64, report: &mut Report) -> Outcome<()> {
+/// Compares `get_many` and `put_many` with single calls.
+pub fn many_beside_single(args: &Args, round: u64, report: &mut Report) -> Outcome<()> {
     let (numbers, size) = (&shuffled(args.keys, args.seed + round), Size::FIXED);
     let setup = Setup::new(Fixed, Buffered);
     let (_place, engine) = Place::open::<SlotcaskFixed>(args, "slotcask-and-raw", setup)?;
     engine.load_buffered(args.keys)?;
-    let arena = Arena::load(args.keys)?;
     let time_max = args.time_max();
     let ours = |number| size.get::<SlotcaskFixed>(&&engine, number);
-    let raw = |number| arena.check(number);
-
-    let one =
-        in_turns(TURNS, |_| ns_each(numbers, time_max, ours), |_| ns_each(numbers, time_max, raw))?;
-    let two = in_turns(
-        TURNS,
-        |_| two_threads(numbers, |half| ns_each(half, time_max, ours)),
-        |_| two_threads(numbers, |half| ns_each(half, time_max, raw)),
-    )?;
-    report.add("get hit, 1 thread", RAW, one[1]);
-    report.add("get hit, 2 threads", RAW, two[1]);
-    report.add("gain of 2 threads", OURS, two[0] * one[0] / 1e6);
-    report.add("gain of 2 threads", RAW, two[1] * one[1] / 1e6);
 
     let mut keys: Vec<Key> = Vec::with_capacity(MANY);
     let mut found: Vec<Option<Value>> = vec![None; MANY];
@@ -134,7 +113,8 @@ pub fn data_beside_raw(args: &Args, round: u64, report: &mut Report) -> Outcome<
     engine.close()
 }
 
-fn sync_puts<E: Engine>(
+/// Synced puts of random keys. Returns thousands of puts per second.
+pub fn sync_puts<E: Engine>(
     args: &Args,
     engine: &E,
     threads: u64,
@@ -147,8 +127,8 @@ fn sync_puts<E: Engine>(
     })
 }
 
-/// Synced puts by 1, 16 and 64 threads.
-#[cfg(feature = "peers")]
+/// Synced puts by 1 and 64 threads.
+#[cfg(any(feature = "peers", feature = "rocksdb"))]
 pub fn sync<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<()> {
     let (_place, engine) = Place::open::<E>(args, E::NAME, Setup::new(Fixed, Durability::Sync))?;
     sync_puts(args, &engine, 1, args.seed, args.warm_up())?;
@@ -163,7 +143,7 @@ pub fn sync<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<
 pub fn sync_beside_raw(args: &Args, round: u64, report: &mut Report) -> Outcome<()> {
     let setup = Setup::new(Fixed, Durability::Sync);
     let (place, engine) = Place::open::<SlotcaskFixed>(args, "slotcask-and-raw", setup)?;
-    let file = RawFile::create(&place.file("raw"), FILE_SIZE)?;
+    let file = RawLog::create(&place.file("raw"))?;
     let raw = |threads, time| {
         if threads == 1 {
             return file.sync_rate(time);
@@ -178,7 +158,7 @@ pub fn sync_beside_raw(args: &Args, round: u64, report: &mut Report) -> Outcome<
     sync_puts(args, &engine, 1, args.seed, args.warm_up())?;
     raw(1, args.warm_up())?;
     for (threads, id) in SYNC_THREADS {
-        let time = args.slice / SYNC_TURNS * 2;
+        let time = args.slice / SYNC_TURNS;
         let seed = |turn: u32| args.seed + round * 100 + u64::from(turn);
         let rates = in_turns(
             SYNC_TURNS,

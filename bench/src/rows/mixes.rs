@@ -6,9 +6,8 @@ use super::cask::warm;
 use crate::args::Args;
 use crate::engine::{Durability::Buffered, Engine, Outcome, Scan, Setup, Table::Cask};
 use crate::report::Report;
-use crate::values::Zipf;
+use crate::values::{Zipf, read_all};
 use crate::workload::{Key, Random, Size, key};
-use std::hint::black_box;
 use std::ops::Bound::Included;
 use std::time::Instant;
 
@@ -33,7 +32,7 @@ fn loaded<E: Engine>(args: &Args, ordered: bool) -> Outcome<(Place, E, u64)> {
     let keys = (args.keys / KEYS_PART).max(2 * SCAN_MAX);
     let setup = Setup { ordered, cache: Some(SIZE.cache(keys)), ..Setup::new(Cask, Buffered) };
     let (place, engine) = Place::open::<E>(args, E::NAME, setup)?;
-    SIZE.load(&engine, keys)?;
+    engine.fill(SIZE, keys)?;
     engine.settle()?;
     warm(&engine, keys, SIZE)?;
     place.sync(&engine)?;
@@ -69,7 +68,9 @@ pub fn scans_and_inserts<E: Engine>(args: &Args, round: u64, report: &mut Report
         Operation::Scan(first, first + random.below(SCAN_MAX) as usize)
     };
     let operations: Vec<Operation> = (0..keys).map(draw).collect();
-    place.writes(&engine, report, "YCSB E", || run(args, &engine, &operations, &sorted))?;
+    place.writes(&engine, report, "YCSB E, all bytes", || {
+        run(args, &engine, &operations, &sorted)
+    })?;
     engine.close()
 }
 
@@ -111,7 +112,7 @@ fn scan<E: Engine>(reader: &E::Reader<'_>, keys: &[Key]) -> Outcome<()> {
     let bounds = (Included(&keys[0][..]), Included(&keys[keys.len() - 1][..]));
     let mut seen = 0;
     E::pairs(reader, Scan { bounds, count: keys.len() }, |_, value| {
-        black_box(value[0] ^ value[value.len() - 1]);
+        read_all(value);
         seen += 1;
     })?;
     if seen == keys.len() { Ok(()) } else { Err(format!("{seen} of {} rows", keys.len()).into()) }

@@ -7,6 +7,7 @@ use crate::engine::{Bounds, Durability::Buffered, Engine, Outcome, Scan, Setup};
 use crate::engines::slotcask::{SlotcaskCask, SlotcaskFixed};
 use crate::measure::ns_each;
 use crate::report::Report;
+use crate::values::read_all;
 use crate::workload::{Key, Random, Size, key, parts, shuffled};
 use std::hint::black_box;
 use std::ops::Bound::Included;
@@ -44,7 +45,7 @@ fn ranges<E: Engine>(
     // All engines get the same number of keys, because a smaller table would fit in the CPU caches.
     let keys = args.keys.max(RANGE as u64);
     let (_place, engine) = Place::open::<E>(args, E::NAME, setup(size, keys))?;
-    size.load(&engine, keys)?;
+    engine.fill(size, keys)?;
     engine.settle()?;
     warm(&engine, keys, size)?;
     let mut sorted: Vec<Key> = (0..keys).map(key).collect();
@@ -56,13 +57,13 @@ fn ranges<E: Engine>(
         let reader = engine.reader()?;
         let pairs = visit(args, &sorted, &starts, |scan, seen| {
             E::pairs(&reader, scan, |key, value| {
-                seen.see(key, value[0] ^ value[value.len() - 1]);
+                seen.see(key, read_all(value)[0]);
             })
         })?;
         let alone = visit(args, &sorted, &starts, |scan, seen| {
             E::keys(&reader, scan, |key| seen.see(key, key[0]))
         })?;
-        report.add(id, E::NAME, pairs);
+        report.add(&format!("{id}, all bytes"), E::NAME, pairs);
         report.add(&format!("{id}, keys"), E::NAME, alone);
     }
     engine.close()

@@ -8,6 +8,7 @@ use crate::engine::{Durability::Sync, LongKey, Outcome, Published, Scan, Setup, 
 use crate::machine;
 use crate::measure::by_threads;
 use crate::report::Report;
+use crate::values::read_all;
 use crate::workload::mix;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::Range;
@@ -17,10 +18,16 @@ use std::time::Instant;
 /// Memory limit for cached and buffered data in bytes, for engines with such a limit.
 const CACHE: u64 = 4 << 30;
 /// One shard, because a batch is one atomic commit over all keys.
-const SETUP: Setup =
-    Setup { ordered: true, cache: Some(CACHE), shards: 1, ..Setup::new(Table::Published, Sync) };
+const SETUP: Setup = Setup {
+    ordered: true,
+    cache: Some(CACHE),
+    shards: Some(1),
+    ..Setup::new(Table::Published, Sync)
+};
 /// Number of threads in the first multi-threaded read phase.
 const THREADS: u64 = 4;
+/// Numbers of threads in the later ones.
+const READERS: [u64; 3] = [8, 16, 32];
 /// Pairs that a range reads.
 const RANGE: usize = 10;
 /// Bytes of a large value.
@@ -145,22 +152,31 @@ pub fn phases<E: Published>(args: &Args, round: u64, report: &mut Report) -> Out
     })?;
     drop(phases);
     drop(place);
+    if args.headline {
+        return Ok(());
+    }
     large::<E>(args, seed, (count / 1000).max(2), report)
 }
 
 fn read<E: Published>(phases: &mut Phases<'_, E>, count: u64) -> Outcome<()> {
     let (seed, all) = (phases.seed, phases.next);
-    phases.timed("first reads, 4 threads", |engine| {
-        by_threads(THREADS, |thread| {
-            let numbers = all * thread / THREADS..all * (thread + 1) / THREADS;
+    let spread = |engine: &E, threads| {
+        by_threads(threads, |thread| {
+            let numbers = all * thread / threads..all * (thread + 1) / threads;
             gets::<E>(&engine.reader()?, seed, numbers)
         })
-    })?;
+    };
+    phases.timed("first reads, 4 threads", |engine| spread(engine, THREADS))?;
     // Reads the same keys twice; the second pass counts.
     gets::<E>(&phases.engine.reader()?, seed, 0..count / 5)?;
     phases.timed("random reads", |engine| gets::<E>(&engine.reader()?, seed, 0..count / 5))?;
+    for threads in READERS {
+        phases
+            .timed(&format!("random reads, {threads} threads"), |engine| spread(engine, threads))?;
+    }
     ranges::<E>(&phases.engine.reader()?, seed, count / 10)?;
-    phases.timed("ranges of 10", |engine| ranges::<E>(&engine.reader()?, seed, count / 10))
+    phases
+        .timed("ranges of 10, all bytes", |engine| ranges::<E>(&engine.reader()?, seed, count / 10))
 }
 
 /// Reads rows by their numbers, and compares a byte of each.
@@ -181,6 +197,7 @@ fn ranges<E: Published>(reader: &E::Reader<'_>, seed: u64, count: u64) -> Outcom
         let from = key(seed, number);
         let scan = Scan { bounds: (Included(&from), Unbounded), count: RANGE };
         E::pairs(reader, scan, |_, value| {
+            let value = read_all(value);
             first = if seen == 0 { value[0] } else { first };
             seen += 1;
         })?;
@@ -268,7 +285,7 @@ pub fn cold_scans<E: Published>(args: &Args, round: u64, report: &mut Report) ->
         let opened = start.elapsed();
         let (all, mut seen) = (Scan { bounds: (Unbounded, Unbounded), count: usize::MAX }, 0);
         E::pairs(&engine.reader()?, all, |_, value| {
-            seen += u64::from(std::hint::black_box(value.last().copied()).is_some());
+            seen += u64::from(!read_all(value).is_empty());
         })?;
         let (elapsed, cost) = meter.stop();
         report.add_with_cost(id, E::NAME, elapsed.as_secs_f64(), cost);

@@ -24,7 +24,7 @@ fn overwrite<E: Engine>(
 ) -> Outcome<()> {
     let keys = (args.keys / 2).max(2);
     let (cache, setup) = (Some(size.cache(keys)), Setup::new(size.table(), Buffered));
-    let setup = Setup { ordered, cache, shards: 1, ..setup };
+    let setup = Setup { ordered, cache, shards: Some(1), ..setup };
     let numbers = shuffled(keys, args.seed + round);
     // Each side gets a new store, so that neither inherits the other's checkpoints and merges.
     for (threads, name) in [(1, "1 writer"), (2, "2 writers")] {

@@ -8,7 +8,7 @@ mod logs;
 use logs::{Engine, Flushes, Kinds, Log, Ours};
 use slotcask_bench::bars::{Better, OURS, RAW};
 use slotcask_bench::measure::{beside, median};
-use slotcask_bench::raw::disk::{FILE_SIZE, RawFile};
+use slotcask_bench::raw::log::RawLog;
 use slotcask_bench::{Outcome, machine, results};
 use slotcask_raft::{Entry, GroupId, LogId, RaftLog, RaftLogConfig};
 use std::path::{Path, PathBuf};
@@ -45,7 +45,7 @@ fn rate<L: Log>(dir: &Path, entries: u64, in_flight: u64) -> Outcome<f64> {
 }
 
 fn round(dir: &Path, figures: &mut [[Vec<f64>; 4]; 3]) -> Outcome<()> {
-    let raw = RawFile::create(&dir.join("raw"), FILE_SIZE)?.sync_rate(TIME)? * 1e3;
+    let raw = RawLog::create(&dir.join("raw"))?.sync_rate(TIME)? * 1e3;
     let place = dir.join("log");
     for (row, (entries, in_flight)) in figures.iter_mut().zip([(1, 1), (1, IN_FLIGHT), (100, 64)]) {
         row[0].push(raw);
