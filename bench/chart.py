@@ -1,111 +1,183 @@
 #!/usr/bin/env python3
-"""Draws slotcask's ratio to the best peer in each row of the benchmarks' JSON, and prints the chart as SVG.
-
-Every row that has a peer is drawn. The best peer is the one with the best median.
-"""
+"""Writes the chart, the table of BENCHMARKS.md and the figures of the README from bench/results/headline.json."""
 
 import argparse
 import json
 import math
+import re
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from html import escape
+from itertools import groupby
 from pathlib import Path
+from statistics import median
 from typing import Any
 
-sys.dont_write_bytecode = True
-from turns import ratio
-
-# The sections in their order, each with the groups of its rows.
-SECTIONS = {
-    "The benchmark that redb publishes": ["public"],
-    "Fixed tables": ["data", "sync", "open", "memory"],
-    "Ordered tables": ["ordered"],
-    "Large tables": ["large"],
-    "Mixed loads, indexes and queues": ["ycsb", "app"],
-    "Replication and Raft log": ["replicate", "raft"],
-    "Cask tables": ["cask"],
-    "Clusters and etcd's API": ["etcd"],
-    "Redis clients (P16: pipelines of 16)": ["served"],
+ROOT = Path(__file__).resolve().parent.parent
+RESULTS = ROOT / "bench/results/headline.json"
+# The part of a page that this script writes.
+GENERATED = re.compile(r"(?<=<!-- bench/chart.py -->\n).*?(?=<!-- end -->)", re.DOTALL)
+UNITS = {"ns/op": "ns", "us": "µs", "bytes/op": "bytes"}
+PEERS = {"lmdb": "LMDB", "rocksdb": "RocksDB", "surrealkv": "SurrealKV"}
+# Names of the figures that are no peer's, by their beginning.
+OTHERS = {
+    "raw": "raw loop",
+    "our 1 writer": "1 writer",
+    "our overwrites": "our mean",
+    "our put returns": "put returns",
+    "our put without": "no follower",
 }
-# LMDB reads through page faults, which this row does not count.
-NOT_MEASURED = ("large reads per get", "lmdb")
 # Sizes in pixels. A bar has the length DOUBLING for each factor of 2, and ends after DOUBLINGS of them.
-COLUMNS, WIDTH, LINE, TOP, AXIS, DOUBLING, DOUBLINGS = 2, 450, 14, 72, 265, 22, 3
-AHEAD, BEHIND = "#0072b2", "#d55e00"
+WIDTH, LINE, TOP, AXIS, DOUBLING, DOUBLINGS = 720, 17, 80, 350, 50, 3
+AHEAD, LEVEL, BEHIND = "#0072b2", "#999999", "#d55e00"
+
+
+def short(figure: float) -> str:
+    """Three significant digits."""
+    rounded = float(f"{figure:.3g}")
+    decimals = 2 - math.floor(math.log10(rounded)) if rounded else 0
+    return f"{rounded:,.{max(decimals, 0)}f}"
+
+
+def with_range(rounds: list[float]) -> str:
+    return f"{short(median(rounds))} ({short(min(rounds))}–{short(max(rounds))})"
 
 
 @dataclass
-class Bar:
+class Line:
     section: str
     label: str
-    peer: str
-    ratio: float
+    row: str
+    unit: str
+    better: str
+    ours: list[float]
+    against: str
+    theirs: list[float]
+    ratio: dict[str, float]
+    level: bool
+
+    @property
+    def is_peer(self) -> bool:
+        return not self.against.startswith(tuple(OTHERS))
+
+    @property
+    def name(self) -> str:
+        others = (name for start, name in OTHERS.items() if self.against.startswith(start))
+        return next(others, PEERS.get(self.against, self.against))
+
+    @property
+    def colour(self) -> str:
+        return LEVEL if self.level else AHEAD if self.ratio["of_medians"] > 1 else BEHIND
+
+    @property
+    def verdict(self) -> str:
+        return "level" if self.level else short(self.ratio["of_medians"])
 
 
-def bars_of(rows: list[dict[str, Any]]) -> Iterator[Bar]:
-    for row in rows:
-        figures, is_rate = row["figures"], row["better"] == "higher"
-        peers = [name for name in figures if name not in ("slotcask", "raw") and (row["row"], name) != NOT_MEASURED]
-        if peers and "slotcask" in figures:
-            peer = (max if is_rate else min)(peers, key=lambda name: figures[name]["median"])
-            ours, theirs = figures["slotcask"]["rounds"], figures[peer]["rounds"]
-            section = {group: title for title, groups in SECTIONS.items() for group in groups}[row["group"].split("-")[0]]
-            yield Bar(section, row["row"], peer, ratio(ours, theirs) if is_rate else ratio(theirs, ours))
-
-
-def read(path: Path) -> list[Bar]:
-    try:
-        return list(bars_of(json.loads(path.read_text())["rows"]))
-    except (OSError, ValueError, LookupError, TypeError, ZeroDivisionError) as error:
-        sys.exit(f"cannot draw {path}: {error!r}. Give the JSON of a benchmark of this version")
+def score(lines: list[Line]) -> str:
+    """Counts the lines with a peer. The space of the overwrites is equal by design, so it does not count."""
+    colours = [line.colour for line in lines if line.is_peer and not line.row.endswith(", space")]
+    ahead, level, behind = map(colours.count, (AHEAD, LEVEL, BEHIND))
+    return f"Beside the best peer of each row, slotcask is ahead in {ahead}, level in {level} and behind in {behind}."
 
 
 def text(x: int, y: int, words: str, anchor: str = "start", weight: str = "normal") -> str:
     return f'<text x="{x}" y="{y}" text-anchor="{anchor}" font-weight="{weight}">{escape(words)}</text>'
 
 
-def draw_bar(bar: Bar, axis: int, y: int) -> str:
-    reach = DOUBLING * DOUBLINGS
-    length = DOUBLING * math.log2(min(max(bar.ratio, 2**-DOUBLINGS), 2**DOUBLINGS))
-    figure = "<0.01" if bar.ratio < 0.01 else f"{bar.ratio:.{2 if bar.ratio < 10 else 0}f}"
-    colour = AHEAD if bar.ratio >= 1 else BEHIND
+def bar(line: Line, y: int) -> str:
+    def x(key: str) -> float:
+        return AXIS + DOUBLING * math.log2(min(max(line.ratio[key], 2**-DOUBLINGS), 2**DOUBLINGS))
+
+    end, reach = x("of_medians"), DOUBLING * DOUBLINGS
     return (
-        text(axis - reach - 4, y, bar.label, "end")
-        + f'<rect x="{axis + min(length, 0):.1f}" y="{y - 9}" width="{abs(length):.1f}" height="10" fill="{colour}"/>'
-        + text(axis + reach + 32, y, figure, "end")
-        + text(axis + reach + 37, y, bar.peer)
+        text(AXIS - reach - 6, y, line.label, "end")
+        + f'<rect x="{min(end, AXIS):.1f}" y="{y - 10}" width="{abs(end - AXIS):.1f}" height="12"'
+        + f' fill="{line.colour}" opacity="{1 if line.is_peer else 0.45}"/>'
+        + f'<path d="M{x("low"):.1f} {y - 4}H{x("high"):.1f}" stroke="black"/>'
+        + text(AXIS + reach + 56, y, line.verdict, "end")
+        + text(AXIS + reach + 64, y, line.name)
     )
 
 
-def draw(bars: list[Bar]) -> Iterator[str]:
-    lines: list[str | Bar] = []
-    for title in SECTIONS:
-        if section := [bar for bar in bars if bar.section == title]:
-            lines += [title, *section]
-    count = math.ceil(len(lines) / COLUMNS)
-    width, height = COLUMNS * WIDTH, TOP + count * LINE
-    ahead = sum(bar.ratio >= 1 for bar in bars)
-    yield f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" viewBox="0 0 {width} {height}" font-family="Helvetica, Arial, sans-serif" font-size="11">'
-    yield f'<rect width="{width}" height="{height}" fill="white"/>'
-    yield text(8, 18, f"slotcask beside the best peer of each row: ahead in {ahead} rows, behind in {len(bars) - ahead}", weight="bold")
-    yield text(8, 34, f"Above 1, slotcask is faster or smaller. The scale is logarithmic, and bars end at a factor of {2**DOUBLINGS}.")
-    for column in range(COLUMNS):
-        axis = column * WIDTH + AXIS
-        for step in range(-DOUBLINGS, DOUBLINGS + 1):
-            x = axis + step * DOUBLING
-            yield text(x, TOP - 16, f"1/{2**-step}" if step < 0 else str(2**step), "middle")
-            yield f'<path d="M{x} {TOP - 12}V{height - 8}" stroke="{"#ddd" if step else "#555"}"/>'
-        for at, line in enumerate(lines[column * count : (column + 1) * count]):
-            y = TOP + at * LINE
-            yield draw_bar(line, axis, y) if isinstance(line, Bar) else text(column * WIDTH + 8, y, line, weight="bold")
+def chart(lines: list[Line]) -> Iterator[str]:
+    entries: list[str | Line] = []
+    for section, members in groupby(lines, lambda line: line.section):
+        entries += [section, *members]
+    height = TOP + len(entries) * LINE
+    yield (
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" viewBox="0 0 {WIDTH} {height}"'
+        ' font-family="Helvetica, Arial, sans-serif" font-size="12">'
+    )
+    yield f'<rect width="{WIDTH}" height="{height}" fill="white"/>'
+    yield text(8, 18, score(lines), weight="bold")
+    yield text(8, 36, "Above 1, slotcask is better. Lines span the rounds. Pale bars compare with no peer.")
+    for step in range(-DOUBLINGS, DOUBLINGS + 1):
+        x = AXIS + step * DOUBLING
+        yield text(x, TOP - 18, f"1/{2**-step}" if step < 0 else str(2**step), "middle")
+        yield f'<path d="M{x} {TOP - 14}V{height - 8}" stroke="{"#ddd" if step else "#555"}"/>'
+    for at, entry in enumerate(entries):
+        y = TOP + at * LINE
+        yield bar(entry, y) if isinstance(entry, Line) else text(8, y, entry, weight="bold")
     yield "</svg>"
 
 
-parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("files", nargs="+", type=Path, help="JSON of compare, raft, replicate, served.py or etcd.py")
-found = [bar for path in sorted(parser.parse_args().files) for bar in read(path)]
-if not found:
-    sys.exit("no row has a peer: build the benchmarks with --features peers")
-print(*draw(found), sep="\n")
+def table(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
+    machine, build = run["machine"], run["build"]
+    yield (
+        f"Build: commit {build['commit']}, profile `{build['profile']}`, Rust {build['compiler'].split()[1]}."
+        f" Machine: {machine['cores']} cores of {machine['processor']},"
+        f" {int(machine['memory'].split()[0]) / 2**20:.0f} GiB of memory, Linux {machine['kernel'].split('-')[0]},"
+        f" {machine['file_system']}. Rounds: {run['parameters']['rounds']}, in {run['seconds'] / 60:.0f} minutes."
+    )
+    yield ""
+    yield "| row | unit | slotcask | compared with | its figure | ratio |"
+    yield "| --- | --- | ---: | --- | ---: | ---: |"
+    for section, members in groupby(lines, lambda line: line.section):
+        yield f"| **{section}** | | | | | |"
+        for line in members:
+            ratio = f"{line.verdict} ({short(line.ratio['low'])}–{short(line.ratio['high'])})"
+            unit = UNITS.get(line.unit, line.unit)
+            yield f"| {line.label} | {unit} | {with_range(line.ours)} | {line.name} | {with_range(line.theirs)} | {ratio} |"
+
+
+def summary(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
+    ours = {line.row: median(line.ours) for line in lines}
+    yield (
+        f"On {run['machine']['cores']} cores, a get of a fixed row takes {ours['fixed get'] / 1e3:.2f} µs,"
+        f" and a buffered put of a new one {ours['new rows, 64 B'] / 1e3:.2f} µs. With a sync for every write,"
+        f" 64 threads together write {short(ours['sync put, 64 threads'] * 1e3)} rows per second."
+    )
+    yield score(lines)
+
+
+def joined(lines: Iterator[str]) -> str:
+    return "".join(f"{line}\n" for line in lines)
+
+
+def outputs() -> Iterator[tuple[Path, str]]:
+    run = json.loads(RESULTS.read_text())
+    lines = [Line(**line) for line in run["headline"]]
+    yield ROOT / "bench/results/ratios.svg", joined(chart(lines))
+    for name, write in ("docs/reference/BENCHMARKS.md", table), ("README.md", summary):
+        before, after = GENERATED.split((ROOT / name).read_text())
+        yield ROOT / name, before + joined(write(run, lines)) + after
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--check", action="store_true", help="write nothing, and fail if a file is out of date")
+    checks = parser.parse_args().check
+    try:
+        files = dict(outputs())
+    except (OSError, ValueError, LookupError, TypeError) as error:
+        sys.exit(f"cannot use {RESULTS}: {error!r}. Write it with a complete run of .ci/compare")
+    for path, content in files.items():
+        if not checks:
+            path.write_text(content)
+        elif path.read_text() != content:
+            sys.exit(f"{path} does not match {RESULTS}: run bench/chart.py")
+
+
+main()

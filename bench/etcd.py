@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures etcd's API beside etcd, with one server and with three members, and a cluster's writes for Redis clients.
 
-Starts fresh servers on loopback for each row, lets them take turns, and prints medians. A ratio is the median of the
-rounds' ratios, and above 1 where slotcask is better. Needs redis-benchmark. bench/README.md describes the rows.
+Starts fresh servers on loopback for each row, lets them take turns, and prints medians. A ratio is that of the
+medians, and above 1 where slotcask is better. Needs redis-benchmark. bench/README.md describes the rows.
 """
 
 import argparse

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the server for Redis clients beside Redis with `appendfsync always`, and Kvrocks without syncs.
 
-Starts the servers on loopback, lets them take turns, and prints medians. A ratio is the median of the rounds' ratios, and
+Starts the servers on loopback, lets them take turns, and prints medians. A ratio is that of the medians, and
 above 1 where slotcask is better. Needs redis-benchmark and redis-cli. bench/README.md describes the rows.
 """
 

@@ -25,10 +25,8 @@ def alternate(servers: Iterable[str], rounds: int, measure: Callable[[str], Figu
 
 
 def ratio(dividends: list[float], divisors: list[float]) -> float:
-    """The median of the rounds' ratios, or the ratio of the medians if the numbers of rounds differ."""
-    if len(dividends) != len(divisors):
-        return median(dividends) / median(divisors)
-    return median(dividend / divisor for dividend, divisor in zip(dividends, divisors))
+    """The ratio of the medians, so that it agrees with the figures beside it."""
+    return median(dividends) / median(divisors)
 
 
 def json_row(group: str, label: str, rates: dict[str, list[float]]) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 //! `compare --headline`: the groups that it runs, and the lines of the table in `docs/reference/BENCHMARKS.md`.
 
 use crate::args::Args;
-use crate::bars::Against::{self, BestOf, BestPeer, Column, Row};
+use crate::bars::Against::{self, BestPeer, Column, Row};
 use crate::bars::{Better, OURS, RAW, row};
 use crate::ratio::Ratio;
 use crate::report::Report;
@@ -49,7 +49,7 @@ const SECTIONS: [(&str, &[Line]); 8] = [
         ("1 thread", "sync put, 1 thread", Column(RAW)),
         ("64 threads", "sync put, 64 threads", BestPeer),
         ("64 threads", "sync put, 64 threads", Column(RAW)),
-        ("64 async tasks", "sync put, 64 tasks", BestOf(&["surrealkv"])),
+        ("64 async tasks", "sync put, 64 tasks", BestPeer),
     ]),
     ("Sustained overwrites", &[
         ("100 B", "overwrites 100 B", BestPeer),

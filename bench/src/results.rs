@@ -1,4 +1,4 @@
-//! The JSON of `raft` and `replicate`. Its rows have the keys of `compare`, so that `bench/chart.py` reads them too.
+//! The JSON of `raft` and `replicate`. Its rows have the keys of `compare`.
 
 use crate::Outcome;
 use crate::bars::Better;
