@@ -42,7 +42,10 @@ pub fn buffered() -> WriteOptions {
 }
 
 fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
-    let mut options = Options::new().durability(setup.durability).shards(setup.shards.unwrap_or(1));
+    let mut options = Options::new().durability(setup.durability);
+    if let Some(count) = setup.shards {
+        options = options.shards(count);
+    }
     if let Some(bytes) = setup.cache {
         options = options.value_cache(bytes);
     }

@@ -56,7 +56,8 @@ pub fn sustained(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
         #[cfg(feature = "peers")]
         let theirs = Place::new(args, ArmdbVarMap::NAME)?;
         for round in 0..args.rounds {
-            let engine = SlotcaskCask::open(&ours.store(), SETUP)?;
+            let engine =
+                SlotcaskCask::open(&ours.store(), Setup { shards: Some(args.shards), ..SETUP })?;
             let turn = run.turn(&engine, &ours, round, &AtomicBool::new(false))?;
             engine.close()?;
             run.add(report, OURS, &turn);
