@@ -139,7 +139,8 @@ def table(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
         for line in members:
             ratio = f"{line.verdict} ({short(line.ratio['low'])}–{short(line.ratio['high'])})"
             unit = UNITS.get(line.unit, line.unit)
-            yield f"| {line.label} | {unit} | {with_range(line.ours)} | {line.name} | {with_range(line.theirs)} | {ratio} |"
+            cells = line.label, unit, with_range(line.ours), line.name, with_range(line.theirs), ratio
+            yield f"| {' | '.join(cells)} |"
 
 
 def summary(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
