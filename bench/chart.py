@@ -16,6 +16,7 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 RESULTS = ROOT / "bench/results/headline.json"
+ROUNDS_MIN, LINES_MIN = 5, 30
 # The part of a page that this script writes.
 GENERATED = re.compile(r"(?<=<!-- bench/chart.py -->\n).*?(?=<!-- end -->)", re.DOTALL)
 UNITS = {"ns/op": "ns", "us": "µs", "bytes/op": "bytes"}
@@ -160,6 +161,8 @@ def joined(lines: Iterator[str]) -> str:
 def outputs() -> Iterator[tuple[Path, str]]:
     run = json.loads(RESULTS.read_text())
     lines = [Line(**line) for line in run["headline"]]
+    if any(len(line.ours) < ROUNDS_MIN for line in lines) or len(lines) < LINES_MIN:
+        raise ValueError(f"fewer than {ROUNDS_MIN} rounds or {LINES_MIN} lines")
     yield ROOT / "bench/results/ratios.svg", joined(chart(lines))
     for name, write in ("docs/reference/BENCHMARKS.md", table), ("README.md", summary):
         before, after = GENERATED.split((ROOT / name).read_text())

@@ -107,7 +107,7 @@ pub fn parts() -> Vec<Part> {
         #[cfg(feature = "rocksdb")] each!("loads", loads::cask: RocksDb;),
         each!("sync", fixed::sync_beside_raw),
         #[cfg(feature = "rocksdb")] each!("sync", fixed::sync: RocksDb;),
-        each!("sync", fixed::sync: ; SurrealKv, ArmdbFixed, Fjall, RedbFixed),
+        each!("sync", fixed::sync: ; SurrealKv, ArmdbConst, ArmdbFixed, Fjall, RedbFixed),
         #[cfg(feature = "peers")] each!("sync", tasks::ours),
         #[cfg(feature = "peers")] peer("sync", SurrealKv::NAME, tasks::surrealkv),
         once(each!("overwrites", overwrites::sustained)),

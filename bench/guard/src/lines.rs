@@ -22,6 +22,7 @@ const THREADS: usize = 65;
 pub const GLIBC_TUNABLES: &str =
     "glibc.pthread.rseq=0:glibc.malloc.arena_max=256:glibc.malloc.tcache_count=0";
 
+type Job = Box<dyn FnOnce(&Tracer) + Send>;
 type Call = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// A call, and the number of shared lines that it may have.
@@ -34,7 +35,7 @@ struct Row {
 }
 
 /// A thread that runs jobs.
-struct Worker(mpsc::Sender<Box<dyn FnOnce(&Tracer) + Send>>);
+struct Worker(mpsc::Sender<Job>);
 
 impl Worker {
     fn start() -> Self {

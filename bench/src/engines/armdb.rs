@@ -4,17 +4,25 @@ use crate::engine::{Durability, Engine, Outcome, Scan, Setup};
 use crate::workload::Key;
 use armdb::{CacheConfig, Config, FixedConfig};
 use std::path::Path;
+use std::time::Duration;
 
 const SHARDS: usize = 4;
 
-/// `enable_fsync` has no effect on the bitcask, so `ConstMap` has no sync rows.
-fn const_config(_: Setup) -> Config {
-    Config::balanced().shard_count(SHARDS).build()
+/// `enable_fsync` has no effect on the bitcask, but a sync batch of one write has.
+fn const_config(setup: Setup) -> Config {
+    let sync = setup.durability == Durability::Sync;
+    Config::balanced().shard_count(SHARDS).sync_batch_size(u32::from(sync)).build()
 }
 
+/// By default the slots are also synced after 1,024 writes or 50 ms. The other peers do not sync during buffered rows.
 fn fixed_config(setup: Setup) -> FixedConfig {
-    let sync = setup.durability == Durability::Sync;
-    FixedConfig::balanced().shard_count(SHARDS).enable_fsync(sync).build()
+    let config = FixedConfig::balanced().shard_count(SHARDS);
+    match setup.durability {
+        Durability::Sync => config.enable_fsync(true).build(),
+        Durability::Buffered => {
+            config.sync_batch_size(u32::MAX).sync_interval(Duration::from_secs(3600)).build()
+        }
+    }
 }
 
 /// A sync batch of one write syncs each write before it returns. Depending on their length, values go through the block

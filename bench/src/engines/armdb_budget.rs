@@ -34,7 +34,7 @@ pub fn within<T>(
         (ArmdbVarMap(VarMap::open(dir, config.build())?), AtomicBool::new(false));
     let compact = |stop: &AtomicBool| {
         while !stop.load(Relaxed) {
-            if disk_used(dir)? + PASS / 2 > budget {
+            if disk_used(dir)? + PASS > budget {
                 // Like slotcask's merges, the compaction then reads the disk.
                 evict_clean_pages(dir)?;
                 if engine.0.compact()? > 0 {
@@ -47,7 +47,7 @@ pub fn within<T>(
     };
     let brake = |stop: &AtomicBool| {
         while !stop.load(Relaxed) {
-            is_full.store(disk_used(dir)? > budget + PASS, Relaxed);
+            is_full.store(disk_used(dir)? > budget + FILE_SIZE, Relaxed);
             sleep(PAUSE);
         }
         Ok(())

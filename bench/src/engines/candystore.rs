@@ -14,8 +14,8 @@ impl Engine for Candystore {
     fn open(dir: &Path, setup: Setup) -> Outcome<Self> {
         let mut config = Config::default();
         if !setup.has_defaults {
-            // By default it also syncs after each 128 KiB. The other peers do not sync during buffered rows.
-            config.checkpoint_delta_bytes = None;
+            // By default it also syncs after each 128 KiB or 5 s. The other peers do not sync during buffered rows.
+            (config.checkpoint_delta_bytes, config.checkpoint_interval) = (None, None);
         }
         Ok(Self(CandyStore::open(dir, config)?))
     }

@@ -27,8 +27,12 @@ impl Engine for Fjall {
         }
         let database = builder.open()?;
         let separation = (setup.table == Table::Cask && !setup.has_defaults).then(Default::default);
+        // Saves a system call per put, which slotcask's buffered puts do not make either.
+        let is_manual = !setup.has_defaults && setup.durability == Durability::Buffered;
         let keyspace = database.keyspace("bench", || {
-            KeyspaceCreateOptions::default().with_kv_separation(separation)
+            KeyspaceCreateOptions::default()
+                .with_kv_separation(separation)
+                .manual_journal_persist(is_manual)
         })?;
         Ok(Self { database, keyspace, durability: setup.durability })
     }

@@ -136,6 +136,8 @@ pub fn sync<E: Engine>(args: &Args, round: u64, report: &mut Report) -> Outcome<
         let rate = sync_puts(args, &engine, threads, args.seed + round, args.slice)?;
         report.add(id, E::NAME, rate);
     }
+    Size::FIXED.put(&engine, args.keys, 0)?;
+    Size::FIXED.get::<E>(&engine.reader()?, args.keys)?;
     engine.close()
 }
 

@@ -10,12 +10,15 @@ use crate::workload::Size;
 
 /// The cask rows of the group `loads` have this part of the keys of the group `cask-data`.
 const CASK_PART: u64 = 4;
+/// This many of the first rows are read back.
+const CHECKED: u64 = 100;
 
 fn load<E: Engine>(args: &Args, report: &mut Report, size: Size, keys: u64) -> Outcome<()> {
     let (place, engine) = Place::open::<E>(args, E::NAME, Setup::new(size.table(), Buffered))?;
     place.writes(&engine, report, &format!("new rows, {}", size.name), || {
         size.load(&engine, keys)
     })?;
+    (0..keys.min(CHECKED)).try_for_each(|number| size.get::<E>(&engine.reader()?, number))?;
     engine.close()
 }
 

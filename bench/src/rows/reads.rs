@@ -17,11 +17,13 @@ use crate::raw::arena::Arena;
 use crate::report::Report;
 use crate::values::{is_value_of, read_all};
 use crate::workload::{Size, check, key, shuffled};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The stores of the group `defaults` have the default options of their engines, except that their loads do not sync.
 const DEFAULTS: Setup = Setup { has_defaults: true, ..Setup::new(Table::Cask, Buffered) };
 const SIZE: Size = Size::MEDIUM;
+/// Longest wait for the work that the previous engine's opening has started.
+const IDLE_MAX: Duration = Duration::from_secs(2);
 
 /// An engine's loaded store, without its type. The loops inside a turn still make no virtual calls.
 trait Loaded {
@@ -104,6 +106,7 @@ impl<E: Engine> Loaded for Stored<E> {
         let Self { engine, place } = *self;
         engine.close()?;
         machine::drop_page_cache(&place.store())?;
+        machine::wait_until_idle(IDLE_MAX);
         let start = Instant::now();
         let engine = E::open(&place.store(), DEFAULTS)?;
         SIZE.get::<E>(&engine.reader()?, 0)?;

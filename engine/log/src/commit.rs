@@ -7,7 +7,7 @@
 //!
 //! Invariants
 //!  1. `durable` only grows, and only after the sync of the flush that holds the sequence.
-//!  2. A waiter that finds the flush role free takes it, or passes the wake-up on to another waiter.
+//!  2. A waiter that was woken to take the flush role takes it, or passes the wake-up on to another waiter.
 //!  3. If a flush panics, the log is poisoned and the role is then released.
 //!  4. After a failure, waiting succeeds only for sequences that were already durable.
 
@@ -134,10 +134,13 @@ impl Commit {
         if self.durable() >= sequence {
             return Ok(());
         }
-        let mut state = self.state.lock();
+        let (mut state, mut waited_in) = (self.state.lock(), None);
         loop {
             if self.durable() >= sequence {
-                self.pass_on(state);
+                // The writers of a finished flush were all woken, so none of them has another's wake-up.
+                if waited_in == Some(state.next_row) {
+                    self.pass_on(state);
+                }
                 return Ok(());
             }
             if let Some(cause) = &state.poison {
@@ -179,6 +182,7 @@ impl Commit {
                 Some(left) => self.rows[row].wait_timeout(state, left),
             };
             state.waiting[row] -= 1;
+            waited_in = Some(row);
         }
     }
 

@@ -69,7 +69,7 @@ impl Tenant {
     fn new(options: Options, kind: Kind, rows: u32) -> Self {
         let disk = SimDisk::new(SimOptions::default());
         let store = options.open_in(env_of(1, &disk), ROOT).unwrap();
-        let rows_of = || (0..rows).map(|row| (row.to_be_bytes(), [row as u8; 500]));
+        let rows_of = || (0..rows).map(|row| (row.to_le_bytes(), [row as u8; 500]));
         if kind == Kind::Large {
             let table = store.large("t").unwrap();
             rows_of().for_each(|(key, value)| table.put(key, value).unwrap());
@@ -87,8 +87,8 @@ impl Tenant {
         let before = self.disk.op_count(OpFilter::Kind(OpKind::Read));
         for row in 0..self.rows {
             let found = match self.kind {
-                Kind::Large => self.store.large("t").unwrap().get(row.to_be_bytes()),
-                _ => self.store.open_cask("t").unwrap().get(row.to_be_bytes()),
+                Kind::Large => self.store.large("t").unwrap().get(row.to_le_bytes()),
+                _ => self.store.open_cask("t").unwrap().get(row.to_le_bytes()),
             };
             assert_eq!(found.unwrap().unwrap(), [row as u8; 500]);
         }
@@ -177,7 +177,7 @@ fn rows_that_are_gone_do_not_grow_the_cache() {
     let tenant = Tenant::new(process.options(), Kind::Cask, 0);
     let table = tenant.store.open_cask("t").unwrap();
     for round in 0..20_u32 {
-        let keys = || (round * 600..(round + 1) * 600).map(u32::to_be_bytes);
+        let keys = || (round * 600..(round + 1) * 600).map(u32::to_le_bytes);
         keys().for_each(|key| table.put(key, [7; 500]).unwrap());
         tenant.store.checkpoint().unwrap();
         assert!(keys().all(|key| table.get(key).unwrap().is_some()));
@@ -219,13 +219,13 @@ fn values_of_all_lengths_are_cached_in_parts_of_a_fixed_size() {
         let open = || options.clone().open_in(env_of(1, &disk), ROOT).unwrap();
         let (store, lengths) = (open(), [30, 100, 250, 400, 2500].map(|kib: usize| kib << 10));
         for len in lengths {
-            store.cask("t").unwrap().put(len.to_be_bytes(), vec![3; len]).unwrap();
+            store.cask("t").unwrap().put(len.to_le_bytes(), vec![3; len]).unwrap();
         }
         store.close().unwrap();
         let table = open().cask("t").unwrap();
         for len in lengths {
             let reads = [(); 2].map(|()| {
-                assert_eq!(table.get(len.to_be_bytes()).unwrap(), Some(vec![3; len]));
+                assert_eq!(table.get(len.to_le_bytes()).unwrap(), Some(vec![3; len]));
                 disk.op_count(OpFilter::Kind(OpKind::Read))
             });
             assert_eq!(reads[0], reads[1], "{len} bytes on {shards}");

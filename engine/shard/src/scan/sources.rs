@@ -8,6 +8,8 @@ use slotcask_ordered::{Chunk, Direction, Order, Wanted};
 use std::ops::Bound;
 use std::sync::Arc;
 
+type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
 /// The sorted keys of a table on all its shards.
 #[derive(Debug, Clone)]
 pub enum Sources {
@@ -64,7 +66,7 @@ impl Sources {
     #[inline]
     pub(super) fn read(
         &self,
-        (shard, range): (usize, (Bound<&[u8]>, Bound<&[u8]>)),
+        (shard, range): (usize, Bounds<'_>),
         direction: Direction,
         max: usize,
         wanted: Wanted,
@@ -100,7 +102,7 @@ impl Source<'_> {
     /// Copies keys to an empty chunk; see [`Order::read`]. `wanted` and the return value matter only for cask tables.
     pub(crate) fn read(
         self,
-        range: (Bound<&[u8]>, Bound<&[u8]>),
+        range: Bounds<'_>,
         direction: Direction,
         max: usize,
         wanted: Wanted,
@@ -132,7 +134,7 @@ impl Past<'_> {
     /// be empty. The `bool` tells whether it did.
     fn read(
         &self,
-        range: (Bound<&[u8]>, Bound<&[u8]>),
+        range: Bounds<'_>,
         direction: Direction,
         max: usize,
         wanted: Wanted,
@@ -166,7 +168,7 @@ impl Past<'_> {
     /// removed after the chunk was copied appears in both sets, and is added only once.
     fn add_removed(
         &self,
-        (mut from, mut to): (Bound<&[u8]>, Bound<&[u8]>),
+        (mut from, mut to): Bounds<'_>,
         direction: Direction,
         max: usize,
         chunk: &mut Chunk,
