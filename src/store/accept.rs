@@ -33,7 +33,7 @@ impl StoreInner {
         touch: impl FnOnce(),
     ) -> Result<u64> {
         let shard = &self.shards[shard];
-        match shard.lock_or_post(key, change, touch) {
+        match shard.lock_or_post(key, (change, policy), touch) {
             Turn::Locked(guard) => self.accept_locked((shard, guard), policy, move |guard| {
                 let sequence = guard.write_inline((kind, key), change)?;
                 guard.serve_posts();

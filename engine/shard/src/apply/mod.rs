@@ -25,6 +25,7 @@ mod posted;
 mod previous;
 mod range;
 mod run;
+mod turns;
 mod wait;
 
 pub use batch::{Absent, Step};

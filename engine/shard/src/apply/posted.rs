@@ -9,6 +9,8 @@
 //! Most of the time of a put is spent waiting for memory. A writer that has met others therefore reads its row before it
 //! tries the lock, so that the waits of all writers overlap.
 //!
+//! A writer that only slows the others down [gives way](super::turns) instead.
+//!
 //! | state of a post | next state | set by |
 //! | --- | --- | --- |
 //! | free | claimed, then posted | a writer |
@@ -19,7 +21,7 @@
 //! A post leaves the state *posted* only under the shard lock, so a put is applied once. The holder refuses a put that
 //! would wait or fail; its writer then repeats it in the usual way.
 
-use crate::apply::{Change, HashedKey, Row, ShardGuard};
+use crate::apply::{Change, HashedKey, Row, ShardGuard, WaitPolicy};
 use crate::shard::Shard;
 use crate::shared::TableHead;
 use parking_lot::Mutex;
@@ -148,14 +150,14 @@ impl Shard {
     pub fn lock_or_post(
         &self,
         key: HashedKey<'_>,
-        change: &Change<'_>,
+        (change, policy): (&Change<'_>, WaitPolicy),
         touch: impl FnOnce(),
     ) -> Turn<'_> {
         if let Some(left) = CROWDED.get().checked_sub(1) {
             CROWDED.set(left);
             touch();
         }
-        self.try_lock().map_or_else(|| self.post(key, change), Turn::Locked)
+        self.try_lock().map_or_else(|| self.post(key, change, policy), Turn::Locked)
     }
 
     /// Makes the writers of the puts that are posted now apply them themselves, so that they see a new bar.
@@ -164,7 +166,10 @@ impl Shard {
     }
 
     #[inline(never)]
-    fn post(&self, key: HashedKey<'_>, change: &Change<'_>) -> Turn<'_> {
+    fn post(&self, key: HashedKey<'_>, change: &Change<'_>, policy: WaitPolicy) -> Turn<'_> {
+        if policy != WaitPolicy::None {
+            self.give_way();
+        }
         CROWDED.set(CROWDED_PUTS);
         if let Some(guard) = self.spin_for_lock(SPINS_FIRST) {
             return Turn::Locked(guard);
