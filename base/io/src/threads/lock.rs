@@ -60,6 +60,13 @@ impl<T> BiasedLock<T> {
         ReadGuard { lock: self, slot, on_its_thread: PhantomData }
     }
 
+    /// As [`BiasedLock::read`], for a thread that is about to write. It does not count towards the bias.
+    #[inline(always)]
+    pub fn read_before_write(&self) -> ReadGuard<'_, T> {
+        self.raw.lock_shared();
+        ReadGuard { lock: self, slot: None, on_its_thread: PhantomData }
+    }
+
     /// Waits until no other thread reads or writes, and returns exclusive access.
     #[inline(always)]
     pub fn write(&self) -> WriteGuard<'_, T> {

@@ -57,7 +57,11 @@ fn locate<'k>(
     for (at, page) in pages[..count].iter_mut().enumerate() {
         prefetch(*page.insert(root.page_of(key(at))));
     }
-    pages.iter().flatten().enumerate().for_each(|(at, page)| page.read().prefetch_for(size(at)));
+    pages
+        .iter()
+        .flatten()
+        .enumerate()
+        .for_each(|(at, page)| page.read_before_write().prefetch_for(size(at)));
     pages
 }
 
@@ -127,7 +131,7 @@ impl Pages {
             false => {
                 let pages = locate(&root, count, &key, |_| 0);
                 let found = pages.iter().flatten().enumerate();
-                found.for_each(|(at, page)| page.read().prefetch_found(key(at)));
+                found.for_each(|(at, page)| page.read_before_write().prefetch_found(key(at)));
                 pages
             }
         };

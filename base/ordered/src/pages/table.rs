@@ -85,7 +85,7 @@ impl Pages {
     /// Brings the memory that a put of `key` will change into the processor's cache.
     pub fn warm(&self, key: &[u8]) {
         let root = self.shared();
-        let page = root.page_of(key).read();
+        let page = root.page_of(key).read_before_write();
         if page.search(key).is_err() {
             page.prefetch_for(64);
         }
