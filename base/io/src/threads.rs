@@ -19,11 +19,11 @@ mod sync {
     #[inline(always)]
     pub(super) const fn store_before_load() {}
 
-    /// Waits for a reader. It usually needs under a microsecond, but it may have lost its core.
+    /// Waits for a reader. It usually needs under a microsecond, but it may have lost its core. A yield would then put
+    /// the writer behind all other readers, so it sleeps.
     pub(super) fn pause(round: u32) {
         match round {
             ..200 => std::hint::spin_loop(),
-            200..216 => std::thread::yield_now(),
             _ => std::thread::sleep(std::time::Duration::from_micros(20)),
         }
     }

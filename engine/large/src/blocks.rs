@@ -52,17 +52,18 @@ impl Half {
 struct Partition {
     young: Half,
     old: Half,
-    has_evicted: bool,
+    /// The limit of a half at the last eviction. A cache that has grown since admits all blocks again.
+    evicted_at: Option<u64>,
     /// Recently refused blocks, at most as many as the partition has room for.
     refused: HashSet<Place>,
 }
 
 impl Partition {
-    fn admits(&mut self, place: Place, blocks_max: u64) -> bool {
-        if self.refused.len() as u64 > blocks_max {
+    fn admits(&mut self, place: Place, half_max: u64) -> bool {
+        if self.refused.len() as u64 > 2 * half_max / BLOCK_SIZE as u64 {
             self.refused.clear();
         }
-        !self.has_evicted || !self.refused.insert(place)
+        self.evicted_at.is_none_or(|limit| limit < half_max) || !self.refused.insert(place)
     }
 }
 
@@ -80,7 +81,7 @@ impl Blocks {
     }
 
     pub(crate) fn shared(share: Arc<Share>, bytes_max: u64) -> Self {
-        Self { share: Some((share, bytes_max)), ..Self::new(0) }
+        Self { half_max: 0.into(), share: Some((share, bytes_max)), partitions: Default::default() }
     }
 
     /// Makes each half of a shared cache larger by at least `size` bytes, if the pool has the memory.
@@ -103,6 +104,7 @@ impl Blocks {
         for mut partition in self.partitions.iter().map(BiasedLock::write) {
             partition.young.shrink(half_max);
             partition.old.shrink(half_max);
+            partition.evicted_at = Some(half_max);
         }
         share.release((before.saturating_sub(half_max) * HALVES) as usize);
     }
@@ -133,9 +135,8 @@ impl Blocks {
 
     /// Keeps a block that was read from disk, if it deserves the room.
     pub(crate) fn offer(&self, place: Place, body: &Arc<[u8]>) {
-        let blocks_max = 2 * self.half_max.load(Relaxed) / BLOCK_SIZE as u64;
-        let is_admitted = self.partition(place).write().admits(place, blocks_max);
-        if is_admitted {
+        let is_admitted = self.partition(place).write().admits(place, self.half_max.load(Relaxed));
+        if is_admitted || self.grow(body.len() as u64 + ENTRY_SIZE) {
             self.insert(place, body);
         }
     }
@@ -143,10 +144,10 @@ impl Blocks {
     fn insert(&self, place: Place, body: &Arc<[u8]>) {
         let size = body.len() as u64 + ENTRY_SIZE;
         let mut partition = self.partition(place).write();
-        let Partition { young, old, has_evicted, .. } = &mut *partition;
+        let Partition { young, old, evicted_at, .. } = &mut *partition;
         old.remove(place);
-        if young.bytes + size > self.half_max.load(Relaxed) && self.grow(size) {
-            *has_evicted = false;
+        if young.bytes + size > self.half_max.load(Relaxed) {
+            self.grow(size);
         }
         let half_max = self.half_max.load(Relaxed);
         if size > half_max {
@@ -154,7 +155,9 @@ impl Blocks {
         }
         let evicted =
             (young.bytes + size > half_max).then(|| std::mem::replace(old, std::mem::take(young)));
-        *has_evicted |= evicted.as_ref().is_some_and(|half| half.bytes > 0);
+        if evicted.as_ref().is_some_and(|half| half.bytes > 0) {
+            *evicted_at = Some(half_max);
+        }
         if young.blocks.insert(place, Arc::clone(body)).is_none() {
             young.bytes += size;
         }
@@ -164,6 +167,15 @@ impl Blocks {
 
     pub(crate) fn bytes(&self) -> u64 {
         self.partitions.iter().map(BiasedLock::read).map(|it| it.young.bytes + it.old.bytes).sum()
+    }
+}
+
+impl Drop for Blocks {
+    /// The allocator would keep the memory of so many small blocks.
+    fn drop(&mut self) {
+        let bytes = self.bytes();
+        self.partitions = Default::default();
+        slotcask_io::give_back(bytes);
     }
 }
 

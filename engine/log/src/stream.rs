@@ -32,6 +32,8 @@ const FREE_SEGMENTS: u64 = 16;
 pub(crate) struct Stream {
     /// A flush was filled while writers wait for their records, and no writer has paused for it yet.
     delays_waiters: bool,
+    /// The log would have streamed since the last call of [`Guard::take_load`], or did.
+    was_loaded: bool,
     /// Bytes of the flushes that writers have filled since the last flush that was not full.
     run: u64,
     /// The run before the present one was longer than a large flush. The flush interval ends a run, but not a stream.
@@ -59,6 +61,12 @@ impl<S> Guard<'_, S> {
     pub fn allow_streams(&mut self, yes: bool) {
         self.locked.writer.stream.has_memory = yes;
     }
+
+    /// Returns whether writers have filled flushes fast enough for a stream since the last call, even if other writers
+    /// that wait for their records have prevented one.
+    pub fn take_load(&mut self) -> bool {
+        std::mem::take(&mut self.locked.writer.stream.was_loaded)
+    }
 }
 
 impl<S> ShardLog<S> {
@@ -83,8 +91,9 @@ impl<S> ShardLog<S> {
             stream.delays_waiters = true;
             self.owe_pace();
         }
-        let streams =
-            (stream.goes_on || stream.run >= large as u64 / 2) && stream.has_memory && !has_waiters;
+        let is_loaded = (stream.goes_on || stream.run >= large as u64 / 2) && stream.has_memory;
+        stream.was_loaded |= is_loaded;
+        let streams = is_loaded && !has_waiters;
         let size = match (streams, is_cacheable) {
             (true, true) => self.files.images().kept_size(large, usual),
             (true, false) => large,

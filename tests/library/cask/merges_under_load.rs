@@ -107,6 +107,20 @@ fn a_stream_of_overwrites_copies_less() {
 }
 
 #[test]
+fn a_synced_heartbeat_does_not_cancel_the_slack() {
+    let (world, alone) = World::overwritten(with_streams(), None, uniform);
+    let before = world.stats().merge_bytes_written;
+    let synced = slotcask::WriteOptions::new().durability(Durability::Sync);
+    for beat in 0..4 * KEYS / 500 {
+        world.table.put_with("heartbeat", "", &synced).unwrap();
+        world.write((beat * 500..(beat + 1) * 500).map(|at| uniform(6 * KEYS + at)), VALUE);
+        world.clock.advance(Duration::from_millis(500));
+    }
+    let beside = (world.stats().merge_bytes_written - before) / (4 * KEYS);
+    assert!(beside < alone * 3 / 2, "{beside} bytes instead of {alone}");
+}
+
+#[test]
 fn the_slack_of_a_stream_ends_at_rest_and_with_an_opening() {
     let (world, _) = World::overwritten(with_streams(), None, uniform);
     assert!(world.dead_percent() > 55, "{}", world.dead_percent());

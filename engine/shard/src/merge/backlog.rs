@@ -5,7 +5,7 @@
 //!
 //! | state | slack | merges are due | writers are slowed down |
 //! | --- | --- | --- | --- |
-//! | under load: the log has streamed in the last seconds | 70 % of the live data, and two segments | from half of the slack | from half of the slack |
+//! | under load: writers were fast enough for a stream in the last seconds | 70 % of the live data, and two segments | from half of the slack | from half of the slack |
 //! | after a load, or an opening | shrinks with the excess, and by half of what merges free | at any excess | from half of the slack |
 //! | the disk has no room for the store's data again | none | at any excess | at any excess |
 //!
@@ -23,7 +23,7 @@ const SLACK_PERMILLE: u64 = 700;
 const SLACK_SEGMENTS: u64 = 2;
 /// Slack leaves the disk room for the live data of all shards, plus this many segments.
 const FREE_SEGMENTS: u64 = 16;
-/// A load ends this long after its stream. One synced write interrupts a stream for a second.
+/// A load ends this long after its stream.
 const LOAD_LINGERS: Duration = Duration::from_secs(3);
 /// Writers almost stop when the excess exceeds the slack by half a segment plus this share of the needed data, in
 /// thousandths.
@@ -102,7 +102,7 @@ impl Backlog {
 impl Shard {
     /// Notes the beginning or the end of a load.
     pub(crate) fn note_load(&self, backlog: &mut Backlog, now: Duration) {
-        if self.log.is_streaming() {
+        if self.log.lock().take_load() || self.log.is_streaming() {
             backlog.load_end = Some(now + LOAD_LINGERS);
         } else if backlog.load_end.take_if(|end| now >= *end).is_some() {
             self.lock().state().usage.list_small_records(false);
