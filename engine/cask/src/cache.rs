@@ -377,13 +377,13 @@ impl Cache {
     /// uncompressed.
     #[inline]
     pub fn write(&self, key: CacheKey, at: Location, record: &Record<'_>) {
-        self.add(key, self.growth_for(record, false), |part| part.write(key.hash, at, record));
+        self.add_written(key, (at, record), false, |part| part.write(key.hash, at, record));
     }
 
     /// Offers a record that was evicted from the log's memory. The record is cached if it was read while in the log's
     /// memory, if the cache has an older record of its key, or if there is free space. The value must be uncompressed.
     pub fn write_evicted(&self, key: CacheKey, at: Location, record: &Record<'_>, was_read: bool) {
-        self.add(key, self.growth_for(record, was_read), |part| {
+        self.add_written(key, (at, record), was_read, |part| {
             part.write_evicted(key.hash, at, record, was_read)
         });
     }

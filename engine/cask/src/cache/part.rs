@@ -263,6 +263,13 @@ impl Part {
         }
     }
 
+    /// Replaces the record of a key, if the part has one.
+    pub(super) fn refresh(&mut self, hash: u64, at: Location, record: &Record<'_>) {
+        if self.find(hash).is_some() {
+            self.keep(hash, at, Image::Written(record));
+        }
+    }
+
     /// Prefetches the slots and marks of the records that the next insert evicts.
     #[inline]
     fn prefetch_oldest(&self) {

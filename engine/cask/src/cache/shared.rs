@@ -9,7 +9,8 @@
 use super::buffers::Buffers;
 use super::long::SMALL_VALUE_MAX;
 use super::part::{LARGE, Part, capacity_of};
-use super::{Cache, PARTS_MAX, UNLIMITED};
+use super::{Cache, CacheKey, PARTS_MAX, UNLIMITED};
+use crate::location::Location;
 use crate::record::RecordImage;
 use slotcask_format::record::Record;
 use slotcask_io::{CacheClient, PageBuf, Share};
@@ -144,13 +145,25 @@ impl Cache {
         let _ = shared.has_file.set(Box::new(has_file));
     }
 
-    /// The bytes by which a shared cache may grow for a written record. Records that were not read get only
-    /// [`Cache::limit`], and large ones wait for their first read.
+    /// Runs `f`, which adds a written record. In a shared cache, records that were not read get only [`Cache::limit`],
+    /// and large ones nothing. Beyond that they only replace their older versions: if they took the free space, each
+    /// record that is read would make its part grow.
     #[inline]
-    pub(super) fn growth_for(&self, record: &Record<'_>, was_read: bool) -> Option<usize> {
-        let size = self.shared.as_ref()?.records.size();
+    pub(super) fn add_written(
+        &self,
+        key: CacheKey,
+        (at, record): (Location, &Record<'_>),
+        was_read: bool,
+        f: impl FnOnce(&mut Part),
+    ) {
         let len = RecordImage::len_of(record);
-        (len < LARGE && (was_read || (size as u64) < self.limit)).then_some(len)
+        match self.shared.as_ref().filter(|_| !was_read) {
+            Some(_) if len >= LARGE => {}
+            Some(shared) if shared.records.size() as u64 >= self.limit => {
+                self.add(key, None, |part| part.refresh(key.hash, at, record));
+            }
+            _ => self.add(key, Some(len), f),
+        }
     }
 
     /// The store's access to the pool, if the cache is shared.
