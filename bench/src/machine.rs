@@ -184,6 +184,13 @@ pub fn drop_page_cache(dir: &Path) -> io::Result<()> {
     evict_clean_pages(dir)
 }
 
+/// Reads the files under `dir` into the page cache.
+pub fn fill_page_cache(dir: &Path) -> io::Result<()> {
+    each_file(dir, &|file| {
+        io::copy(&mut io::BufReader::with_capacity(1 << 20, file), &mut io::sink()).map(drop)
+    })
+}
+
 /// Drops the written pages of the files under `dir` from the page cache, and starts to write the others.
 pub fn evict_clean_pages(dir: &Path) -> io::Result<()> {
     each_file(dir, &|_file| {

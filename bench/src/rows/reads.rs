@@ -22,6 +22,9 @@ use std::time::{Duration, Instant};
 /// The stores of the group `defaults` have the default options of their engines, except that their loads do not sync.
 const DEFAULTS: Setup = Setup { has_defaults: true, ..Setup::new(Table::Cask, Buffered) };
 const SIZE: Size = Size::MEDIUM;
+/// A turn of warm gets is repeated up to this often, if it has read this many megabytes from the disk.
+const WARMINGS: u32 = 4;
+const READ_MB_MAX: f64 = 1.0;
 /// Longest wait for the work that the previous engine's opening has started.
 const IDLE_MAX: Duration = Duration::from_secs(2);
 
@@ -43,7 +46,7 @@ struct Stored<E> {
 
 type Load = fn(&Args, Setup, Size, u64) -> Outcome<Option<Box<dyn Loaded>>>;
 
-/// Loads and warms a store, unless `--engines` leaves the engine out.
+/// Loads a store, unless `--engines` leaves the engine out. Warms it too, except in the group that warms at each turn.
 fn load<E: Engine>(
     args: &Args,
     setup: Setup,
@@ -58,8 +61,10 @@ fn load<E: Engine>(
     engine.fill(size, keys)?;
     engine.settle()?;
     place.sync(&engine)?;
-    warm(&engine, keys, size)?;
-    eprintln!("         {} was loaded and warmed in {:.0?}", E::NAME, start.elapsed());
+    if !setup.has_defaults {
+        warm(&engine, keys, size)?;
+    }
+    eprintln!("         {} was loaded in {:.0?}", E::NAME, start.elapsed());
     Ok(Some(Box::new(Stored { engine, place })))
 }
 
@@ -95,11 +100,21 @@ impl<E: Engine> Loaded for Stored<E> {
         };
         // The rows read different keys, so that the second does not find its values in the processor's cache.
         let (first, second) = numbers.split_at(numbers.len() / 2);
-        let meter = Meter::start(&self.place.store());
-        let nanos = gets(first)?;
-        report.add_with_cost("warm get", E::NAME, nanos, meter.stop().1);
-        report.add("warm gets, 2 threads", E::NAME, two_threads(second, gets)?);
-        Ok(())
+        // Some systems drop idle pages from the page cache although they have free memory. So each turn warms its store
+        // again, and counts only if it has not read the disk.
+        for _ in 0..WARMINGS {
+            machine::fill_page_cache(&self.place.store())?;
+            warm(&self.engine, numbers.len() as u64, SIZE)?;
+            let meter = Meter::start(&self.place.store());
+            let (nanos, rate) = (gets(first)?, two_threads(second, gets)?);
+            let (_, cost) = meter.stop();
+            if cost.read_mb < READ_MB_MAX {
+                report.add_with_cost("warm get", E::NAME, nanos, cost);
+                report.add("warm gets, 2 threads", E::NAME, rate);
+                return Ok(());
+            }
+        }
+        Err(format!("{} reads the disk after warming: the machine lacks memory", E::NAME).into())
     }
 
     fn reopen(self: Box<Self>, report: &mut Report) -> Outcome<Box<dyn Loaded>> {
