@@ -108,16 +108,15 @@ fn a_stream_of_overwrites_copies_less() {
 
 #[test]
 fn a_synced_heartbeat_does_not_cancel_the_slack() {
-    let (world, alone) = World::overwritten(with_streams(), None, uniform);
-    let before = world.stats().merge_bytes_written;
+    let (world, _) = World::overwritten(with_streams(), None, uniform);
     let synced = slotcask::WriteOptions::new().durability(Durability::Sync);
     for beat in 0..4 * KEYS / 500 {
         world.table.put_with("heartbeat", "", &synced).unwrap();
         world.write((beat * 500..(beat + 1) * 500).map(|at| uniform(6 * KEYS + at)), VALUE);
         world.clock.advance(Duration::from_millis(500));
     }
-    let beside = (world.stats().merge_bytes_written - before) / (4 * KEYS);
-    assert!(beside < alone * 3 / 2, "{beside} bytes instead of {alone}");
+    // Without slack, it is at most 30. The small flushes beside synced writes add padding, which takes a part of the slack.
+    assert!(world.dead_percent() > 40, "{}", world.dead_percent());
 }
 
 #[test]
