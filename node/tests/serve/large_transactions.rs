@@ -153,6 +153,8 @@ fn a_cluster_shows_all_writes_with_the_last_of_several_entries() {
     }
     let (evaluator, requests) = (Evaluator::default(), [request.into()]);
     evaluator.serve(&running.0);
+    // A cluster's sweeps wait in the evaluator's queue. This single server's sweeper would write between `run` and `apply`.
+    running.0.stop();
     let is_last = |_: &usize| {
         let Evaluated { answers, writes } = evaluator.run(&store, &requests, ROOM);
         assert!(writes.size() <= ROOM);
