@@ -150,14 +150,19 @@ impl Cache {
         let extension = deadline.as_ref().map_or(&[][..], |bytes| &bytes[..]);
         let (sequence, table) = (head.sequence(), head.table());
         let outline = Record { sequence, table, extension, key: head.key(), ..entry(&value) };
-        self.write(key.further(0), at, &outline);
+        self.insert_entry(key.further(0), at, &outline);
     }
 
     /// Adds the pieces in `bytes`, which begin with the piece `first` of the value at `at`.
     pub fn insert_pieces(&self, key: CacheKey, at: Location, first: usize, bytes: &[u8]) {
         for (piece, number) in bytes.chunks(PIECE).zip(first + 1..) {
-            self.write(key.further(number), at, &entry(piece));
+            self.insert_entry(key.further(number), at, &entry(piece));
         }
+    }
+
+    /// Adds an entry for a reader, so the limit on unread records does not apply.
+    fn insert_entry(&self, key: CacheKey, at: Location, entry: &Record<'_>) {
+        self.add(key, Some(RecordImage::len_of(entry)), |part| part.write(key.hash, at, entry));
     }
 
     /// Passes the outline of the record at `at` to `f`, as [`Cache::get_with`] does.
