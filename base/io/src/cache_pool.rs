@@ -9,13 +9,13 @@
 //! | has not tried to grow for a minute | nothing, by an eighth at a time. A cache in use then misses and grows again |
 //! | the largest | about the size of the smallest refused share |
 //!
-//! A cache tries to grow under its own locks, so it never shrinks another cache itself. A short-lived thread does that,
-//! or the upkeep of a store without threads. The atomics only count bytes and times, and publish no other memory.
+//! A cache tries to grow under its own locks, so it neither measures the system's memory nor shrinks another cache. A
+//! short-lived thread does that, or a store's upkeep. The atomics only count bytes and times, and publish no other memory.
 
 mod size;
 
 use crate::clock::{Clock, SystemClock};
-use crate::fork::Process;
+use crate::fork::PerProcess;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::fmt;
@@ -36,8 +36,11 @@ const STEP_MIN: usize = 256 << 10;
 /// A round frees at least 1/`FREED_PART` of the pool for refused shares.
 const FREED_PART: usize = 64;
 
-/// Returns the limit of a pool, given the bytes that it uses.
-type Measure = Box<dyn Fn(usize) -> usize + Send + Sync>;
+/// Returns the limit of a pool, given the bytes that it uses. After `None`, the last limit stays.
+type Measure = Box<dyn Fn(usize) -> Option<usize> + Send + Sync>;
+
+/// Shares that must shrink, with their new sizes.
+type Cuts = Vec<(Arc<Share>, usize)>;
 
 /// An amount of memory for caches. Thread-safe.
 pub struct CachePool {
@@ -65,6 +68,8 @@ pub struct CacheClient {
 pub struct Share {
     client: Arc<CacheClient>,
     size: AtomicUsize,
+    /// Held while `size` changes, so that the pool's sum gains bytes before it loses them.
+    resizing: Mutex<()>,
     idle_from_ms: AtomicU64,
     refused_until_ms: AtomicU64,
     /// The size that a round has demanded, and the end of the time in which the share must not exceed it.
@@ -74,14 +79,15 @@ pub struct Share {
 }
 
 impl CachePool {
-    /// Creates a pool whose limit `measure` returns, given the bytes that the pool uses.
+    /// Creates a pool whose limit `measure` returns, given the bytes that the pool uses. After `None`, the last
+    /// limit stays.
     #[must_use]
     pub fn new(
         clock: Arc<dyn Clock>,
-        measure: impl Fn(usize) -> usize + Send + Sync + 'static,
+        measure: impl Fn(usize) -> Option<usize> + Send + Sync + 'static,
     ) -> Arc<Self> {
         Arc::new(Self {
-            limit: AtomicUsize::new(measure(0)),
+            limit: AtomicUsize::new(measure(0).unwrap_or(size::FLOOR)),
             used: AtomicUsize::new(0),
             round_ms: AtomicU64::new(clock.monotonic().as_millis() as u64),
             refused_until_ms: AtomicU64::new(0),
@@ -94,15 +100,9 @@ impl CachePool {
     /// Returns the pool of this process, which is sized by the machine. A forked child gets a pool of its own.
     #[must_use]
     pub fn of_process() -> Arc<Self> {
-        static POOL: Mutex<Option<(Process, Arc<CachePool>)>> = Mutex::new(None);
-        let own = |pool: &(Process, Arc<Self>)| pool.0.is_this().then(|| Arc::clone(&pool.1));
-        if let Some(pool) = POOL.lock().as_ref().and_then(own) {
-            return pool;
-        }
-        // Measured without the lock, which a fork would leave locked in the child.
-        let new = (Process::this(), Self::new(Arc::new(SystemClock::new()), size::of_process));
-        let mut pool = POOL.lock();
-        pool.as_ref().and_then(own).unwrap_or_else(|| Arc::clone(&pool.insert(new).1))
+        static POOL: PerProcess<Arc<CachePool>> =
+            PerProcess::new(|| CachePool::new(Arc::new(SystemClock::new()), size::of_process));
+        Arc::clone(POOL.get())
     }
 
     /// The limit in bytes, as last measured.
@@ -132,12 +132,10 @@ impl CachePool {
     fn begin_round(self: &Arc<Self>, now_ms: u64, pause_ms: u64) -> Option<Round> {
         let begin = |last: u64| (now_ms >= last.saturating_add(pause_ms)).then_some(u64::MAX);
         self.round_ms.fetch_update(Relaxed, Relaxed, begin).ok()?;
-        self.limit.store((self.measure)(self.used()), Relaxed);
-        Some(Round { pool: Arc::clone(self), cuts: self.choose_cuts(now_ms) })
+        Some(Round { pool: Arc::clone(self) })
     }
 
-    /// Returns the shares that must shrink, with their new sizes.
-    fn choose_cuts(&self, now_ms: u64) -> Vec<(Arc<Share>, usize)> {
+    fn choose_cuts(&self, now_ms: u64) -> Cuts {
         let (limit, used) = (self.limit(), self.used());
         if used <= limit && now_ms >= self.refused_until_ms.load(Relaxed) {
             return Vec::new();
@@ -172,12 +170,18 @@ impl CachePool {
 /// The only running round of a pool. It ends when it is dropped.
 struct Round {
     pool: Arc<CachePool>,
-    cuts: Vec<(Arc<Share>, usize)>,
 }
 
 impl Round {
-    fn run(self) {
-        for (share, size) in &self.cuts {
+    /// Measures the limit, which reads files of the system.
+    fn plan(&self) -> Cuts {
+        let pool = &self.pool;
+        (pool.measure)(pool.used()).into_iter().for_each(|limit| pool.limit.store(limit, Relaxed));
+        pool.choose_cuts(pool.now_ms())
+    }
+
+    fn run(&self, cuts: &Cuts) {
+        for (share, size) in cuts {
             share.held_size.store(*size, Relaxed);
             share.held_until_ms.store(self.pool.now_ms() + RECENT_MS, Relaxed);
             let before = share.size();
@@ -186,12 +190,11 @@ impl Round {
         }
     }
 
+    /// Plans and runs the round on a new thread.
     fn run_elsewhere(self) {
-        if !self.cuts.is_empty() {
-            // Without a thread, the caches stay as they are until a later round.
-            let thread = std::thread::Builder::new().name("slotcask-cache".to_owned());
-            drop(thread.spawn(|| self.run()));
-        }
+        // Without a thread, the caches stay as they are until a later round.
+        let thread = std::thread::Builder::new().name("slotcask-cache".to_owned());
+        drop(thread.spawn(move || self.run(&self.plan())));
     }
 }
 
@@ -214,6 +217,7 @@ impl CacheClient {
         let share = Arc::new(Share {
             client: Arc::clone(self),
             size: AtomicUsize::new(0),
+            resizing: Mutex::new(()),
             idle_from_ms: AtomicU64::new(0),
             refused_until_ms: AtomicU64::new(0),
             held_size: AtomicUsize::new(0),
@@ -237,10 +241,11 @@ impl CacheClient {
         if !is_urgent && pool.used() <= size::FLOOR {
             return;
         }
-        match pool.begin_round(now_ms, if is_urgent { ROUND_MS } else { QUIET_ROUND_MS }) {
-            Some(round) if self.may_start_thread => round.run_elsewhere(),
-            Some(round) => round.run(),
-            None => {}
+        let pause_ms = if is_urgent { ROUND_MS } else { QUIET_ROUND_MS };
+        let Some(round) = pool.begin_round(now_ms, pause_ms) else { return };
+        match round.plan() {
+            cuts if self.may_start_thread && !cuts.is_empty() => round.run_elsewhere(),
+            cuts => round.run(&cuts),
         }
     }
 
@@ -305,7 +310,9 @@ impl Share {
             && self.size() + bytes <= self.size_max()
             && pool.used.fetch_update(Relaxed, Relaxed, take).is_ok();
         if is_granted {
+            let resizing = self.resizing.lock();
             self.size.fetch_add(bytes, Relaxed);
+            drop(resizing);
             self.idle_from_ms.store(pool.now_ms() + IDLE_MS, Relaxed);
             client.watch();
         } else {
@@ -333,6 +340,7 @@ impl Share {
 
     /// Returns `bytes` that [`Share::grow`] has taken.
     pub fn release(&self, bytes: usize) {
+        let _resizing = self.resizing.lock();
         self.size.fetch_sub(bytes, Relaxed);
         self.client.pool.used.fetch_sub(bytes, Relaxed);
     }
@@ -343,12 +351,9 @@ impl Share {
         if size == self.size() {
             return;
         }
-        let pool = &self.client.pool;
-        // Growth is added first, so that the sum never falls below zero.
-        let growth = size.saturating_sub(self.size());
-        pool.used.fetch_add(growth, Relaxed);
+        let (pool, _resizing) = (&self.client.pool, self.resizing.lock());
         let before = self.size.swap(size, Relaxed);
-        pool.used.fetch_sub((before + growth).wrapping_sub(size), Relaxed);
+        pool.used.fetch_add(size.wrapping_sub(before), Relaxed);
         if size > before {
             self.idle_from_ms.store(pool.now_ms() + IDLE_MS, Relaxed);
         }

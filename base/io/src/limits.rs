@@ -128,7 +128,8 @@ pub fn machine_bytes() -> Option<u64> {
 /// group.
 #[must_use]
 pub fn resident_limit() -> Option<u64> {
-    Resident::now().map(|resident| resident.limit)
+    Resident::read(system::physical_bytes(), |path| kernel_text(path))
+        .map(|resident| resident.limit)
 }
 
 /// The memory of the machine, within the limits of the control groups in `/proc/self/cgroup` and their ancestors.
@@ -168,10 +169,6 @@ const VERSION_2: GroupFiles = GroupFiles {
 };
 
 impl Resident {
-    pub(crate) fn now() -> Option<Self> {
-        Self::read(system::physical_bytes(), |path| kernel_text(path))
-    }
-
     /// Measures a machine of `physical` bytes, whose files `read` returns.
     pub(crate) fn read(
         physical: Option<u64>,

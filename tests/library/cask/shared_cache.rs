@@ -43,7 +43,11 @@ impl Process {
     fn new() -> Self {
         let (clock, limit) = (Arc::new(SimClock::new()), Arc::new(AtomicUsize::new(LIMIT)));
         let measured = Arc::clone(&limit);
-        Self { pool: CachePool::new(clock.clone(), move |_| measured.load(Relaxed)), clock, limit }
+        Self {
+            pool: CachePool::new(clock.clone(), move |_| Some(measured.load(Relaxed))),
+            clock,
+            limit,
+        }
     }
 
     fn options(&self) -> Options {
@@ -212,10 +216,14 @@ fn a_store_on_a_real_disk_uses_the_pool_of_the_process() {
 }
 
 #[test]
-fn values_of_all_lengths_are_cached_in_parts_of_a_fixed_size() {
-    for shards in [1, 8] {
+fn values_of_all_lengths_are_cached_with_a_size_and_in_a_pool() {
+    for (shards, is_shared) in [(1, false), (8, false), (1, true), (8, true)] {
         let (disk, options) = (SimDisk::new(SimOptions::default()), Options::new().shards(shards));
-        let options = options.background(false).value_cache(64 << 20);
+        let pool = CachePool::new(Arc::new(SimClock::new()), |_| Some(64 << 20));
+        let options = match is_shared {
+            true => options.background(false).shared_cache(pool, UNREAD),
+            false => options.background(false).value_cache(64 << 20),
+        };
         let open = || options.clone().open_in(env_of(1, &disk), ROOT).unwrap();
         let (store, lengths) = (open(), [30, 100, 250, 400, 2500].map(|kib: usize| kib << 10));
         for len in lengths {
@@ -228,7 +236,7 @@ fn values_of_all_lengths_are_cached_in_parts_of_a_fixed_size() {
                 assert_eq!(table.get(len.to_le_bytes()).unwrap(), Some(vec![3; len]));
                 disk.op_count(OpFilter::Kind(OpKind::Read))
             });
-            assert_eq!(reads[0], reads[1], "{len} bytes on {shards}");
+            assert_eq!(reads[0], reads[1], "{len} bytes on {shards}, shared: {is_shared}");
         }
     }
 }
@@ -246,4 +254,17 @@ fn writes_that_are_not_read_do_not_fill_the_pool() {
         }
     }
     assert!(process.pool.used() < LIMIT / 4 * 3, "{:?}", process.pool);
+}
+
+#[test]
+fn a_reader_leaves_the_measurement_of_memory_to_another_thread() {
+    let (clock, (measuring, measured)) = (Arc::new(SimClock::new()), std::sync::mpsc::channel());
+    let pool = CachePool::new(clock.clone(), move |_| {
+        measuring.send(std::thread::current().id()).unwrap();
+        Some(LIMIT)
+    });
+    let own = measured.try_recv().unwrap();
+    clock.advance(Duration::from_secs(1));
+    assert!(!pool.client(true).share().grow(2 * LIMIT));
+    assert_ne!(measured.recv_timeout(Duration::from_secs(60)).unwrap(), own);
 }

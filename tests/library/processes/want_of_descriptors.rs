@@ -7,12 +7,13 @@
 use crate::alone::alone_after;
 use slotcask::{CaskTable, Durability, Error, Options};
 use slotcask_io::{
-    DirEntry, Disk, Env, FileLock, IoError, OpenMode, OsDisk, OsOptions, Result, Stat,
+    CachePool, DirEntry, Disk, Env, FileLock, IoError, OpenMode, OsDisk, OsOptions, Result, Stat,
 };
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Runs the calling test in a child process with a limit of 100 descriptors.
 fn limited(test: impl FnOnce()) {
@@ -25,6 +26,22 @@ fn writes_work_again_when_descriptors_come_back() {
         for (free, background) in [(0, true), (0, false), (1, true), (1, false), (2, false)] {
             refused_for_a_while(free, background);
         }
+    });
+}
+
+#[test]
+fn the_shared_cache_keeps_a_limit_that_it_cannot_read() {
+    alone_after("ulimit -n 100 && ulimit -d 262144", || {
+        let pool = CachePool::of_process();
+        let (limit, client) = (pool.limit(), pool.client(false));
+        let _all = Vec::from_iter(std::iter::from_fn(|| File::open("/dev/null").ok()));
+        // A pool that has refused a share measures ten times a second.
+        let (share, start) = (client.share(), Instant::now());
+        while start.elapsed() < Duration::from_millis(300) {
+            assert!(!share.grow(limit + 1), "{pool:?} had {limit}");
+            client.tend();
+        }
+        assert_eq!(pool.limit(), limit);
     });
 }
 

@@ -1,6 +1,8 @@
 //! The size of the process's pool: a quarter of its memory, as far as other users leave that free.
 
 use crate::limits::{FreeMemory, Resident};
+use crate::system::physical_bytes;
+use std::cell::Cell;
 
 /// Caches take at most 1/`CACHE_PART` of the memory, and leave 1/`RESERVE_PART` of it free.
 const CACHE_PART: u64 = 4;
@@ -10,10 +12,20 @@ const ALLOCATABLE_PART: u64 = 8;
 /// Other users of memory do not press the pool below this size.
 pub(super) const FLOOR: usize = 64 << 20;
 
-/// Returns the limit of the pool, which now holds `used` bytes.
-pub(super) fn of_process(used: usize) -> usize {
-    let limit = limit_of(Resident::now(), FreeMemory::now().map(|free| free.bytes), used as u64);
-    limit.min(isize::MAX as u64 / 2) as usize
+/// Returns the limit of the pool, which now holds `used` bytes. Returns `None` if the process cannot open files for now,
+/// because the machine would then seem to have no limits.
+pub(super) fn of_process(used: usize) -> Option<usize> {
+    let is_complete = Cell::new(true);
+    let resident = Resident::read(physical_bytes(), |path| {
+        let bytes = std::fs::read(path).inspect_err(|error| {
+            if let Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM) = error.raw_os_error() {
+                is_complete.set(false);
+            }
+        });
+        Some(String::from_utf8_lossy(&bytes.ok()?).into_owned())
+    });
+    let limit = limit_of(resident, FreeMemory::now().map(|free| free.bytes), used as u64);
+    is_complete.get().then_some(limit.min(isize::MAX as u64 / 2) as usize)
 }
 
 fn limit_of(resident: Option<Resident>, allocatable: Option<u64>, used: u64) -> u64 {
