@@ -7,7 +7,7 @@ use crate::view::TableView;
 use slotcask_cask::{CacheKey, Excerpt, Location};
 use slotcask_format::mutants;
 use slotcask_shard::scan::{Cursor, Sources};
-use slotcask_shard::{Error, KeySpan, ReadSet, Result};
+use slotcask_shard::{Error, KeySpan, ReadSet, Result, ShardState};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A read to compare at the commit.
@@ -52,6 +52,16 @@ impl Read {
     /// if one has interfered.
     pub(crate) fn all_hold(reads: &[Self]) -> bool {
         mutants::active("transact_trusts_reads") || reads.iter().all(Self::holds)
+    }
+
+    /// As [`Read::all_hold`], under the shard lock. Handles learn of a drop only when it is durable, but a write must
+    /// conflict as soon as the drop is in the log.
+    pub(crate) fn all_hold_in(reads: &[Self], shard: &ShardState) -> bool {
+        let has_table = |read: &Self| match &read.0 {
+            What::Slot { table, .. } => shard.table_ref(table.shared.id).is_some(),
+            _ => true,
+        };
+        Self::all_hold(reads) && reads.iter().all(has_table)
     }
 
     fn holds(&self) -> bool {

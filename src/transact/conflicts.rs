@@ -92,9 +92,10 @@ impl Conflicts {
         guard: &Guard<'_, ShardState>,
         now_ms: impl FnOnce() -> u64,
     ) -> bool {
-        let Some(open) = &self.read_set else { return Read::all_hold(reads) };
-        guard.state_ref().reads_hold(open.id)
+        let shard = guard.state_ref();
+        let Some(open) = &self.read_set else { return Read::all_hold_in(reads, shard) };
+        shard.reads_hold(open.id)
             && self.expires_ms.is_none_or(|expires_ms| expires_ms > now_ms())
-            && Read::all_hold(&reads[open.len..])
+            && Read::all_hold_in(&reads[open.len..], shard)
     }
 }

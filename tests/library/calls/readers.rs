@@ -1,7 +1,8 @@
 //! Readers that take no shard lock still see each batch whole, and their handles still keep the store open.
 
 use crate::common::{ROOT, table, tiny, world};
-use slotcask::{CaskOptions, Durability, Error, Options, Result, Transaction, WriteOptions};
+use slotcask::{CaskOptions, Durability, Error, Options, Result, Store, Transaction, WriteOptions};
+use slotcask_io::SimDisk;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Rows that a batch writes between those that the readers compare, so that readers often fall into a batch.
@@ -89,4 +90,28 @@ fn a_read_of_a_missing_key_conflicts_with_a_put_under_the_tables_new_name() {
     batch.commit().unwrap();
     assert!(tx.get(&other, &key[..]).unwrap().is_some());
     assert!(!store.commit(tx).unwrap(), "it has seen half of the batch");
+}
+
+/// Expects a conflict of `tx` at the first call of the disk after the log has passed `sequence`.
+fn commit_after(sequence: u64, tx: Transaction, store: Store, disk: SimDisk) {
+    disk.clone().pause_at(disk.calls(), move || {
+        if store.accepted(0).unwrap().sequence() == sequence {
+            return commit_after(sequence, tx, store, disk);
+        }
+        assert!(!store.commit(tx).unwrap(), "it has read a row that is gone");
+    });
+}
+
+#[test]
+fn no_write_that_depends_on_a_table_is_logged_after_its_drop() {
+    let (store, disk) = crate::common::store(1, 1);
+    let (read, written, key) = (table(&store, "read"), table(&store, "written"), [7_u8; 8]);
+    read.put(key, key).unwrap();
+    let tx = store.begin(&WriteOptions::new().durability(Durability::Buffered)).unwrap();
+    let value = tx.get(&read, &key[..]).unwrap().unwrap();
+    tx.put(&written, &key[..], &value[..]).unwrap();
+    commit_after(store.accepted(0).unwrap().sequence(), tx, store.clone(), disk.clone());
+    store.drop_table("read").unwrap();
+    assert!(!disk.unpause());
+    assert_eq!(written.get(key).unwrap(), None);
 }
