@@ -232,6 +232,8 @@ impl Shard {
         let must_judge = 2 * tombstones > gain;
         if must_judge {
             self.take_along(&files, &mut chosen);
+            let taken = files.iter().filter(|(file, _)| chosen.contains(&file.generation));
+            gain = taken.map(|(_, worth)| worth.gain).sum();
         }
         let small_size = segment_size / SMALL_FILES as u64;
         let small: Vec<u64> = files
