@@ -91,7 +91,7 @@ pub fn run(
     let (counts, path) = (thread_counts(&args.threads, cores), directory.join("curve"));
     let points = (ON_ONE_SHARD.len() + 1) * counts.len();
     let duration = Duration::from_secs_f64(args.seconds * (PHASES / points as f64).min(1.0));
-    if !output.is_json() {
+    if !output.is_json() && !interrupt.is_requested() {
         output.line(&format!(
             "\n{:<24} {:>7} {:>9} {:>12} {:>10}",
             "ordered table, buffered", "threads", "shards", "a second", "gain"
@@ -140,7 +140,9 @@ impl Curve<'_> {
                 Ok(call(&store, &table, worker)?)
             };
             let phase = measure(plan, interrupt, |thread| Worker::new(args, thread), operation)?;
-            self.add(name, threads, shards, phase.per_second())?;
+            if !interrupt.is_requested() {
+                self.add(name, threads, shards, phase.per_second())?;
+            }
         }
         store.close()?;
         std::fs::remove_dir_all(path)

@@ -127,8 +127,11 @@ impl Bench<'_> {
         self.done(gets, output)
     }
 
-    /// Adds a phase to the report, and prints it at once unless the output is JSON.
+    /// Adds a phase to the report, and prints it at once unless the output is JSON. Omits a phase that a signal has cut short.
     fn done(&mut self, phase: Phase, output: &mut Output) -> Result<(), Failure> {
+        if self.interrupt.is_requested() {
+            return Ok(());
+        }
         if !output.is_json() {
             output.line(&report::line(&phase))?;
             output.finish()?;

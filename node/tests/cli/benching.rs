@@ -1,6 +1,8 @@
 //! `bench` runs its measurements and removes its files.
 
-use crate::common::{Place, slotcask};
+use crate::common::{Place, finish, slotcask, spawn, wait_until};
+use std::path::Path;
+use std::process::Command;
 
 #[test]
 fn a_tiny_run_reports_every_phase_and_cleans_up() {
@@ -29,7 +31,23 @@ fn a_tiny_run_reports_every_phase_and_cleans_up() {
         let ratio = figure(1, "operations_per_second") / figure(0, "operations_per_second");
         assert!(ratio > 0.0 && (figure(1, "gain") / ratio - 1.0).abs() < 1e-9, "{pair:?}");
     }
-    assert!(!std::path::Path::new(&dir).exists());
+    assert!(!Path::new(&dir).exists());
+}
+
+#[test]
+fn an_interrupted_run_reports_no_unfinished_phase() {
+    let place = Place::new();
+    let dir = place.path("bench");
+    let child = spawn(&["--json", "bench", &dir, "--seconds", "300", "--log-size", "16M"]);
+    wait_until("the run has begun", || Path::new(&dir).exists());
+    assert!(
+        Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success()
+    );
+    let report = finish(child).exits(130).json();
+    for list in ["phases", "curve"] {
+        assert_eq!(report[list].as_array().map(Vec::len), Some(0), "{list}");
+    }
+    assert!(!Path::new(&dir).exists());
 }
 
 #[test]
