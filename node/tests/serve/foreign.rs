@@ -87,7 +87,7 @@ fn options_of_other_servers_name_their_equivalent() {
 fn a_new_member_refuses_the_directory_of_another_product() {
     let place = Place::new();
     let secret = place.file("secret", "the secret that the members of this test share");
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let address = crate::addresses::free_address().to_string();
     let options = ["--cluster", &address, "--cluster-secret-file", &secret];
     for (file, product) in [("dump.rdb", "Redis"), ("data.mdb", "LMDB")] {
         let dir = place.path(product);

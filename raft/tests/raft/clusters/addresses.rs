@@ -1,13 +1,20 @@
 //! Addresses for servers that must be named before they start.
 
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
 /// Returns an address that stays free until its server starts, and across restarts. The port is outside the range from
-/// which the kernel takes those of other sockets, and a UDP socket reserves it against other tests.
-pub fn free_address() -> SocketAddr {
-    let is_free = |address: &SocketAddr| {
-        let reserved = UdpSocket::bind(address).ok().filter(|_| TcpListener::bind(address).is_ok());
-        reserved.map(std::mem::forget).is_some()
+/// which the kernel takes those of other sockets, and the UDP socket reserves it against other tests.
+pub fn reserve(host: IpAddr) -> (SocketAddr, UdpSocket) {
+    let take = |port: u16| {
+        let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
+        TcpListener::bind((host, port)).is_ok().then_some(((host, port).into(), reservation))
     };
-    (23_000..26_000).map(|port| ([127, 0, 0, 1], port).into()).find(is_free).expect("a free port")
+    (23_000..26_000).find_map(take).expect("a free port")
+}
+
+/// Reserves an address of 127.0.0.1 until the process ends.
+pub fn free_address() -> SocketAddr {
+    let (address, reservation) = reserve(Ipv4Addr::LOCALHOST.into());
+    std::mem::forget(reservation);
+    address
 }

@@ -3,8 +3,9 @@
 //! Member `n` listens on `127.0.0.(n + 2)` and connects from that address, so a relay can identify both ends of a
 //! connection.
 
+use super::addresses::reserve;
 use std::io::{Read, Write};
-use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::time::Duration;
 
@@ -41,6 +42,7 @@ pub struct Relays {
     shared: Arc<Shared>,
     /// For each member, the address of its relay and the address on which it listens.
     pub addresses: Vec<(SocketAddr, SocketAddr)>,
+    _reservations: Vec<UdpSocket>,
 }
 
 fn spawn(work: impl FnOnce() + Send + 'static) {
@@ -59,13 +61,14 @@ impl Relays {
         let relay = |to: usize| {
             let host = IpAddr::from([127, 0, 0, to as u8 + 2]);
             let listener = TcpListener::bind((host, 0)).unwrap();
-            let own = TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
+            let (own, reservation) = reserve(host);
             let (shared, address) = (Arc::clone(&shared), listener.local_addr().unwrap());
             shared.state.lock().unwrap().targets.push(own);
             spawn(move || shared.accept(&listener, to));
-            (address, own)
+            ((address, own), reservation)
         };
-        Self { addresses: (0..count).map(relay).collect(), shared }
+        let (addresses, _reservations) = (0..count).map(relay).unzip();
+        Self { shared, addresses, _reservations }
     }
 
     /// Sets the links for which `which` returns true, given the member that connects and the one that listens.
