@@ -26,7 +26,7 @@ use bias::Bias;
 use loom::cell::UnsafeCell;
 use loom::sync::{Arc, RwLock};
 use loom::thread;
-use sync::AtomicUsize;
+use sync::{AtomicUsize, Ordering::SeqCst};
 
 /// `BiasedLock` with two seats of one slot, whose bias begins at the first read. Loom fails if two accesses to `value`
 /// are not ordered.
@@ -35,14 +35,21 @@ struct Lock {
     raw: RwLock<()>,
     bias: Bias,
     slots: [AtomicUsize; 2],
+    /// Number of seats that a writer visits, as in `seats.rs`.
+    used: AtomicUsize,
     value: UnsafeCell<u32>,
 }
 
 impl Lock {
     fn biased() -> Arc<Self> {
         let lock = Arc::new(Self::default());
+        lock.take_seat(0);
         lock.read(0);
         lock
+    }
+
+    fn take_seat(&self, seat: usize) {
+        self.used.fetch_max(seat + 1, SeqCst);
     }
 
     fn read(&self, seat: usize) {
@@ -58,7 +65,7 @@ impl Lock {
     fn write(&self, revokes: bool) {
         let _raw = self.raw.write().unwrap();
         if self.bias.was_read() && revokes {
-            self.bias.revoke(|| self.slots.iter());
+            self.bias.revoke(|| self.slots[..self.used.load(SeqCst)].iter());
         }
         self.value.with_mut(|_| ());
     }
@@ -72,7 +79,10 @@ fn model(seats: &'static [usize], reads: usize, revokes: bool) {
         let lock = Lock::biased();
         let reader = |seat: &'static usize| {
             let lock = Arc::clone(&lock);
-            thread::spawn(move || (0..reads).for_each(|_| lock.read(*seat)))
+            thread::spawn(move || {
+                lock.take_seat(*seat);
+                (0..reads).for_each(|_| lock.read(*seat));
+            })
         };
         let readers: Vec<_> = seats.iter().map(reader).collect();
         (0..2).for_each(|_| lock.write(revokes));
