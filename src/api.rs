@@ -160,7 +160,7 @@ macro_rules! table {
             }
 
             /// Stores `value` under `key`, and returns a ticket that reports when it is durable. Waits only for room in
-            /// the log, and in a large table for spills and merges that are behind.
+            /// the log, for its turn among busy writers, and in a large table for spills and merges that are behind.
             ///
             /// ```
             /// # let directory = tempfile::tempdir().unwrap();

@@ -46,6 +46,7 @@ impl Store {
 #[doc(hidden)]
 impl TransactionBackend {
     /// Makes reads of cask tables fail with [`Error::WouldBlock`](crate::Error::WouldBlock) instead of reading the disk.
+    /// Their closures then run under a lock of the cache, and must not call the store.
     pub const fn read_cached_only(&mut self) {
         self.reading.is_cached_only = true;
     }
