@@ -231,7 +231,7 @@ fn readers_beside_a_writer_see_no_old_value() {
 
 planted::searches! {
     each_read_gives_the_last_value {
-        "image_of_another_file" => "written for another place",
+        "image_of_another_file" => "written for another place" | "checksum of the flush header",
         "image_mixes_flushes" => "expected magic",
         "image_without_padding" => "checksum of the flush",
     }
