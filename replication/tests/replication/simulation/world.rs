@@ -339,6 +339,8 @@ impl World {
             self.step();
             let there = |store: &MemoryStore| {
                 (0..SHARDS).all(|shard| store.held(shard).durable == ends[usize::from(shard)])
+                    // A shard that waits for its image may have the same sequence by chance.
+                    && (0..SHARDS).all(|shard| store.finished_image(shard).is_none())
                     && LeaderStore::history(store) == LeaderStore::history(self.leader())
             };
             if self.nodes.iter().all(|node| there(&node.store)) {
