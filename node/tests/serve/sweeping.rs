@@ -85,6 +85,8 @@ fn a_start_reads_nothing_and_later_removals_are_still_swept() {
     assert_eq!(read_at_rest(&Server::start(&place.db(), &[])) / 16_000, 0);
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
+    // A write before the sweeper's start counts as one of the last server, and causes a scan.
+    read_at_rest(&server);
     assert_eq!(client.ask("SET new key"), "OK");
     assert_eq!(read_at_rest(&server) / 16_000, 0);
     for command in ["SET 1 text", "DEL 2", "PEXPIRE 3 1", "RENAME 4 5", "COPY 6 7 REPLACE"] {
