@@ -91,7 +91,8 @@ pub struct FollowerSession {
     epoch: u32,
     /// The id of that epoch.
     epoch_id: EpochId,
-    /// Newest change of the catalogue that all shards have reached.
+    /// Newest change of the catalogue whose barrier this session has passed. Changes that the shard had before do not
+    /// count: an image may discard them, and the leader then uses their numbers again.
     passed: u64,
     /// Epochs that the leader has announced and that have not begun here.
     epochs: VecDeque<Arc<Epoch>>,
@@ -252,7 +253,6 @@ impl FollowerSession {
             (Expects::Applied { last, catalogue }, FollowerEvent::Done) => {
                 self.held.applied = last;
                 self.held.catalogue = self.held.catalogue.max(catalogue);
-                self.passed = self.passed.max(catalogue);
                 self.proceed()
             }
             (Expects::Synced, FollowerEvent::Synced(durable)) => {

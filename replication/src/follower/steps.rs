@@ -24,7 +24,6 @@ impl FollowerSession {
         self.own = own.identity;
         self.node = own.follower.node;
         self.held = own.held;
-        self.passed = own.held.catalogue;
         self.is_lasting = own.is_lasting;
         self.history = Arc::clone(&own.history);
         let history = EpochId::newest(&own.history);
@@ -256,7 +255,8 @@ impl FollowerSession {
             let text = format!("received records of epoch {found}, but expected epoch {known}");
             return Err(SessionEnd::Protocol(text));
         }
-        Ok((piece.catalogue > self.passed).then_some(Barrier::Catalogue(piece.catalogue)))
+        let is_new = piece.catalogue > self.passed.max(at.catalogue);
+        Ok(is_new.then_some(Barrier::Catalogue(piece.catalogue)))
     }
 
     /// The shard's progress at `barrier`. An image may have passed several epochs and catalogue changes at once. The

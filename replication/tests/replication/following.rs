@@ -157,6 +157,25 @@ fn an_old_leader_keeps_aside_what_the_promoted_one_does_not_have() {
 }
 
 #[test]
+fn an_old_leader_applies_a_change_of_the_catalogue_with_the_number_of_its_lost_one() {
+    let (old, new) = (leader(2), follower(1));
+    fill(&old, 2, 0, 50);
+    let server = serve(&old, loopback());
+    caught_up(&follow(&new, server.address(), None), &old, &new, 2);
+    drop(server);
+    old.change_catalogue(1, 1, DdlAction::Clear, &[0]);
+    old.flush(0);
+    new.lead(EpochKind::Promoted, [9; 16]);
+    let server = serve(&new, loopback());
+    let client = follow(&old, server.address(), None);
+    fill(&new, 2, 100, 50);
+    caught_up(&client, &new, &old, 2);
+    new.change_catalogue(1, 1, DdlAction::Clear, &[0, 1]);
+    fill(&new, 2, 150, 10);
+    caught_up(&client, &new, &old, 2);
+}
+
+#[test]
 fn an_image_of_an_empty_store_is_complete() {
     let (store, copy) = (MemoryStore::create(STORE, [1; 16], 1), follower(1));
     let server = serve(&store, loopback());
