@@ -14,7 +14,7 @@ impl MemoryShard {
     pub(super) fn install(&mut self, epoch: u32) {
         let Some(image) = self.finished.take() else { return };
         (self.incoming, self.saved) = (None, None);
-        let old = std::mem::replace(&mut self.content, image.shard);
+        let old = std::mem::replace(&mut self.content, image.shard.without_log());
         if image.keep_aside {
             self.aside.push(old);
         }

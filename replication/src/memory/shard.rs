@@ -140,6 +140,11 @@ impl Content {
         }
     }
 
+    /// An image lacks the rows that changed while it was read, so it is whole only at the end of its log.
+    pub(super) fn without_log(self) -> Self {
+        Self { base: self.tip.clone(), log: Vec::new(), tip: self.tip }
+    }
+
     /// Adds a part of an image.
     pub(super) fn receive(&mut self, seed: Seed, part: ImagePart) {
         match part {

@@ -56,6 +56,12 @@ fn followers_are_prefixes_of_their_leader_and_converge() {
     assert!(!all || least > Some(0), "{sum:?}");
 }
 
+/// This seed promotes a node whose log ends within the log of another node's image.
+#[test]
+fn a_follower_does_not_undo_a_part_of_its_image() {
+    run(2337);
+}
+
 #[test]
 fn planted_bugs_are_found() {
     for bug in [Bug::SyncLies, Bug::BarrierOpen] {
