@@ -91,7 +91,7 @@ pub struct FollowerSession {
     epoch: u32,
     /// The id of that epoch.
     epoch_id: EpochId,
-    /// Newest change of the catalogue whose barrier this session has passed. Changes that the shard had before do not
+    /// Number of the last catalogue barrier that this session has passed. The shard's earlier changes do not
     /// count: an image may discard them, and the leader then uses their numbers again.
     passed: u64,
     /// Epochs that the leader has announced and that have not begun here.

@@ -56,7 +56,7 @@ fn followers_are_prefixes_of_their_leader_and_converge() {
     assert!(!all || least > Some(0), "{sum:?}");
 }
 
-/// This seed promotes a node whose log ends within the log of another node's image.
+/// With this seed, the new leader's log ends within a follower's image.
 #[test]
 fn a_follower_does_not_undo_a_part_of_its_image() {
     run(2337);
