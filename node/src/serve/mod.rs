@@ -44,13 +44,10 @@ mod tests {
         let page = concat!(
             include_str!("../../../docs/operating/SERVING.md"),
             include_str!("../../../docs/operating/ARCHIVE.md"),
-            include_str!("../../../docs/operating/TYPES.md"),
-            include_str!("../../../docs/operating/REDIS_USERS.md"),
-            include_str!("../../../docs/operating/MIGRATION.md"),
             include_str!("../../../docs/operating/REPLICATION.md"),
             include_str!("../../../docs/operating/CLUSTER.md"),
-            include_str!("../../../docs/operating/ETCD.md"),
-            include_str!("../../../docs/operating/ETCD_USERS.md")
+            include_str!("../../../docs/reference/COMMANDS.md"),
+            include_str!("../../../docs/reference/OPTIONS.md")
         );
         for name in slotcask_redis::names() {
             let name = name.to_ascii_uppercase();

@@ -1,5 +1,7 @@
 //! Patterns of `KEYS`, `SCAN` and `CONFIG GET`: `*`, `?`, `[a-z]`, `[^a]`, and `\` before a literal byte. They match
 //! bytes. Crates for file patterns are unsuitable, because they treat slashes and text differently.
+//!
+//! A match takes at most the product of the pattern's length and the key's.
 
 /// A parsed glob pattern.
 #[derive(Debug, Clone)]

@@ -14,11 +14,11 @@ use tokio::task::JoinError;
 /// A pool of threads for commands that may block for the same reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// Writes that wait for room in a nearly full log.
+    /// Writes that wait for room: the log is three quarters full, or merges are behind.
     Writes,
     /// Commands that read many keys.
     Scans,
-    /// Reads of values that are not in memory.
+    /// Reads from the disk, commands on many elements, and transactions of over 1,024 commands.
     Reads,
     /// Commands that take locks of the store.
     Statistics,

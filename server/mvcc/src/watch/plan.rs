@@ -1,4 +1,7 @@
 //! Finds the past changes of watched keys, so that their watchers need not read the changes of all other keys.
+//!
+//! A stream reads all changes instead if its own exceed `CHANGES_MAX`, or both `CHANGES_MIN` and a quarter of the
+//! revisions since its start.
 
 use crate::error::Result;
 use crate::rows::{Position, State};

@@ -2,6 +2,8 @@
 //!
 //! The store has the `rows` of the users, and each process keeps them in [`Users`]. A `user` has `selector`s, which
 //! compare its rules with the `needs` of a call. A connection's `login` holds its user for `commands::gate`.
+//!
+//! A member checks a forwarded command with the rules that it has, and the leader checks it again.
 
 pub mod catalogue;
 pub mod file;

@@ -3,6 +3,8 @@
 //!
 //! A round takes effect entirely or not at all. If a command fails or needs the disk, or another writer interferes, the
 //! connection runs the same commands again, one by one. So only `dispatch` writes errors.
+//!
+//! A round needs all its keys on one shard, and a server below `maxmemory`.
 
 use crate::commands::command::{Flags, columns};
 use crate::commands::modes::Muted;

@@ -3,6 +3,9 @@
 //! The sweeper of the server that leads works off a [list](crate::keyspace::owners::Owners) of suspects: it reads their
 //! heads, and sweeps those without one. Its [`bookmark`] carries the list over a stop, a crash and a change of leader.
 //! Without a usable bookmark, all values are suspects once. Followers apply its deletes.
+//!
+//! After a start, the first command that replaces or removes a key makes the sweeper read the names of all keys with
+//! parts.
 
 pub mod bookmark;
 

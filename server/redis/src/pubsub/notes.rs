@@ -14,6 +14,8 @@
 //! | key | its length (`u32`, little endian), then the bytes; omitted after [`SAME_KEY`] |
 //!
 //! The class [`WRITER`] marks no event. Its name is the token of the client that caused the following events, or empty.
+//!
+//! A single server writes notes only with subscribers or `--replicate`.
 
 use slotcask::CaskTable;
 use slotcask_format::bytes::{Reader, Writer};

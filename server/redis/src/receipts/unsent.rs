@@ -1,4 +1,6 @@
 //! The receipts of one connection's answers, until these have reached the socket.
+//!
+//! An answer whose lease has passed is not sent: the connection pops again, or closes.
 
 use crate::receipts::member::Held;
 use slotcask_net::Stream;

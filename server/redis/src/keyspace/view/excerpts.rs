@@ -1,4 +1,6 @@
 //! Reads of ranges of long values, whose cost does not depend on the length of the value.
+//!
+//! The first read after a restart or merge verifies the whole value. Later ones read pieces of 16 KiB.
 
 use super::{Scope, View};
 use crate::error::CommandError;
