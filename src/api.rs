@@ -112,6 +112,7 @@ macro_rules! table {
             /// [`Error::ValueTooLong`] in a cask table; [`Error::DiskFull`], [`Error::SlotsExhausted`],
             /// [`Error::Poisoned`], [`Error::TableDropped`], [`Error::ReadOnly`], [`Error::Closed`],
             /// [`Error::Reentered`].
+            #[doc(alias = "insert")]
             pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
                 self.put_with(key, value, &WriteOptions::default())
             }
@@ -242,6 +243,7 @@ macro_rules! table {
             ///
             /// # Errors
             /// As `put`, and as `get`, because a cask table compares the stored key first.
+            #[doc(alias = "remove")]
             pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
                 self.delete_with(key, &WriteOptions::default())
             }

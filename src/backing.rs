@@ -6,7 +6,7 @@ mod steps;
 mod store;
 
 pub use crate::index::INDEX_LIST;
-pub use crate::lock::waiting::{Attempt, wait_for_lock};
+pub use crate::lock::waiting::{Attempt, try_lock, wait_for_lock};
 pub use crate::migrate::{MIGRATIONS, Migrations, Pair, Source};
 pub use crate::pool::{Lane, Pool, Waiter};
 pub use crate::queue::QueueOf;

@@ -134,6 +134,7 @@ impl Batch {
     /// # Errors
     /// [`Error::KeyLength`], [`Error::ValueLength`], [`Error::KeyTooLong`], [`Error::ValueTooLong`],
     /// [`Error::BatchOverShards`]. The batch is then unchanged.
+    #[doc(alias = "insert")]
     pub fn put(
         &mut self,
         table: &impl BatchTable,

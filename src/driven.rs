@@ -5,7 +5,7 @@ mod conversion;
 
 pub use crate::expiry::delayed;
 pub use crate::guard::{guarded, opening, writing};
-pub use crate::lock::LockLeases;
+pub use crate::lock::{AsyncLeases, LockLeases};
 pub use commit::{RowWrite, commit};
 pub use conversion::{begin_epoch_above, is_restored, move_maps_to_casks};
 #[doc(hidden)]

@@ -1,6 +1,8 @@
 //! Fixed tables with Rust types as keys and values.
 
+mod as_map;
 mod range;
+mod types;
 
 pub use range::MapRange;
 
@@ -34,7 +36,7 @@ pub trait FixedValue: FromBytes + IntoBytes + Immutable + KnownLayout + Copy {}
 impl<T: FromBytes + IntoBytes + Immutable + KnownLayout + Copy> FixedValue for T {}
 
 /// A fixed table with keys of type `K` and values of type `V`. Cheap to clone. See [`Table`] for the guarantees of
-/// reads and writes.
+/// reads and writes. Transactions take it directly; [`FixedMap::as_map`] gives it batches, snapshots, watches and futures.
 pub struct FixedMap<K, V> {
     table: Table,
     types: PhantomData<fn() -> (K, V)>,
@@ -55,6 +57,9 @@ impl<K, V> fmt::Debug for FixedMap<K, V> {
 impl Store {
     /// Opens the table `name` with keys `K` and values `V`, or creates it.
     ///
+    /// A new or empty table records the types of its numbers, so that `u64` rows cannot be opened as `f64` or `[u32; 2]`.
+    /// Structs and arrays of `u8` are compared only by their size. [`FixedMap::of`] skips the comparison.
+    ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
     /// # let store = slotcask::Store::open(directory.path().join("s"))?;
@@ -65,18 +70,20 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// [`Error::SchemaMismatch`] when the table has other lengths, or was created by [`Store::map`]; otherwise as
+    /// [`Error::SchemaMismatch`] when the table has other lengths or number types, or was created by [`Store::map`]; otherwise as
     /// [`Store::create_table`].
     pub fn fixed_map<K: FixedKey, V: FixedValue>(&self, name: &str) -> Result<FixedMap<K, V>> {
         let options = TableOptions::fixed(size_of::<K>(), size_of::<V>());
         let table = self.table_or_create(name, options)?;
         self.check_no_map(&MapTable::Fixed(table.clone()))?;
-        FixedMap::of(table)
+        let map = FixedMap::of(table)?;
+        self.check_number_types::<K, V>(&map.table)?;
+        Ok(map)
     }
 }
 
 impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
-    /// Returns a typed handle to `table`.
+    /// Returns a typed handle to `table`. Only the lengths of `K` and `V` are checked.
     ///
     /// # Errors
     /// [`Error::SchemaMismatch`] when the lengths differ.
@@ -195,6 +202,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
     /// # Errors
     /// As [`Table::put`].
     #[inline]
+    #[doc(alias = "insert")]
     pub fn put(&self, key: &K, value: &V) -> Result<()> {
         self.table.put(key.as_bytes(), value.as_bytes())
     }
@@ -282,6 +290,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
     ///
     /// # Errors
     /// As [`Table::put`].
+    #[doc(alias = "remove")]
     pub fn delete(&self, key: &K) -> Result<bool> {
         self.table.delete(key.as_bytes())
     }

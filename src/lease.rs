@@ -32,7 +32,7 @@ use std::time::Duration;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Leases {
-    store: Store,
+    pub(crate) store: Store,
 }
 
 /// A key that is attached to a lease.

@@ -154,7 +154,7 @@ pub use slotcask_typed::Serde;
 #[doc(inline)]
 pub use slotcask_typed::{
     AsKey, AsValue, Key, KeyPrefix, KeyRange, Keys as MapKeys, MapChange, MapWatch, OwnKey, Pairs,
-    Place, Plain, Removed, TransactTable, Value,
+    Place, Plain, PlainKey, Removed, TransactTable, Value,
 };
 pub use snapshot::Snapshot;
 pub use stats::Stats;

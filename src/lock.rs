@@ -12,8 +12,9 @@ use crate::store::Store;
 use slotcask_format::LeaseId;
 use slotcask_lease::FencingToken;
 use slotcask_shard::{Error, Result};
+use slotcask_typed::{Work, offload};
 use std::time::Duration;
-use waiting::{Attempt, wait_for_lock};
+use waiting::{Attempt, try_lock, wait_for_lock};
 
 /// Polling interval of [`Lock::acquire`]. Waiting for leases to end is not enough, because the key may be deleted
 /// directly.
@@ -121,6 +122,24 @@ impl Lock {
             .await
     }
 
+    /// As [`Lock::try_acquire`], as a future for any executor. A dropped future leaves the lock to others.
+    ///
+    /// # Errors
+    /// As [`Lock::try_acquire`].
+    pub async fn try_acquire_async(&self, holder: impl AsRef<[u8]>) -> Result<Option<Held>> {
+        let (lock, holder) = (self.clone(), holder.as_ref().to_vec());
+        try_lock(&MapTable::Cask(self.table.clone()), self.ttl, move || lock.try_acquire(&holder))
+            .await
+    }
+
+    /// As [`Lock::holder`], as a future for any executor.
+    ///
+    /// # Errors
+    /// As [`Lock::holder`].
+    pub async fn holder_async(&self) -> Result<Option<Vec<u8>>> {
+        self.table.as_map().get_async(&self.key).await
+    }
+
     /// Returns the `holder` that was passed to [`Lock::acquire`], or `None` if the lock is free.
     ///
     /// # Errors
@@ -147,6 +166,12 @@ pub trait LockLeases {
 
     /// Ends the lease of a dropped lock without a long wait, and logs a failure.
     fn abandon(&self, lease: LeaseId);
+}
+
+/// Leases with threads for the futures of a [`Held`].
+pub trait AsyncLeases: LockLeases<Error: Send> + Clone + Send + Sync + 'static {
+    /// Runs `work` on another thread.
+    fn spawn(&self, work: Work) -> std::result::Result<(), Self::Error>;
 }
 
 /// An acquired lock. Dropping it releases the lock.
@@ -196,6 +221,35 @@ impl<L: LockLeases> Held<L> {
     }
 }
 
+impl<L: AsyncLeases> Held<L> {
+    /// As [`Held::keep_alive`], as a future for any executor.
+    ///
+    /// # Errors
+    /// As [`Held::keep_alive`].
+    pub async fn keep_alive_async(&self) -> std::result::Result<Duration, L::Error> {
+        let (leases, lease) = (self.leases.clone(), self.lease);
+        offload(|work| self.leases.spawn(work), move || leases.renew(lease)).await
+    }
+
+    /// As [`Held::release`], as a future for any executor. Prefer it to a drop, which blocks the executor's thread. The
+    /// lock is also released if the future is dropped.
+    ///
+    /// ```
+    /// async fn back_up(lock: &slotcask::Lock) -> slotcask::Result<()> {
+    ///     let Some(held) = lock.try_acquire_async("host-1").await? else { return Ok(()) };
+    ///     held.keep_alive_async().await?;
+    ///     held.release_async().await
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Held::release`].
+    pub async fn release_async(self) -> std::result::Result<(), L::Error> {
+        let leases = self.leases.clone();
+        offload(|work| leases.spawn(work), move || self.release()).await
+    }
+}
+
 impl<L: LockLeases> Drop for Held<L> {
     fn drop(&mut self) {
         if !self.is_released {
@@ -223,5 +277,11 @@ impl LockLeases for Leases {
                 tracing::warn!(%error, "could not release a lock; its lease has ended, and the store removes the key later")
             }
         }
+    }
+}
+
+impl AsyncLeases for Leases {
+    fn spawn(&self, work: Work) -> Result<()> {
+        self.store.inner.spawn(work)
     }
 }

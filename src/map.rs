@@ -8,6 +8,7 @@
 mod backend;
 mod byte_table;
 mod changes;
+mod of_bytes;
 mod scan;
 mod view;
 mod whole;

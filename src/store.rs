@@ -18,7 +18,7 @@ use crate::pool::Pool;
 use crate::reentry::{CLOSURE, Closure, refuse_in_update};
 use crate::stats::Stats;
 use catalogue::Catalogue;
-pub(crate) use catalogue::{finds_tables_by_name, is_hidden, is_left_over};
+pub(crate) use catalogue::{FIXED_TYPES, finds_tables_by_name, is_hidden, is_left_over};
 #[cfg(feature = "replication")]
 pub(crate) use chain::{Complete, Feed};
 use epoch::EpochState;

@@ -29,6 +29,12 @@ impl StoreInner {
 }
 
 impl Ticket {
+    /// The ticket of all writes that a shard has accepted so far.
+    pub(crate) fn of_all(shard: Arc<Shard>) -> Self {
+        let sequence = shard.lock().last_sequence();
+        Self { shard, sequence }
+    }
+
     /// Shard of the write.
     #[must_use]
     pub fn shard(&self) -> u32 {
@@ -108,8 +114,7 @@ impl Store {
             let reason = format!("{shard} is not below {}", self.shard_count());
             return Err(Error::Options { option: "shard", reason });
         };
-        let sequence = of_shard.lock().last_sequence();
-        Ok(self.inner.ticket((at, sequence)))
+        Ok(Ticket::of_all(Arc::clone(of_shard)))
     }
 }
 

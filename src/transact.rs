@@ -18,14 +18,15 @@ use crate::reentry::{Closure, ReentryGuard};
 use crate::store::Store;
 use conflicts::Conflicts;
 use slotcask_format::mutants;
-use slotcask_shard::{Error, KeySpans, Result, at_one_time};
+use slotcask_shard::{Error, KeySpans, Result, Shard, at_one_time};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The handle for the reads and writes of a transaction; see [`Store::transact`] for an example.
 ///
-/// The signatures below use this crate's [`Error`], [`WriteOptions`] and [`Expiry`]. A table `T` is a
-/// [`Map`](crate::Map), a [`Table`](crate::Table) or a [`CaskTable`](crate::CaskTable); `Key` and `Item` are the types
+/// The signatures below use this crate's [`Error`], [`WriteOptions`] and [`Expiry`]. A table `T` is any kind of
+/// [`Map`](crate::Map), a [`FixedMap`](crate::FixedMap) or a table of bytes; `Key` and `Item` are the types
 /// of its keys and values.
 pub type Transaction = slotcask_typed::Transaction<TransactionBackend>;
 
@@ -304,6 +305,11 @@ impl From<Transaction> for Batch {
 }
 
 impl TransactionBackend {
+    /// The shard of the transaction; `None` before the first key.
+    pub(crate) fn shard(&self) -> Option<&Arc<Shard>> {
+        self.batch.shard()
+    }
+
     fn commit(&mut self, reads: &[Read], deadline: Option<Duration>) -> Result<bool> {
         self.batch.settle();
         if let Some(passes) = &self.passes {

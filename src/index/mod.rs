@@ -13,6 +13,7 @@
 //! | `direct` | the usual put of a store |
 //! | `rows` | the traits that maps and transactions use |
 //! | `lookup` | reads |
+//! | `futures` | futures and tickets |
 //! | `build` | adds and removes indexes |
 //! | `leftovers` | removes the entries of rows that a writer could not decode |
 //! | `verify` | compares entries and rows |
@@ -21,6 +22,7 @@ mod build;
 mod declared;
 mod direct;
 mod entries;
+mod futures;
 mod leftovers;
 mod lookup;
 mod rows;

@@ -3,16 +3,27 @@
 use super::table::IndexedTable;
 use crate::backing::{Backing, InTransactions, Outcome, Running};
 use crate::expiry::Expiry;
-use crate::options::WriteOptions;
+use crate::options::{Durability, WriteOptions};
 use slotcask_typed::EstimateRows;
 use slotcask_typed::{
-    AsyncRows, BackendTable, BulkRows, Keep, Malformed, ReadRows, Rows, RowsAt, Span,
-    TransactionBackend, Update, WatchRows, Watched, Work, Writes,
+    AsyncRows, BackendTable, BulkRows, ClearRows, ExpireRows, Keep, LoadRows, Malformed, ReadRows,
+    Rows, RowsAt, Span, TransactionBackend, Update, WatchRows, Watched, Work, Writes,
+    put_in_groups,
 };
-use std::convert::Infallible;
 use std::time::Duration;
 
 type Read<R> = <<R as Backing>::Backend as TransactionBackend>::Read;
+
+/// The batch of a map with indexes, named for the compiler's message. No such batch exists: a write must read the old row
+/// to maintain its entries, and a batch compares no reads.
+///
+/// ```compile_fail,E0308
+/// fn add(users: &slotcask::IndexedMap<u64, u64>, batch: &mut slotcask::Batch) {
+///     users.put_in(batch, &7, &1).unwrap();
+/// }
+/// ```
+#[derive(Debug)]
+pub enum IndexesNeedATransaction {}
 
 impl<R: Backing> InTransactions<R> for IndexedTable<R> {
     fn backing(&self) -> &R {
@@ -73,7 +84,7 @@ impl<S, R: RowsAt<S>> RowsAt<S> for IndexedTable<R> {
 
 impl<R: Backing> Rows for IndexedTable<R> {
     type Options = WriteOptions;
-    type Batch = Infallible;
+    type Batch = IndexesNeedATransaction;
     type Expiry = Expiry;
     type Ticket = ();
     type Empty = R::Empty;
@@ -137,7 +148,7 @@ impl<R: Backing> Rows for IndexedTable<R> {
 
     fn stage(
         &self,
-        batch: &mut Infallible,
+        batch: &mut IndexesNeedATransaction,
         _: &[u8],
         _: Option<&[u8]>,
         _: Option<&WriteOptions>,
@@ -167,6 +178,21 @@ impl<R: Backing> BulkRows for IndexedTable<R> {
 
     fn retain(&self, keep: Keep<'_, R::Error>) -> Outcome<u64, R> {
         self.via_transactions().retain_all(keep)
+    }
+}
+
+impl<R: Backing> ClearRows for IndexedTable<R> {}
+
+impl<R: Backing> ExpireRows for IndexedTable<R> {
+    fn expire_at(&self, key: &[u8], deadline_ms: u64) -> Outcome<Option<Expiry>, R> {
+        let options = WriteOptions::new().deadline_ms(deadline_ms);
+        self.rows().transact(&options, |tx| tx.renew_row(self, key))
+    }
+}
+
+impl<R: Backing> LoadRows for IndexedTable<R> {
+    fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Outcome<u64, R> {
+        put_in_groups(self, rows, &WriteOptions::new().durability(Durability::Sync))
     }
 }
 

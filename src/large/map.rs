@@ -7,7 +7,7 @@ use crate::conditional;
 use crate::expiry::Expiry;
 use crate::index::{AnyIndex, IndexedMap};
 use crate::map::MapWatcher;
-use crate::options::WriteOptions;
+use crate::options::{Durability, WriteOptions};
 use crate::snapshot::Snapshot;
 use crate::store::Store;
 use crate::ticket::Ticket;
@@ -15,8 +15,8 @@ use crate::watch::Position;
 use crate::write::Decided;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{
-    AsyncRows, BulkRows, ClearRows, EstimateRows, Keep, Key, Malformed, ReadRows, Rows, RowsAt,
-    Span, Update, Value, WatchRows, Watched, Work,
+    AsyncRows, BulkRows, ClearRows, EstimateRows, ExpireRows, Keep, Key, LoadRows, Malformed,
+    ReadRows, Rows, RowsAt, Span, Update, Value, WatchRows, Watched, Work, put_in_groups,
 };
 use std::borrow::Borrow;
 use std::fmt::Debug;
@@ -275,6 +275,18 @@ impl BulkRows for LargeTable {
             }
         }
         store.finish_all(&last, &WriteOptions::default(), None).map(|()| removed)
+    }
+}
+
+impl ExpireRows for LargeTable {
+    fn expire_at(&self, key: &[u8], deadline_ms: u64) -> Result<Option<Expiry>> {
+        Self::expire_at(self, key, deadline_ms)
+    }
+}
+
+impl LoadRows for LargeTable {
+    fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<u64> {
+        put_in_groups(self, rows, &WriteOptions::new().durability(Durability::Sync))
     }
 }
 

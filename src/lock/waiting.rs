@@ -22,6 +22,24 @@ pub enum Attempt<H> {
     Unanswered,
 }
 
+fn terms<H>(lease: Duration) -> Terms<Attempt<H>> {
+    Terms { lease, is_claim: |it| matches!(it, Attempt::Won(_)), undo: drop, order: None }
+}
+
+/// Runs `attempt` on another thread. If the future is dropped, the pool releases a lock that the attempt has won.
+///
+/// # Errors
+/// Errors of `attempt`.
+pub async fn try_lock<R: Backing, H: Send + 'static>(
+    table: &R,
+    ttl: Duration,
+    attempt: impl Fn() -> Outcome<Option<H>, R> + Clone + Send + Sync + 'static,
+) -> Outcome<Option<H>, R> {
+    let attempt = move || Ok(attempt()?.map_or(Attempt::Lost, Attempt::Won));
+    let result = table.pool().run_or_undo(|work| table.spawn(work), || attempt.clone(), terms(ttl));
+    Ok(if let Some(Attempt::Won(held)) = result.await? { Some(held) } else { None })
+}
+
 /// Repeats `attempt`, which gets the remaining time, until it wins the lock that `key` represents in `table` for `ttl`.
 ///
 /// # Errors
@@ -39,13 +57,7 @@ pub async fn wait_for_lock<R: Backing, H: Send + 'static>(
         let (attempt, left) = (attempt.clone(), until.saturating_sub(pool.now()));
         move || attempt(left)
     };
-    let terms = || Terms {
-        lease: ttl,
-        is_claim: |it: &Attempt<H>| matches!(it, Attempt::Won(_)),
-        undo: drop,
-        order: None,
-    };
-    let first = pool.run_or_undo(|work| table.spawn(work), next_attempt, terms());
+    let first = pool.run_or_undo(|work| table.spawn(work), next_attempt, terms(ttl));
     if let Some(Attempt::Won(held)) = first.await? {
         return Ok(held);
     }
@@ -59,7 +71,7 @@ pub async fn wait_for_lock<R: Backing, H: Send + 'static>(
             // The holder may have left before the watch began, so an attempt comes first.
             loop {
                 let spawn = |work| Ok(pool.spawn_in(lane, work)?);
-                match pool.run_or_undo(spawn, next_attempt, terms()).await? {
+                match pool.run_or_undo(spawn, next_attempt, terms(ttl)).await? {
                     Some(Attempt::Won(held)) => return Ok::<_, R::Error>(held),
                     Some(Attempt::Lost) => {}
                     Some(Attempt::Unanswered) | None => break,

@@ -7,7 +7,7 @@ use crate::batch::{Batch, BatchTable};
 use crate::conditional;
 use crate::either::{MapTable, either};
 use crate::expiry::Expiry;
-use crate::options::WriteOptions;
+use crate::options::{Durability, WriteOptions};
 use crate::ordered::{OrderedTable, Range, pop};
 use crate::reentry::refuse_in_update;
 use crate::snapshot::Snapshot;
@@ -16,7 +16,8 @@ use crate::ticket::Ticket;
 use slotcask_ordered::Direction;
 use slotcask_shard::{Error, Reads, Result};
 use slotcask_typed::{
-    AsyncRows, BulkRows, Keep, Malformed, ReadRows, Rows, RowsAt, Span, Update, Work,
+    AsyncRows, BulkRows, ClearRows, ExpireRows, Keep, LoadRows, Malformed, ReadRows, Rows, RowsAt,
+    Span, Update, Work, put_in_groups,
 };
 use std::time::Duration;
 
@@ -83,6 +84,10 @@ impl ReadRows for MapTable {
         })
     }
 
+    fn scan_unordered(&self) -> Option<Scan> {
+        either!(self, table => (!table.shared.schema.ordered).then(|| Scan::of(table.iter())))
+    }
+
     fn scan_keys(&self, span: Option<Span>, descending: bool) -> Result<Scan> {
         let Some(span) = span else {
             return match Snapshot::open(self.inner(), Reads::Keys(self.id())) {
@@ -107,6 +112,25 @@ impl BulkRows for MapTable {
         };
         let removed = either!(self, table => table.retain::<&[u8]>(.., stays));
         first.and(removed)
+    }
+}
+
+impl ClearRows for MapTable {}
+
+impl ExpireRows for MapTable {
+    fn expire_at(&self, key: &[u8], deadline_ms: u64) -> Result<Option<Expiry>> {
+        either!(self, table => table.expire_at(key, deadline_ms))
+    }
+}
+
+impl LoadRows for MapTable {
+    fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<u64> {
+        match self {
+            Self::Fixed(_) => {
+                put_in_groups(self, rows, &WriteOptions::new().durability(Durability::Sync))
+            }
+            Self::Cask(table) => table.load(rows),
+        }
     }
 }
 

@@ -66,6 +66,10 @@ impl ReadRows for MapTableView {
         either!(Self: self, view => Ok(Scan::of_range(range(view, span, descending)?)))
     }
 
+    fn scan_unordered(&self) -> Option<Scan> {
+        either!(Self: self, view => (!view.table.shared.schema.ordered).then(|| Scan::of(view.iter())))
+    }
+
     fn scan_keys(&self, span: Option<Span>, descending: bool) -> Result<Scan> {
         let span = span.unwrap_or((Unbounded, Unbounded));
         either!(Self: self, view => Ok(Scan::of_keys(range(view, span, descending)?)))

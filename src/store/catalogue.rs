@@ -42,9 +42,13 @@ pub(crate) struct Catalogue {
     pub coming: BTreeMap<(usize, u32), NewTable>,
 }
 
+/// Name of the hidden table that records the number types of fixed maps.
+pub(crate) const FIXED_TYPES: &str = "\0fixed-types";
+
 /// Returns whether lists of tables leave this one out.
 pub(crate) fn is_hidden(name: &str) -> bool {
     is_reserved(name)
+        || name == FIXED_TYPES
         || is_discarded(name)
         || name.starts_with(LOADING)
         || [REDIS_TYPES_TABLE, GUARDS_TABLE, REDIS_USERS_TABLE].contains(&name)

@@ -5,7 +5,7 @@ use crate::large::LargeTable;
 use crate::map::TYPES;
 use crate::options::{Options, slot_count_default};
 use crate::store::is_left_over;
-use crate::store::{NamedTable, Store, is_hidden};
+use crate::store::{FIXED_TYPES, NamedTable, Store, is_hidden};
 use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_directory::{Target, look};
@@ -124,7 +124,7 @@ fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardRepo
     let mut tables: Vec<NamedTable> = source.inner.names.read().values().cloned().collect();
     // The types of maps refer to tables by id, and tables have other ids in the copy.
     tables.retain(|table| !table.schema.has_leases() && table.schema.name != TYPES);
-    tables.retain(|table| !is_left_over(table));
+    tables.retain(|table| !is_left_over(table) && table.schema.name != FIXED_TYPES);
     // The table that stands for the feature `guards` precedes all guards.
     tables.sort_unstable_by_key(|table| (table.schema.name != GUARDS_TABLE, table.id));
     // A guarded table must lie on the shard of its guard.
@@ -162,6 +162,7 @@ fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardRepo
         };
     }
     copy.take_types_of(source)?;
+    copy.take_number_types_of(source)?;
     Ok(report)
 }
 

@@ -83,6 +83,12 @@ pub trait ReadRows {
         self.scan((Bound::Unbounded, Bound::Unbounded), descending)
     }
 
+    /// Iterates over all rows of a table that does not sort its keys. Returns `None` for an ordered table.
+    #[inline]
+    fn scan_unordered(&self) -> Option<Self::Scan> {
+        None
+    }
+
     /// As `scan`, or as `scan_all` without a span. The values of the rows may be left empty.
     ///
     /// # Errors
@@ -254,11 +260,55 @@ pub trait EstimateRows {
     fn estimated_len(&self) -> u64;
 }
 
-/// A table of bytes that can remove a range without reading it.
+/// A table of bytes that can remove a range without counting its rows.
 pub trait ClearRows: Rows {
     /// Removes the rows of a range.
     ///
     /// # Errors
     /// Errors of the underlying table.
-    fn clear_range(&self, span: Span) -> Result<(), Self::Error>;
+    fn clear_range(&self, span: Span) -> Result<(), Self::Error> {
+        self.delete_range(span).map(drop)
+    }
+}
+
+/// A table of bytes whose rows can expire at a given time.
+pub trait ExpireRows: Rows {
+    /// Sets the expiry time of a key, in milliseconds since 1970. Returns the previous expiry.
+    ///
+    /// # Errors
+    /// Errors of the underlying table.
+    fn expire_at(&self, key: &[u8], deadline_ms: u64) -> Result<Option<Self::Expiry>, Self::Error>;
+}
+
+/// A table of bytes that takes any number of rows in one call.
+pub trait LoadRows: Rows {
+    /// Stores the rows, and returns their number once all are durable.
+    ///
+    /// # Errors
+    /// Errors of the underlying table.
+    fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<u64, Self::Error>;
+}
+
+/// Implements [`LoadRows::load`] with [`Rows::put_many`], in groups that limit the use of memory.
+///
+/// # Errors
+/// Errors of the table.
+pub fn put_in_groups<R: Rows>(
+    table: &R,
+    rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
+    options: &R::Options,
+) -> Result<u64, R::Error> {
+    const GROUP_SIZE: usize = 1 << 20;
+    let (mut group, mut size, mut count) = (Vec::new(), 0, 0);
+    for row in rows {
+        size += size_of_val(&row) + row.0.len() + row.1.len();
+        count += 1;
+        group.push(row);
+        if size >= GROUP_SIZE {
+            table.put_many(&group, options)?;
+            group.clear();
+            size = 0;
+        }
+    }
+    table.put_many(&group, options).map(|()| count)
 }

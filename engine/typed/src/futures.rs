@@ -132,6 +132,26 @@ where
         })
         .await
     }
+
+    /// As [`Map::delete`].
+    pub async fn delete_async<Q: AsKey<K> + ?Sized>(&self, key: &Q) -> Result<bool, Error> {
+        let key = key.to_bytes();
+        let delete = move |map: &Self| map.table().take(&key, &WriteOptions::default(), |_| Ok(()));
+        Ok(self.run_async(delete).await?.is_some())
+    }
+
+    /// As [`Map::update`]. `f` runs on another thread.
+    pub async fn update_async<Q: AsKey<K> + ?Sized>(
+        &self,
+        key: &Q,
+        f: impl FnMut(Option<V::Item>) -> Option<V::Item> + Send + 'static,
+    ) -> Result<Option<V::Item>, Error>
+    where
+        V::Item: Send,
+    {
+        let key = key.to_bytes();
+        self.run_async(move |map| map.update_by::<Vec<u8>, _>(&key, None, f)).await
+    }
 }
 
 impl<K: Key + Send + 'static, V: Value<Item: Send> + 'static, R> Pairs<K, V, R>

@@ -53,7 +53,8 @@ impl std::error::Error for Malformed {}
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a key type",
     note = "keys are integers of a fixed size (`u64`, not `usize`), floats, bool, char, arrays of these, String, Vec<u8>, and Option and tuples of them",
-    note = "implement `OwnKey` for your own type"
+    note = "implement `OwnKey` for your own type",
+    note = "a transaction takes a `FixedMap` with such keys as `&map.as_map()`, and each key as `&PlainKey(key)`"
 )]
 pub trait Key: AsKey<Self> + Sized {
     /// Name stored with the map and compared when the map is opened again.

@@ -27,7 +27,10 @@ mod tuple;
 mod value;
 
 pub use bounds::{KeyPrefix, KeyRange, Span, span_of_prefix};
-pub use byte_table::{BulkRows, ClearRows, EstimateRows, Keep, ReadRows, Rows, RowsAt, Update};
+pub use byte_table::{
+    BulkRows, ClearRows, EstimateRows, ExpireRows, Keep, LoadRows, ReadRows, Rows, RowsAt, Update,
+    put_in_groups,
+};
 pub use changes::{
     Changes, MapChange, MapWatch, Removed, RowChange, RowWatcher, WatchRows, Watched,
 };
@@ -38,7 +41,7 @@ pub use map::Map;
 pub use overlay::Overlay;
 pub use own::OwnKey;
 pub use pairs::{Keys, Pairs};
-pub use plain::Plain;
+pub use plain::{Plain, PlainKey};
 #[cfg(feature = "serde")]
 pub use serde::Serde;
 pub use transaction::{BackendTable, TransactTable, Transaction, TransactionBackend, Writes};

@@ -2,7 +2,7 @@
 
 use crate::bounds::{KeyPrefix, KeyRange, prefix_span};
 use crate::byte_table::{BulkRows, ReadRows, Rows, RowsAt};
-use crate::byte_table::{ClearRows, EstimateRows};
+use crate::byte_table::{ClearRows, EstimateRows, ExpireRows, LoadRows};
 use crate::key::{AsKey, Key, Malformed};
 use crate::pairs::{Keys, Pairs};
 use crate::value::{AsValue, Value};
@@ -214,6 +214,26 @@ where
         self.table.put_many(&self.storable(rows)?, options)
     }
 
+    /// Stores any number of pairs in any order, and returns their number once all are durable. Of several pairs with one
+    /// key, the last one counts. After an error or a crash, any part of the pairs may be stored: repeat the load.
+    ///
+    /// A store's map in a cask table, without indexes, may write sorted files that bypass the log, as `CaskTable::load`
+    /// does. Followers and watchers cannot resume from before such a load. Other maps write groups of pairs to the log.
+    /// For a new large map, `Store::load_map` bypasses the log.
+    pub fn load<Q: AsKey<K>, W: AsValue<V>>(
+        &self,
+        pairs: impl IntoIterator<Item = (Q, W)>,
+    ) -> Result<u64, Error>
+    where
+        R: LoadRows,
+    {
+        let mut encoded = Ok(());
+        let count = self.table.load(pairs.into_iter().map_while(|(key, value)| {
+            Some((key.to_bytes(), value.to_value().map_err(|error| encoded = Err(error)).ok()?))
+        }))?;
+        self.storable(encoded).map(|()| count)
+    }
+
     /// Stores `value` if the map does not contain `key`. Returns whether it was stored. Only one of several concurrent
     /// callers succeeds.
     pub fn put_if_absent<Q, W>(&self, key: &Q, value: &W) -> Result<bool, Error>
@@ -304,7 +324,8 @@ where
         Ok(new)
     }
 
-    fn update_by<Q: AsKey<K> + ?Sized>(
+    /// The key may have any type, so that a future can pass its encoded bytes.
+    pub(crate) fn update_by<T, Q: AsKey<T> + ?Sized>(
         &self,
         key: &Q,
         options: Option<&WriteOptions>,
@@ -341,7 +362,7 @@ where
         self.table.delete_range(range.span())
     }
 
-    /// As [`Map::delete_range`] of a large map, which reads the removed rows to count them. This reads nothing.
+    /// As [`Map::delete_range`], without the count. A large map without indexes then reads none of the removed rows.
     pub fn clear_range(&self, range: impl KeyRange<K>) -> Result<(), Error>
     where
         R: ClearRows,
@@ -395,7 +416,7 @@ where
         })
     }
 
-    /// Adds a put to a batch.
+    /// Adds a put to a batch. A map with indexes needs a transaction instead.
     pub fn put_in<Q, W>(&self, batch: &mut Batch, key: &Q, value: &W) -> Result<(), Error>
     where
         Q: AsKey<K> + ?Sized,
@@ -453,6 +474,19 @@ where
         ttl: Duration,
     ) -> Result<Option<Expiry>, Error> {
         key.lend(|key| self.table.expire(key, Some(ttl)))
+    }
+
+    /// Sets the expiry time of `key`, in milliseconds since 1970. A time that has passed is refused. Returns the previous
+    /// expiry, or `None` if the key is absent.
+    pub fn expire_at<Q: AsKey<K> + ?Sized>(
+        &self,
+        key: &Q,
+        deadline_ms: u64,
+    ) -> Result<Option<Expiry>, Error>
+    where
+        R: ExpireRows,
+    {
+        key.lend(|key| self.table.expire_at(key, deadline_ms))
     }
 
     /// Removes the expiry time of `key`. Returns the previous expiry, or `None` if the key is absent.

@@ -69,6 +69,12 @@ impl<R: ReadRows> Ends<R> {
         {
             return Some(Err(error));
         }
+        if self.span.is_none()
+            && !(descending || self.ended)
+            && let Some(scan) = self.table.scan_unordered()
+        {
+            return Some(Ok(scan));
+        }
         (!self.ended).then(|| match self.span.clone() {
             span if !self.wants_values => self.table.scan_keys(span, descending),
             Some(span) => self.table.scan(span, descending),

@@ -1,6 +1,6 @@
-//! Values with a fixed memory layout.
+//! Keys and values with a fixed memory layout.
 
-use crate::key::Malformed;
+use crate::key::{AsKey, Key, Malformed, Place};
 use crate::names::short_name;
 use crate::value::{AsValue, Value};
 use std::marker::PhantomData;
@@ -32,5 +32,37 @@ impl<T: FromBytes + IntoBytes + Immutable> Value for Plain<T> {
 impl<T: FromBytes + IntoBytes + Immutable> AsValue<Plain<T>> for T {
     fn lend_value<R>(&self, f: impl FnOnce(&[u8]) -> R) -> Result<R, Malformed> {
         Ok(f(self.as_bytes()))
+    }
+}
+
+/// A key that is stored in its memory layout, as the keys of a `FixedMap` are: `prices.as_map().get(&PlainKey(7))`.
+///
+/// Unlike other keys, it sorts by these bytes and not by its value: as a `u32`, 256 sorts before 1.
+// A bare `T` cannot stand for this key. With a second `AsKey` for numbers, `7_u64.to_bytes()` would be ambiguous.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct PlainKey<T>(pub T);
+
+impl<T: IntoBytes + Immutable> AsKey<Self> for PlainKey<T> {
+    fn write(&self, out: &mut Vec<u8>, _: Place) {
+        out.extend_from_slice(self.0.as_bytes());
+    }
+
+    #[inline]
+    fn lend<R>(&self, f: impl FnOnce(&[u8]) -> R) -> R {
+        f(self.0.as_bytes())
+    }
+}
+
+impl<T: FromBytes + IntoBytes + Immutable> Key for PlainKey<T> {
+    const LEN: Option<usize> = Some(size_of::<T>());
+
+    fn type_name() -> String {
+        Plain::<T>::value_name()
+    }
+
+    fn read(bytes: &mut &[u8], _: Place) -> Result<Self, Malformed> {
+        let (key, rest) = bytes.split_at(size_of::<T>().min(bytes.len()));
+        *bytes = rest;
+        Plain::of_value(key).map(Self)
     }
 }

@@ -9,10 +9,14 @@ use crate::key::{AsKey, Key, Malformed};
 use crate::map::Map;
 use crate::value::{AsValue, Value};
 use slotcask_format::mutants;
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
+
+/// Number of rows that [`Transaction::delete_range`] holds in memory.
+const DELETED_AT_ONCE: usize = 64;
 
 /// An encoded key and its value.
 type Row = (Vec<u8>, Vec<u8>);
@@ -136,6 +140,36 @@ pub trait TransactTable<G: TransactionBackend> {
 
     /// Underlying table of bytes.
     fn rows(&self) -> &Self::Rows;
+
+    /// Converts an encoded key to the bytes that the table stores. They differ only in a `FixedMap`.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn stored_key<'a>(&self, encoded: &'a [u8]) -> Result<Cow<'a, [u8]>, G::Error> {
+        Ok(Cow::Borrowed(encoded))
+    }
+
+    /// Decodes a key that the table stores.
+    #[doc(hidden)]
+    #[inline(always)]
+    fn key_of_stored(&self, stored: &[u8]) -> Result<Self::Key, Malformed> {
+        Self::Key::of_bytes(stored)
+    }
+}
+
+/// As [`TransactTable::stored_key`], for both ends of a range.
+#[inline]
+fn stored_span<G: TransactionBackend>(
+    table: &impl TransactTable<G>,
+    mut span: Span,
+) -> Result<Span, G::Error> {
+    for end in [&mut span.0, &mut span.1] {
+        if let Bound::Included(key) | Bound::Excluded(key) = end
+            && let Cow::Owned(stored) = table.stored_key(key)?
+        {
+            *key = stored;
+        }
+    }
+    Ok(span)
 }
 
 impl<G: TransactionBackend, K: Key, V: Value, R: BackendTable<G>> TransactTable<G>
@@ -205,13 +239,14 @@ where
         Q: AsKey<T::Key> + ?Sized,
     {
         let mut state = self.state.borrow_mut();
-        let value = key.lend(|key| state.read(table.rows(), key))?;
+        let value = key.lend(|key| state.read(table.rows(), &table.stored_key(key)?))?;
         state.compare()?;
         drop(state);
         value.map(|value| typed::<G, _>(table.rows(), T::Value::of_value(&value))).transpose()
     }
 
     /// Stores `value` under `key`.
+    #[doc(alias = "insert")]
     pub fn put<T, Q, W>(&self, table: &T, key: &Q, value: &W) -> Result<(), Error>
     where
         T: TransactTable<G>,
@@ -251,11 +286,13 @@ where
         Q: AsKey<T::Key> + ?Sized,
         W: AsValue<T::Value> + ?Sized,
     {
-        let (table, State { backend, reads }) = (table.rows(), &mut *self.state.borrow_mut());
+        let (rows, State { backend, reads }) = (table.rows(), &mut *self.state.borrow_mut());
         let done = value.lend_value(|value| {
-            key.lend(|key| table.stage_reading((backend, reads), key, Some(value), options))
+            key.lend(|key| {
+                rows.stage_reading((backend, reads), &table.stored_key(key)?, Some(value), options)
+            })
         });
-        done.map_err(|error| table.refused(error))?
+        done.map_err(|error| rows.refused(error))?
     }
 
     /// Removes `key`; no-op if it is absent.
@@ -265,7 +302,42 @@ where
         Q: AsKey<T::Key> + ?Sized,
     {
         let State { backend, reads } = &mut *self.state.borrow_mut();
-        key.lend(|key| table.rows().stage_reading((backend, reads), key, None, None))
+        key.lend(|key| {
+            table.rows().stage_reading((backend, reads), &table.stored_key(key)?, None, None)
+        })
+    }
+
+    /// Removes `key` and returns its value. Unlike [`Transaction::delete`], this reads the key. A value that cannot be
+    /// decoded stays.
+    pub fn remove<T, Q>(&self, table: &T, key: &Q) -> Result<Option<Item<G, T>>, Error>
+    where
+        T: TransactTable<G>,
+        Q: AsKey<T::Key> + ?Sized,
+    {
+        self.get(table, key)?.map(|value| self.delete(table, key).map(|()| value)).transpose()
+    }
+
+    /// Removes the keys that [`Transaction::range`] finds, without decoding their values, and returns their number. Each
+    /// key counts towards the size of the transaction. After an error, the transaction may hold some of the deletes, so
+    /// pass the error on.
+    pub fn delete_range<T: TransactTable<G>>(
+        &self,
+        table: &T,
+        range: impl KeyRange<T::Key>,
+    ) -> Result<u64, Error> {
+        let (mut span, mut count) = (stored_span(table, range.span())?, 0);
+        loop {
+            let rows = self.get_rows(table.rows(), &span, DELETED_AT_ONCE)?;
+            let is_last = rows.len() < DELETED_AT_ONCE;
+            for (key, _) in rows {
+                self.set_row(table.rows(), &key, None, None)?;
+                span.0 = Bound::Excluded(key);
+                count += 1;
+            }
+            if is_last {
+                return Ok(count);
+            }
+        }
     }
 
     /// Returns the expiry time of `key`, taking the transaction's own writes into account; `None` if the key is absent.
@@ -275,7 +347,8 @@ where
         Q: AsKey<T::Key> + ?Sized,
     {
         let mut state = self.state.borrow_mut();
-        let (expiry, read) = key.lend(|key| table.rows().expiry(&mut state.backend, key))?;
+        let (expiry, read) =
+            key.lend(|key| table.rows().expiry(&mut state.backend, &table.stored_key(key)?))?;
         state.reads.extend(read);
         state.compare()?;
         Ok(expiry)
@@ -289,7 +362,7 @@ where
         range: impl KeyRange<T::Key>,
         limit: usize,
     ) -> Result<Pairs<G, T>, Error> {
-        self.pairs(table, &range.span(), limit, false)
+        self.pairs(table, &stored_span(table, range.span())?, limit, false)
     }
 
     /// As [`Transaction::range`], from the other end: returns the last `limit` pairs, the highest key first.
@@ -299,7 +372,7 @@ where
         range: impl KeyRange<T::Key>,
         limit: usize,
     ) -> Result<Pairs<G, T>, Error> {
-        self.pairs(table, &range.span(), limit, true)
+        self.pairs(table, &stored_span(table, range.span())?, limit, true)
     }
 
     /// As [`Transaction::range`], for the keys with a prefix: the first parts of a tuple, `&(7,)`, or the beginning of
@@ -331,7 +404,8 @@ where
         descending: bool,
     ) -> Result<Pairs<G, T>, Error> {
         let rows = self.state.borrow_mut().range(table.rows(), span, limit, descending)?;
-        let pair = |(key, value): Row| Ok((T::Key::of_bytes(&key)?, T::Value::of_value(&value)?));
+        let pair =
+            |(key, value): Row| Ok((table.key_of_stored(&key)?, T::Value::of_value(&value)?));
         rows.into_iter().map(|row| typed::<G, _>(table.rows(), pair(row))).collect()
     }
 
@@ -404,6 +478,24 @@ impl<G: TransactionBackend> Transaction<G> {
         limit: usize,
     ) -> Result<Vec<Row>, G::Error> {
         self.state.borrow_mut().range(table, span, limit, false)
+    }
+
+    /// Stores the value of `key` again, with the expiry time of the transaction's options. Returns the previous expiry.
+    ///
+    /// # Errors
+    /// Errors of the table.
+    pub fn renew_row(
+        &self,
+        table: &impl BackendTable<G>,
+        key: &[u8],
+    ) -> Result<Option<G::Expiry>, G::Error> {
+        let Some(value) = self.get_row(table, key)? else { return Ok(None) };
+        let before = self.with_reads(|backend, reads| {
+            let (expiry, read) = table.expiry(backend, key)?;
+            reads.extend(read);
+            Ok(expiry)
+        })?;
+        self.set_row(table, key, Some(&value), None).map(|()| before)
     }
 
     /// As [`Transaction::put`] for bytes, or as [`Transaction::delete`] if there is no value.

@@ -11,13 +11,17 @@ use slotcask_format::guards::{GUARDS_TABLE, GuardKind};
 use slotcask_format::schema::TableKind;
 use slotcask_format::schema::{Placement, TableSchema};
 use slotcask_format::superblock::FEATURE_GUARDS;
-use slotcask_shard::{Bar, Result, TableHead};
+use slotcask_shard::{Bar, Error, Result, TableHead};
 
 impl StoreInner {
     /// Creates a guard for a table that lies on one shard, unless it has that guard. Durable when this returns.
     pub(crate) fn add_guard(&self, table: &TableHead, kind: GuardKind) -> Result<NamedTable> {
         let catalogue = &mut *self.lock_catalogue()?;
         self.check_readable(table)?;
+        // Indexes and migrations read ranges. Their guard would stop all writes to a table that they cannot read.
+        if !table.schema.ordered {
+            return Err(Error::NotOrdered { table: table.schema.name.clone() });
+        }
         let name = kind.name_for(&table.schema.name);
         if let Some(guard) = self.names.read().get(&name) {
             return Ok(guard.clone());

@@ -223,6 +223,67 @@ fn a_write_happens_whole_once_it_is_polled() {
 }
 
 #[test]
+fn updates_deletes_and_builds_happen_whole_once_they_are_polled() {
+    with_store(|store, pool| {
+        let (users, ann) = (users(store).unwrap(), || user("ann", "Oslo", ""));
+        each_moment("src/index/futures.rs build_indexes_async", pool, |moment| {
+            users.drop_index("email").unwrap();
+            moment.cut(users.build_indexes_async());
+            assert_eq!(users.by(&EMAIL).get("ann").is_ok(), moment.is_polled());
+        });
+        let check = |is_there: bool| {
+            assert_eq!(users.by(&EMAIL).get("ann").unwrap().is_some(), is_there);
+            assert_eq!(users.delete(&1).unwrap(), is_there);
+        };
+        each_moment("src/index/futures.rs run_async", pool, |moment| {
+            moment.cut(users.run_async(move |own| own.put(&1, &ann()).and(own.verify_indexes())));
+            check(moment.is_polled());
+        });
+        each_moment("engine/typed/src/futures.rs update_async", pool, |moment| {
+            moment.cut(users.update_async(&1, move |_| Some(ann())));
+            check(moment.is_polled());
+        });
+        each_moment("engine/typed/src/futures.rs delete_async", pool, |moment| {
+            users.put(&1, &ann()).unwrap();
+            moment.cut(users.delete_async(&1));
+            check(!moment.is_polled());
+        });
+    });
+}
+
+#[test]
+fn the_other_futures_of_a_lock_leave_it_with_its_holder_or_free() {
+    with_store(|store, pool| {
+        let lock = Lock::new(&store.cask("locks").unwrap(), "lock", HOUR);
+        let is_free =
+            || lock.holder().unwrap().is_none() && store.leases().list().unwrap().is_empty();
+        let future =
+            "src/lock.rs try_acquire_async, raft/src/cluster/embedded/leases.rs try_acquire_async";
+        each_moment(future, pool, |moment| {
+            assert!(moment.cut(lock.try_acquire_async("me")).is_none_or(|held| held.is_some()));
+            until("a free lock", is_free);
+        });
+        each_moment("src/lock.rs release_async", pool, |moment| {
+            let released = moment.cut(lock.acquire("me", PATIENCE).unwrap().release_async());
+            assert!(released.is_none() || is_free());
+            until("a free lock", is_free);
+        });
+        let held = lock.acquire("me", PATIENCE).unwrap();
+        each_moment("src/lock.rs keep_alive_async", pool, |moment| {
+            assert!(moment.cut(held.keep_alive_async()).is_none_or(|ttl| ttl == HOUR));
+            assert!(run(lock.try_acquire_async("other")).unwrap().is_none());
+        });
+        let future = "src/lock.rs holder_async, raft/src/cluster/embedded/leases.rs holder_async";
+        each_moment(future, pool, |moment| {
+            assert!(moment.cut(lock.holder_async()).is_none_or(|holder| holder.unwrap() == b"me"));
+        });
+        store.leases().revoke(held.lease()).unwrap();
+        let lost = plain(run(held.keep_alive_async()).unwrap_err());
+        assert!(matches!(lost, slotcask::Error::NoSuchLease { .. }), "{lost}");
+    });
+}
+
+#[test]
 fn a_read_leaves_no_snapshot() {
     with_store(|store, pool| {
         let users = users(store).unwrap();

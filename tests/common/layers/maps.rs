@@ -95,3 +95,17 @@ fn a_watch_decodes_changes_and_resumes() {
     assert!(matches!(changes.next(), Some(MapChange::Delete { key: (1, _) })));
     assert!(matches!(changes.next(), Some(MapChange::Removed(keys)) if keys.contains(&(1, "a"))));
 }
+
+#[test]
+fn loaded_rows_expire_at_a_time_and_go_by_range() {
+    let (store, _dir) = open();
+    let map = store.map::<u32, String>("map").unwrap();
+    assert_eq!(map.load((0..200).map(|key| (key, "value"))).unwrap(), 200);
+    let at = store.transact(|tx| tx.now_ms()).unwrap() + 3_600_000;
+    assert_eq!(map.expire_at(&0, at).unwrap(), Some(slotcask::Expiry::Never));
+    assert_eq!(map.expiry(&0).unwrap().unwrap().deadline_ms(), Some(at));
+    let removed = store.transact(|tx| Ok((tx.remove(&map, &1)?, tx.delete_range(&map, 1..=129)?)));
+    assert_eq!(removed.unwrap(), (Some("value".to_owned()), 128));
+    map.clear_range(131..).unwrap();
+    assert_eq!(ids(map.iter()), [0, 130]);
+}

@@ -18,8 +18,9 @@ const ROWS: [&str; 3] = [
 ];
 
 /// Parts from which the futures of stores and clusters are built. Their users have the rows.
-const PARTS: [&str; 6] = [
+const PARTS: [&str; 7] = [
     "engine/typed/src/futures.rs offload",
+    "src/lock/waiting.rs try_lock",
     "src/lock/waiting.rs wait_for_lock",
     "raft/src/consensus/",
     "raft/src/cluster/gate.rs",

@@ -4,6 +4,7 @@
 mod copies;
 mod dropped;
 mod edges;
+mod fixed_maps;
 mod model;
 mod planted;
 mod renames;
@@ -14,6 +15,7 @@ mod shared;
 mod shared_values;
 #[cfg(feature = "serde")]
 mod values;
+mod vocabulary;
 mod wake_ups;
 mod workers;
 

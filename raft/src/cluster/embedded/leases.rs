@@ -6,11 +6,11 @@ use crate::cluster::watch::Watch;
 use crate::cluster::wire::request::{Refusal, Request};
 use crate::consensus::field::Field;
 use crate::error::{Error, Result};
-use slotcask::backing::{Attempt, Backing, Lane, wait_for_lock};
-use slotcask::driven::LockLeases;
+use slotcask::backing::{Attempt, Backing, Lane, try_lock, wait_for_lock};
+use slotcask::driven::{AsyncLeases, LockLeases};
 use slotcask::{AsKey, FencingToken, Lease, LeaseId, LeasedKey};
 use slotcask_format::bytes::Reader;
-use slotcask_typed::ReadRows;
+use slotcask_typed::{AsyncRows, ReadRows, Work, offload};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -250,6 +250,24 @@ impl Lock {
         }
     }
 
+    /// As [`Lock::try_acquire`], as a future for any executor. A dropped future leaves the lock to others.
+    ///
+    /// # Errors
+    /// As [`Lock::try_acquire`].
+    pub async fn try_acquire_async(&self, holder: impl AsRef<[u8]>) -> Result<Option<Held>> {
+        let (lock, holder) = (self.clone(), holder.as_ref().to_vec());
+        try_lock(&self.table, self.ttl, move || lock.try_acquire(&holder)).await
+    }
+
+    /// As [`Lock::holder`], as a future for any executor.
+    ///
+    /// # Errors
+    /// As [`Lock::holder`].
+    pub async fn holder_async(&self) -> Result<Option<Vec<u8>>> {
+        let lock = self.clone();
+        offload(|work| self.table.spawn(work), move || lock.holder()).await
+    }
+
     /// Returns the `holder` that was passed to [`Lock::acquire`], or `None` if the lock is free.
     ///
     /// # Errors
@@ -281,5 +299,11 @@ impl LockLeases for Leases {
                 tracing::warn!(%error, "a lock is not released yet; at the latest it ends with its lease")
             }
         }
+    }
+}
+
+impl AsyncLeases for Leases {
+    fn spawn(&self, work: Work) -> Result<()> {
+        Ok(self.link.member.pool.spawn(work)?)
     }
 }

@@ -9,7 +9,8 @@ use crate::error::{Error, Result};
 use slotcask::backing::InTransactions;
 use slotcask::{CaskTable, Expiry, WriteOptions};
 use slotcask_typed::{
-    AsyncRows, BackendTable, BulkRows, Keep, Malformed, ReadRows, Rows, RowsAt, Span, Update, Work,
+    AsyncRows, BackendTable, BulkRows, ClearRows, ExpireRows, Keep, LoadRows, Malformed, ReadRows,
+    Rows, RowsAt, Span, Update, Work, put_in_groups,
 };
 use std::ops::Bound;
 use std::sync::Arc;
@@ -234,6 +235,21 @@ impl BulkRows for ClusterTable {
 
     fn retain(&self, keep: Keep<'_, Error>) -> Result<u64> {
         self.via_transactions().retain_all(keep)
+    }
+}
+
+impl ClearRows for ClusterTable {}
+
+impl ExpireRows for ClusterTable {
+    fn expire_at(&self, key: &[u8], deadline_ms: u64) -> Result<Option<Expiry>> {
+        let options = WriteOptions::new().deadline_ms(deadline_ms);
+        self.link.transact(&options, |tx| tx.renew_row(self, key))
+    }
+}
+
+impl LoadRows for ClusterTable {
+    fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<u64> {
+        put_in_groups(self, rows, &WriteOptions::new())
     }
 }
 
