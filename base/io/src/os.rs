@@ -6,7 +6,6 @@ mod dirs;
 mod disk;
 mod file;
 pub(crate) mod lock;
-mod mapping;
 mod owner;
 mod pool;
 mod pooled;

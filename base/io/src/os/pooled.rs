@@ -3,13 +3,13 @@
 use super::calls;
 use super::disk::{NO_MAP, Shared};
 use super::file::read_pieces;
-use super::mapping::Mapping;
 use super::pool::PooledFd;
 use crate::disk::Arrived;
 use crate::retry::{Finish, RawFile};
 use crate::system;
+use memmap2::{Advice, MmapOptions, MmapRaw};
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +25,7 @@ pub(super) struct PooledRaw {
     len: AtomicU64,
     direct: bool,
     /// The mapping, if the file was opened with `OpenMode::Map`.
-    map: Option<Mapping>,
+    map: Option<MmapRaw>,
     shared: Arc<Shared>,
 }
 
@@ -38,11 +38,11 @@ impl PooledRaw {
     /// Maps the whole file into memory. Falls back to system calls if that fails.
     pub(super) fn mapped(mut self, path: &Path) -> Self {
         let len = *self.len.get_mut();
-        // An empty file cannot be mapped, and has nothing to read.
+        // An empty file has nothing to read.
         if len == 0 {
             return self;
         }
-        match self.fd.borrow().and_then(|fd| Mapping::new(fd.as_fd(), len)) {
+        match self.fd.borrow().and_then(|fd| map_file(fd.as_fd(), len)) {
             Ok(map) => self.map = Some(map),
             Err(error) => self.shared.fall_back(NO_MAP, || {
                 format!(
@@ -55,6 +55,28 @@ impl PooledRaw {
     }
 }
 
+/// Maps the first `len` bytes of a file. The file must not shrink. If it does, or if the device fails a read, the
+/// kernel kills the process with SIGBUS.
+fn map_file(fd: BorrowedFd<'_>, len: u64) -> io::Result<MmapRaw> {
+    let len = usize::try_from(len).map_err(|_| io::ErrorKind::OutOfMemory)?;
+    let map = MmapOptions::new().len(len).map_raw_read_only(&fd)?;
+    // This is a hint, so errors are ignored.
+    let _ = map.advise(Advice::Random);
+    Ok(map)
+}
+
+/// Copies the mapped bytes at `offset` into `buf`, and returns the number of bytes copied.
+fn read_mapped(map: &MmapRaw, offset: u64, buf: &mut [u8]) -> usize {
+    let at = usize::try_from(offset).unwrap_or(usize::MAX).min(map.len());
+    let count = buf.len().min(map.len() - at);
+    // SAFETY: `at + count` is within the mapping, which is readable while `map` lives, and `buf` has room for
+    // `count` bytes. The two do not overlap, because no reference into the mapping is ever created. For the same
+    // reason, a concurrent change of the file by another process affects only the copied values, and readers verify
+    // checksums.
+    unsafe { std::ptr::copy_nonoverlapping(map.as_ptr().add(at), buf.as_mut_ptr(), count) };
+    count
+}
+
 fn read_only<T>() -> io::Result<T> {
     Err(io::Error::from_raw_os_error(libc::EBADF))
 }
@@ -64,8 +86,8 @@ impl RawFile for PooledRaw {
         match &self.map {
             // Long reads are usually sequential, so use pread(2), which gets the kernel's
             // read-ahead. A read of the mapping beyond a cut would raise SIGBUS.
-            Some(map) if buf.len() <= MAP_READ_MAX && map.len() == self.len()? => {
-                Ok(map.read(offset, buf))
+            Some(map) if buf.len() <= MAP_READ_MAX && map.len() as u64 == self.len()? => {
+                Ok(read_mapped(map, offset, buf))
             }
             _ => {
                 let fd = self.fd.borrow()?;
