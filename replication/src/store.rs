@@ -4,6 +4,7 @@
 use crate::durable::DurableCursor;
 use crate::position::{FollowerId, StoreIdentity};
 use crate::wire::{Ack, ImageMark, ImagePlace, Upstream};
+use slotcask_format::feature::Feature;
 use slotcask_format::history::{Epoch, History};
 use std::sync::Arc;
 use std::time::Duration;
@@ -173,8 +174,19 @@ pub trait LeaderStore: Send + Sync {
         Vec::new()
     }
 
-    /// Returns whether the store has the required feature `redis_types`. It must do so before the first record that needs
-    /// the feature can be read.
+    /// Returns whether the store has a required feature. It must do so before the first record that needs the feature
+    /// can be read. The default asks the four methods below; later features have no method of their own.
+    fn has_feature(&self, feature: &Feature) -> bool {
+        match *feature {
+            Feature::REDIS_TYPES => self.has_redis_types(),
+            Feature::GUARDS => self.has_guards(),
+            Feature::REDIS_USERS => self.has_redis_users(),
+            Feature::LARGE_TABLES => self.has_large_tables(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the store has the required feature `redis_types`.
     fn has_redis_types(&self) -> bool {
         false
     }

@@ -7,10 +7,8 @@ use crate::copy::sending::Sending;
 use crate::store::{Store, StoreInner};
 use parking_lot::Mutex;
 use slotcask_directory::look;
+use slotcask_format::feature::Feature;
 use slotcask_format::history::History;
-use slotcask_format::superblock::{
-    FEATURE_GUARDS, FEATURE_LARGE_TABLES, FEATURE_REDIS_TYPES, FEATURE_REDIS_USERS,
-};
 use slotcask_log::{Cursor, LogError};
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_replication::position::{FollowerId, HashSecret, StoreIdentity};
@@ -107,20 +105,24 @@ impl LeaderStore for ReplicaReader {
         self.identity
     }
 
+    fn has_feature(&self, feature: &Feature) -> bool {
+        self.store.inner.role.has(feature.bit)
+    }
+
     fn has_redis_types(&self) -> bool {
-        self.store.inner.role.has(FEATURE_REDIS_TYPES)
+        self.has_feature(&Feature::REDIS_TYPES)
     }
 
     fn has_guards(&self) -> bool {
-        self.store.inner.role.has(FEATURE_GUARDS)
+        self.has_feature(&Feature::GUARDS)
     }
 
     fn has_redis_users(&self) -> bool {
-        self.store.inner.role.has(FEATURE_REDIS_USERS)
+        self.has_feature(&Feature::REDIS_USERS)
     }
 
     fn has_large_tables(&self) -> bool {
-        self.store.inner.role.has(FEATURE_LARGE_TABLES)
+        self.has_feature(&Feature::LARGE_TABLES)
     }
 
     fn history(&self) -> Arc<History> {

@@ -3,6 +3,7 @@
 use crate::copy::ReplicaReader;
 use crate::store::Store;
 use parking_lot::Mutex;
+use slotcask_format::feature::Feature;
 use slotcask_format::history::History;
 use slotcask_format::schema::TableKind;
 use slotcask_io::Clock;
@@ -91,20 +92,8 @@ impl LeaderStore for Counted {
         self.source.identity()
     }
 
-    fn has_redis_types(&self) -> bool {
-        self.source.has_redis_types()
-    }
-
-    fn has_guards(&self) -> bool {
-        self.source.has_guards()
-    }
-
-    fn has_redis_users(&self) -> bool {
-        self.source.has_redis_users()
-    }
-
-    fn has_large_tables(&self) -> bool {
-        self.source.has_large_tables()
+    fn has_feature(&self, feature: &Feature) -> bool {
+        self.source.has_feature(feature)
     }
 
     fn history(&self) -> Arc<History> {

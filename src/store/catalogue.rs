@@ -15,15 +15,13 @@ use crate::store::names::{NamedTable, TableParts};
 use parking_lot::MutexGuard;
 use slotcask_cask::Keydir;
 use slotcask_fixed::{FixedOptions, FixedTable, GrowthOptions, ShardIdent, SlotBudget};
+use slotcask_format::feature::Feature;
 use slotcask_format::guards::LOADING;
-use slotcask_format::guards::{GUARDS_TABLE, GuardKind, is_discarded};
+use slotcask_format::guards::{GuardKind, is_discarded};
 use slotcask_format::lease::is_reserved;
 use slotcask_format::mutants;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::{Ddl, DdlAction, Placement, TableKind, TableSchema};
-use slotcask_format::superblock::FEATURE_LARGE_TABLES;
-use slotcask_format::superblock::{FEATURE_GUARDS, FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
-use slotcask_format::superblock::{FEATURE_REDIS_USERS, REDIS_USERS_TABLE};
 use slotcask_shard::{
     Bar, EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, is_on_shard, small_bytes,
 };
@@ -51,7 +49,7 @@ pub(crate) fn is_hidden(name: &str) -> bool {
         || name == FIXED_TYPES
         || is_discarded(name)
         || name.starts_with(LOADING)
-        || [REDIS_TYPES_TABLE, GUARDS_TABLE, REDIS_USERS_TABLE].contains(&name)
+        || Feature::of_hidden_table(name).is_some()
 }
 
 impl StoreInner {
@@ -65,13 +63,7 @@ impl StoreInner {
 
     /// Sets the required feature that a new table stands for, if any. Call it before the creation is logged.
     fn require_for(&self, schema: &TableSchema) -> Result<()> {
-        let feature = match schema.name.as_str() {
-            REDIS_TYPES_TABLE => FEATURE_REDIS_TYPES,
-            GUARDS_TABLE => FEATURE_GUARDS,
-            REDIS_USERS_TABLE => FEATURE_REDIS_USERS,
-            _ if schema.kind == TableKind::Large => FEATURE_LARGE_TABLES,
-            _ => return Ok(()),
-        };
+        let Some(feature) = Feature::of_schema(schema).map(|it| it.bit) else { return Ok(()) };
         if self.role.has(feature) {
             return Ok(());
         }

@@ -5,7 +5,7 @@
 
 /// Name of an empty, hidden cask table. A store sets [`FEATURE_GUARDS`](crate::superblock::FEATURE_GUARDS) before it
 /// logs the creation of this table, and creates this table before its first guard or rename.
-pub const GUARDS_TABLE: &str = "\0guards";
+pub const GUARDS_TABLE: &str = crate::feature::Feature::GUARDS.table.unwrap();
 /// Prefix of the hidden name of a table that a rename has replaced, until its drop is logged.
 const DISCARDED: &str = "\0discarded-";
 /// Prefix of the hidden name of a table while a bulk load fills it. An opening drops such tables.

@@ -16,6 +16,7 @@ pub mod bytes;
 pub mod checksum;
 pub mod compressed;
 pub mod double_write;
+pub mod feature;
 pub mod file_name;
 pub mod flush;
 pub mod guards;

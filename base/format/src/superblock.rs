@@ -3,6 +3,7 @@
 
 use crate::block::BLOCK_SIZE;
 use crate::checksum::{Seed, StoreId};
+use crate::feature::Feature;
 use crate::layout::layout;
 use crate::reason::Reason;
 use zerocopy::little_endian::{U16, U32, U64};
@@ -11,40 +12,34 @@ use zerocopy::{FromBytes, IntoBytes};
 /// Magic number of a store.
 pub const STORE_MAGIC: u32 = u32::from_le_bytes(*b"SCAS");
 /// Required features that this build knows.
-pub const FEATURES_REQUIRED: u64 = FEATURE_TORN_PAGE_PROTECTION
-    | FEATURE_COPY
-    | FEATURES_NEW
-    | FEATURE_REDIS_TYPES
-    | FEATURE_GUARDS
-    | FEATURE_REDIS_USERS
-    | FEATURE_LARGE_TABLES;
+pub const FEATURES_REQUIRED: u64 = Feature::mask(Feature::ALL);
 /// Required features that are set when a store is created, or when an older store is opened for
 /// writing.
 pub const FEATURES_NEW: u64 = FEATURE_SIZED_SEGMENTS | FEATURE_SMALL_TABLES | FEATURE_SORTED_FILES;
 /// Slot pages are written twice: to the double-write area and in place.
-pub const FEATURE_TORN_PAGE_PROTECTION: u64 = 1;
+pub const FEATURE_TORN_PAGE_PROTECTION: u64 = Feature::TORN_PAGE_PROTECTION.bit;
 /// The store is a copy that follows a leader; only the follower writes to it.
-pub const FEATURE_COPY: u64 = 2;
+pub const FEATURE_COPY: u64 = Feature::COPY.bit;
 /// Segment files have individual lengths instead of one fixed size.
-pub const FEATURE_SIZED_SEGMENTS: u64 = 4;
+pub const FEATURE_SIZED_SEGMENTS: u64 = Feature::SIZED_SEGMENTS.bit;
 /// Fixed tables may have their slots in the manifest instead of files.
-pub const FEATURE_SMALL_TABLES: u64 = 8;
+pub const FEATURE_SMALL_TABLES: u64 = Feature::SMALL_TABLES.bit;
 /// Ordered cask tables may have their rows in sorted files.
-pub const FEATURE_SORTED_FILES: u64 = 16;
+pub const FEATURE_SORTED_FILES: u64 = Feature::SORTED_FILES.bit;
 /// The served keys may have types and databases that earlier builds would misread.
-pub const FEATURE_REDIS_TYPES: u64 = 32;
+pub const FEATURE_REDIS_TYPES: u64 = Feature::REDIS_TYPES.bit;
 /// Name of an empty, hidden cask table. A store sets [`FEATURE_REDIS_TYPES`] before it logs the
 /// creation of this table, so the feature reaches every copy that the table reaches.
-pub const REDIS_TYPES_TABLE: &str = "\0redis-types";
+pub const REDIS_TYPES_TABLE: &str = Feature::REDIS_TYPES.table.unwrap();
 /// Tables may have [write guards](crate::guards), and may have been renamed.
-pub const FEATURE_GUARDS: u64 = 64;
+pub const FEATURE_GUARDS: u64 = Feature::GUARDS.bit;
 /// The store has users of the Redis server, whose permissions earlier builds would ignore.
-pub const FEATURE_REDIS_USERS: u64 = 128;
+pub const FEATURE_REDIS_USERS: u64 = Feature::REDIS_USERS.bit;
 /// Name of the hidden cask table with these users. It stands for [`FEATURE_REDIS_USERS`], as
 /// [`REDIS_TYPES_TABLE`] does for its feature.
-pub const REDIS_USERS_TABLE: &str = "\0redis-users";
+pub const REDIS_USERS_TABLE: &str = Feature::REDIS_USERS.table.unwrap();
 /// Required feature: the store has, or has had, a large table.
-pub const FEATURE_LARGE_TABLES: u64 = 256;
+pub const FEATURE_LARGE_TABLES: u64 = Feature::LARGE_TABLES.bit;
 /// Optional feature: the store was restored from a backup or a copy, and has begun no epoch since.
 pub const OPTIONAL_RESTORED: u64 = 1;
 /// Maximum number of shards in a store.

@@ -4,10 +4,10 @@
 use crate::cluster::change::{in_time, moved, refused};
 use crate::cluster::health::NO_ROOM;
 use crate::cluster::member::Member;
-use crate::cluster::releases::Feature;
 use crate::cluster::wire::message::Hello;
 use crate::consensus::NodeState;
 use crate::error::Result;
+use slotcask_format::feature::Feature;
 use slotcask_format::mutants;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -97,9 +97,8 @@ impl Member {
         let wanted = self.node.state().applied.map(|last| last.index);
         let has_all = |state: &NodeState| state.matched.get(&id).copied() >= wanted;
         let (began, mut well_at) = (Instant::now(), Instant::now());
-        let has =
-            |it: &Feature| self.node.handler().machine().store().open_cask(it.table()).is_ok();
-        let needed = Feature::ALL.into_iter().rfind(has);
+        let has = |table| self.node.handler().machine().store().open_cask(table).is_ok();
+        let needed = Feature::ALL.iter().rfind(|it| it.label.and(it.table).is_some_and(has));
         let knows = |feature| self.heard.lock().get(&id).and_then(|heard| heard.knows(feature));
         while id != self.node.id() {
             // An earlier release receives all entries, and stops only when it applies the feature.

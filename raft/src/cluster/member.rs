@@ -11,7 +11,6 @@ use crate::cluster::leader::evaluator::Evaluator;
 use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::peers::{ANSWER_TIME, Peers};
 use crate::cluster::probes::Heard;
-use crate::cluster::releases::Feature;
 use crate::cluster::router::Router;
 use crate::cluster::wire::channel::Channel;
 use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message, Outcome};
@@ -92,7 +91,7 @@ pub(crate) struct Member {
     /// The latest probe result of each other member, by id.
     pub heard: Mutex<BTreeMap<u64, Heard>>,
     /// Content of the files of `releases`, once they were read. Locked before `heard`.
-    pub upgraded: Mutex<BTreeMap<Feature, Vec<u64>>>,
+    pub upgraded: Mutex<BTreeMap<&'static str, Vec<u64>>>,
     /// The threads for the futures of maps, transactions and queues.
     pub pool: Pool,
     /// Current faults, by the address that they concern.

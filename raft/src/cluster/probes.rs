@@ -3,9 +3,9 @@
 
 use crate::cluster::member::Member;
 use crate::cluster::options::SHARED;
-use crate::cluster::releases::Feature;
 use crate::cluster::wire::message::{Answer, ClusterId, Message, Probed};
 use crate::error::Error;
+use slotcask_format::feature::Feature;
 use slotcask_format::mutants;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub(crate) struct Heard {
     /// True if the member's free disk space is below the reserve.
     pub is_disk_low: bool,
     /// The required features that the member knows; `None` before its first answer.
-    features: Option<Vec<Feature>>,
+    features: Option<Vec<&'static Feature>>,
     /// Reason why the member takes no part.
     pub trouble: Option<String>,
     /// Id of another member that has answered the last probe in its place.
@@ -68,7 +68,7 @@ pub(crate) struct Heard {
 
 impl Heard {
     /// Returns whether the member knows a feature; `None` before its first answer.
-    pub(crate) fn knows(&self, feature: Feature) -> Option<bool> {
+    pub(crate) fn knows(&self, feature: &Feature) -> Option<bool> {
         self.features.as_ref().map(|features| features.contains(&feature))
     }
 }
@@ -211,8 +211,8 @@ impl Member {
             is_disk_low: probed.labels.remove(DISK_LOW).is_some(),
             features: Some(
                 Feature::ALL
-                    .into_iter()
-                    .filter(|it| probed.labels.remove(it.label()).is_some())
+                    .iter()
+                    .filter(|it| it.label.and_then(|label| probed.labels.remove(label)).is_some())
                     .collect(),
             ),
             trouble: probed.labels.remove(TROUBLE),
@@ -265,7 +265,9 @@ impl Member {
     pub(crate) async fn probed(&self, from: u64) -> Probed {
         let is_stranger = self.node.knows_as_stranger(from).await;
         let (wall_ms, mut labels) = (self.env.clock.wall_ms(), self.labels.clone());
-        labels.extend(Feature::ALL.map(|feature| (feature.label().to_owned(), String::new())));
+        labels.extend(
+            Feature::ALL.iter().filter_map(|it| Some((it.label?.to_owned(), String::new()))),
+        );
         let trouble = self.trouble.borrow().as_ref().map(ToString::to_string);
         labels.extend(trouble.map(|trouble| (TROUBLE.to_owned(), trouble)));
         let failure = self.heard.lock().get(&from).and_then(|heard| heard.failure.clone());

@@ -9,8 +9,7 @@ use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use crate::machine::files;
 use slotcask_format::bytes::Reader;
-use slotcask_format::guards::GUARDS_TABLE;
-use slotcask_format::superblock::{REDIS_TYPES_TABLE, REDIS_USERS_TABLE};
+use slotcask_format::feature::Feature;
 use std::time::Duration;
 
 /// Interval of checks while a member has not been probed yet.
@@ -18,60 +17,28 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// Maximum wait for the first answers of members, before the first guard, drop or rename is refused.
 const PROBED_WITHIN: Duration = Duration::from_secs(5);
 
-/// A required feature of the stores, in the order of the releases that added them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Feature {
-    RedisTypes,
-    Guards,
-    RedisUsers,
-    /// It has no bit in a store, because earlier releases refuse the format of etcd's state.
-    EtcdUsers,
-}
-
-impl Feature {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::RedisTypes, Self::Guards, Self::RedisUsers, Self::EtcdUsers];
-
-    /// Its label in the answer to a probe.
-    pub(crate) const fn label(self) -> &'static str {
-        ["raft-redis-types", "raft-guards", "raft-redis-users", "raft-etcd-users"][self as usize]
-    }
-
-    /// The table that stands for it.
-    pub(crate) const fn table(self) -> &'static str {
-        [REDIS_TYPES_TABLE, GUARDS_TABLE, REDIS_USERS_TABLE, Cluster::ETCD_USERS_TABLE]
-            [self as usize]
-    }
-
-    /// Name of its file in a member's directory.
-    const fn file(self) -> &'static str {
-        ["upgraded", "upgraded-guards", "upgraded-redis-users", "upgraded-etcd-users"]
-            [self as usize]
-    }
-}
-
 impl Cluster {
     /// Name of an empty table that shows that etcd's API has users or roles. The cluster then adds no member of an
     /// earlier release.
-    pub const ETCD_USERS_TABLE: &str = "etcd.auth";
+    pub const ETCD_USERS_TABLE: &str = Feature::ETCD_USERS.table.unwrap();
 
     /// As [`Cluster::older_members`], for etcd's users and roles.
     #[must_use]
     pub fn members_without_etcd_users(&self, within: Duration) -> Vec<String> {
-        self.link.member.lacking(Feature::EtcdUsers, within)
+        self.link.member.lacking(&Feature::ETCD_USERS, within)
     }
 
     /// Returns the addresses of the members that are not known to run a release with the feature `redis_types`. Blocks for
     /// up to `within` until all members have been probed. Call it regularly: each call saves what the probes have found.
     #[must_use]
     pub fn older_members(&self, within: Duration) -> Vec<String> {
-        self.link.member.lacking(Feature::RedisTypes, within)
+        self.link.member.lacking(&Feature::REDIS_TYPES, within)
     }
 
     /// As [`Cluster::older_members`], for the feature `redis_users`.
     #[must_use]
     pub fn members_without_users(&self, within: Duration) -> Vec<String> {
-        self.link.member.lacking(Feature::RedisUsers, within)
+        self.link.member.lacking(&Feature::REDIS_USERS, within)
     }
 }
 
@@ -81,20 +48,21 @@ impl Member {
         if self.node.handler().machine().store().has_guards() {
             return Ok(());
         }
-        let members = self.lacking(Feature::Guards, PROBED_WITHIN);
+        let members = self.lacking(&Feature::GUARDS, PROBED_WITHIN);
         if members.is_empty() { Ok(()) } else { Err(Error::NotUpgraded { what, members }) }
     }
 
     /// As [`Cluster::older_members`], for any feature.
-    pub(crate) fn lacking(&self, feature: Feature, within: Duration) -> Vec<String> {
+    pub(crate) fn lacking(&self, feature: &Feature, within: Duration) -> Vec<String> {
+        let file = feature.file.expect("a feature of clusters");
         let now = || self.env.clock.monotonic();
         let until = now().saturating_add(within);
         loop {
             let (mut members, mut saved) = (self.node.state().members, self.upgraded.lock());
             members.remove(&self.node.id());
-            let saved = saved.entry(feature).or_insert_with(|| {
+            let saved = saved.entry(feature.name).or_insert_with(|| {
                 // Without the file, the members must be heard again.
-                let bytes = files::read_small(&self.env, &self.dir, feature.file()).ok().flatten();
+                let bytes = files::read_small(&self.env, &self.dir, file).ok().flatten();
                 bytes.and_then(|it| Field::read(&mut Reader::new(&it)).ok()).unwrap_or_default()
             });
             let heard = self.heard.lock();
@@ -108,8 +76,7 @@ impl Member {
             // The list of members is empty for a moment after a start. A failed write is repeated by the next call.
             if !members.is_empty()
                 && upgraded != *saved
-                && files::replace_small(&self.env, &self.dir, feature.file(), &upgraded.encode())
-                    .is_ok()
+                && files::replace_small(&self.env, &self.dir, file, &upgraded.encode()).is_ok()
             {
                 saved.clone_from(&upgraded);
             }

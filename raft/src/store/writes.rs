@@ -6,9 +6,9 @@
 use bytes::Bytes;
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::feature::Feature;
 #[cfg(feature = "cluster")]
 use slotcask_format::guards::GUARDS_TABLE;
-use slotcask_format::superblock::{REDIS_TYPES_TABLE, REDIS_USERS_TABLE};
 
 /// Version of the encoding.
 const VERSION: u8 = 2;
@@ -17,6 +17,7 @@ const HEAD_LEN: usize = 53;
 /// Maximum bytes of a store's record in addition to its key and value, with an expiry time.
 const RECORD_REST: usize = 72;
 
+// The kinds of writes. `Feature::ALL` assigns further ones, from 9 on.
 const TABLE: u8 = 1;
 const PUT: u8 = 2;
 const PUT_UNTIL: u8 = 3;
@@ -25,13 +26,11 @@ const CLEAR: u8 = 5;
 const ORDERED: u8 = 6;
 const EXPIRE: u8 = 7;
 const DIGEST: u8 = 8;
-/// As [`TABLE`], under a kind that stops the members of earlier releases.
-const REDIS_TYPES: u8 = 9;
-/// As [`REDIS_TYPES`], for the feature `guards`. A put to this table renames the table of its key to its value, or drops
-/// it if the value is empty.
-const GUARDS: u8 = 10;
-/// As [`REDIS_TYPES`], for the feature `redis_users`.
-const REDIS_USERS: u8 = 11;
+
+/// Returns whether a kind belongs to a required feature. It acts as [`TABLE`], but stops members of earlier releases.
+fn is_of_feature(kind: u8) -> bool {
+    Feature::ALL.iter().any(|feature| feature.write_kind == Some(kind))
+}
 
 /// Identifies a batch. Zero before the first one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Hash)]
@@ -164,24 +163,31 @@ impl WriteSet {
         self.select(ORDERED, table);
     }
 
+    /// Adds the creation of the table that stands for `feature`.
+    fn require(&mut self, feature: &Feature) {
+        let (kind, table) = feature.write_kind.zip(feature.table).expect("a feature of clusters");
+        self.select(kind, table);
+    }
+
     /// Adds the required feature `redis_types` to the store of each member. A member of an earlier release stops at the
     /// entry, before it applies any of its writes.
     pub fn require_redis_types(&mut self) {
-        self.select(REDIS_TYPES, REDIS_TYPES_TABLE);
+        self.require(&Feature::REDIS_TYPES);
     }
 
     /// As [`WriteSet::require_redis_types`], for the feature `redis_users`.
     pub fn require_redis_users(&mut self) {
-        self.select(REDIS_USERS, REDIS_USERS_TABLE);
+        self.require(&Feature::REDIS_USERS);
     }
 
     /// As [`WriteSet::require_redis_types`], for the feature `guards`.
     #[cfg(feature = "cluster")]
     pub(crate) fn require_guards(&mut self) {
-        self.select(GUARDS, GUARDS_TABLE);
+        self.require(&Feature::GUARDS);
     }
 
     /// Adds the rename of a table, or its drop if there is no new name. The set must not name either table otherwise.
+    /// It is encoded as a put to the table of `guards`, with the old name as key, and the new name or nothing as value.
     #[cfg(feature = "cluster")]
     pub(crate) fn rename(&mut self, table: &str, to: Option<&str>) {
         self.require_guards();
@@ -284,12 +290,6 @@ impl<'a> Writes<'a> {
         let mut writes = Vec::with_capacity(count);
         for _ in 0..count {
             let write = match reader.u8()? {
-                kind @ (TABLE | ORDERED | REDIS_TYPES | GUARDS | REDIS_USERS) => {
-                    let name = std::str::from_utf8(reader.bytes()?);
-                    let unknown = |_| Reason::Unknown { what: "name of a table", found: 0 };
-                    let name = name.map_err(unknown)?;
-                    if kind == ORDERED { Write::Ordered(name) } else { Write::Table(name) }
-                }
                 kind @ (PUT | PUT_UNTIL) => {
                     let (key, value) = (reader.bytes()?, reader.bytes()?);
                     let expires_ms = if kind == PUT_UNTIL { Some(reader.u64()?) } else { None };
@@ -299,6 +299,12 @@ impl<'a> Writes<'a> {
                 EXPIRE => Write::Expire { key: reader.bytes()? },
                 CLEAR => Write::Clear,
                 DIGEST => Write::Digest,
+                kind if matches!(kind, TABLE | ORDERED) || is_of_feature(kind) => {
+                    let name = std::str::from_utf8(reader.bytes()?);
+                    let unknown = |_| Reason::Unknown { what: "name of a table", found: 0 };
+                    let name = name.map_err(unknown)?;
+                    if kind == ORDERED { Write::Ordered(name) } else { Write::Table(name) }
+                }
                 found => return Err(Reason::Unknown { what: "write", found: found.into() }),
             };
             writes.push(write);
@@ -314,6 +320,20 @@ impl<'a> Writes<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_write_of_each_feature_decodes_as_its_table() {
+        for feature in Feature::ALL.iter().filter(|it| it.write_kind.is_some()) {
+            let mut set = WriteSet::new();
+            set.require(feature);
+            let bytes = set.encode(Head::default());
+            assert!(bytes[HEAD_LEN] > DIGEST, "{feature:?}");
+            assert_eq!(
+                Writes::decode(&bytes).unwrap().writes,
+                [Write::Table(feature.table.unwrap())]
+            );
+        }
+    }
 
     #[test]
     fn writes_are_what_they_were_and_no_larger_than_announced() {

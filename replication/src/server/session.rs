@@ -7,11 +7,9 @@ use crate::durable::DurableEnd;
 use crate::end::SessionEnd;
 use crate::greeting;
 use crate::leader::{LeaderEffect, LeaderEvent, LeaderSession};
-use crate::wire::{
-    ErrorCode, ErrorFrame, FrameError, GUARDS_VERSION, LARGE_TABLES_VERSION, REDIS_TYPES_VERSION,
-    REDIS_USERS_VERSION,
-};
+use crate::wire::{ErrorCode, ErrorFrame, FrameError};
 use crate::work::LeaderWork;
+use slotcask_format::feature::Feature;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,28 +23,14 @@ const FOR_FOLLOWERS_REDIS: &str =
     "-WRONGPORT this port is for followers (--replicate): clients connect to that of --listen\r\n";
 const FOR_FOLLOWERS_HTTP: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port is for followers (--replicate): metrics are at that of --metrics\n";
 
-const HAS_REDIS_TYPES: &str = "the leader's store has Redis types or databases that the release of this follower does not know: update the follower";
-
-const HAS_GUARDS: &str = "the leader's store has indexes, migrations or renamed tables that the release of this follower does not know: update the follower";
-
-const HAS_REDIS_USERS: &str = "the leader's store has users whose permissions the release of this follower would ignore: update the follower";
-
-const HAS_LARGE_TABLES: &str = "the leader's store has large tables, which the release of this follower does not know: update the follower";
-
 /// Returns the error for a follower whose protocol is too old for the features of the store.
 fn too_old(shared: &Shared, protocol: u16) -> Option<ErrorFrame> {
-    let (needed, text) = if protocol < REDIS_TYPES_VERSION && shared.store.has_redis_types() {
-        (REDIS_TYPES_VERSION, HAS_REDIS_TYPES)
-    } else if protocol < GUARDS_VERSION && shared.store.has_guards() {
-        (GUARDS_VERSION, HAS_GUARDS)
-    } else if protocol < REDIS_USERS_VERSION && shared.store.has_redis_users() {
-        (REDIS_USERS_VERSION, HAS_REDIS_USERS)
-    } else if protocol < LARGE_TABLES_VERSION && shared.store.has_large_tables() {
-        (LARGE_TABLES_VERSION, HAS_LARGE_TABLES)
-    } else {
-        return None;
-    };
-    Some(ErrorFrame::new(ErrorCode::Version, text).about(needed.into(), protocol.into()))
+    let needed =
+        Feature::ALL.iter().find(|it| protocol < it.protocol && shared.store.has_feature(it))?;
+    Some(
+        ErrorFrame::new(ErrorCode::Version, needed.refusal)
+            .about(needed.protocol.into(), protocol.into()),
+    )
 }
 
 /// Serves a connection until its session ends.

@@ -2,6 +2,7 @@
 
 use crate::wire::{AckPayload, BatchHeader, ERROR_TEXT_LEN_MAX, ErrorHeader, HANDSHAKE_LEN_MAX};
 use crate::wire::{ImagePlace, ResumePayload, SyncPayload, frame};
+use slotcask_format::feature::Feature;
 use slotcask_format::flush::BATCH_LEN_MAX;
 use slotcask_format::{Reason, layout};
 use zerocopy::IntoBytes;
@@ -12,13 +13,13 @@ pub const FRAME_MAGIC: u32 = u32::from_le_bytes(*b"SCRP");
 /// Highest protocol version that this build supports.
 pub const PROTOCOL_VERSION: u16 = 9;
 /// First version whose followers may copy a store with the required feature `redis_types`.
-pub const REDIS_TYPES_VERSION: u16 = 6;
+pub const REDIS_TYPES_VERSION: u16 = Feature::REDIS_TYPES.protocol;
 /// First version whose followers may copy a store with the required feature `guards`.
-pub const GUARDS_VERSION: u16 = 7;
+pub const GUARDS_VERSION: u16 = Feature::GUARDS.protocol;
 /// First version whose followers may copy a store with the required feature `redis_users`.
-pub const REDIS_USERS_VERSION: u16 = 8;
+pub const REDIS_USERS_VERSION: u16 = Feature::REDIS_USERS.protocol;
 /// First version whose followers may copy a store with the required feature `large_tables`.
-pub const LARGE_TABLES_VERSION: u16 = 9;
+pub const LARGE_TABLES_VERSION: u16 = Feature::LARGE_TABLES.protocol;
 /// Version of the frames that open and refuse a session. Their format never changes, so that two sides without a common
 /// version can still report the mismatch.
 pub const OPENING_VERSION: u16 = 1;

@@ -4,6 +4,7 @@
 mod samples;
 
 mod damage;
+mod features;
 mod file_names;
 mod golden;
 mod hostile;

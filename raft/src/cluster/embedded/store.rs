@@ -2,12 +2,12 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::embedded::{ClusterTable, Leases, Map, Transaction};
-use crate::cluster::releases::Feature;
 use crate::cluster::watch::Watch;
 use crate::cluster::wire::request::{Refusal, Request};
 use crate::error::{Error, Result};
 use slotcask::backing::GuardKind;
 use slotcask::{Key, TableInfo, Value, WriteOptions};
+use slotcask_format::feature::Feature;
 use slotcask_format::schema::TABLE_NAME_LEN_MAX;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +55,7 @@ impl Cluster {
         check_name(name, false)?;
         if !self.store().has_guards() {
             // Saves which members have this release, so that they need not be up at the first guard.
-            drop(self.link.member.lacking(Feature::Guards, Duration::ZERO));
+            drop(self.link.member.lacking(&Feature::GUARDS, Duration::ZERO));
         }
         let known = Some(types.as_str()).filter(|types| !types.is_empty()).map(Arc::from);
         let (table, expected) = (name.to_owned(), types.clone());
