@@ -17,7 +17,6 @@ use crate::store::{Store, is_hidden};
 use slotcask_format::LeaseId;
 use slotcask_shard::{Result, Timer};
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Changes `options` so that the store's time starts at 0 and moves only by [`advance`]. The store keeps expired values
@@ -43,9 +42,7 @@ pub fn has_atomic_range_deletes(store: &Store) -> bool {
 
 /// Sets the time of a store in milliseconds since 1970. No-op for an earlier time, and for a store with a clock.
 pub fn advance(store: &Store, time_ms: u64) {
-    if let Some(driven) = &store.inner.timer.driven {
-        driven.fetch_max(time_ms, Ordering::AcqRel);
-    }
+    store.inner.timer.advance(time_ms);
 }
 
 /// Runs `f`, whose reads see time-driven stores as they will be at `time_ms`. `f` must not write to them.

@@ -68,7 +68,7 @@ impl Read {
         let presence_will_do = mutants::active("transact_compares_presence");
         match &self.0 {
             // The slots of a dropped table stay readable, but say nothing about the store.
-            What::Slot { table, .. } if table.shared.dropped.load(Relaxed) => false,
+            What::Slot { table, .. } if table.shared.is_retired(Relaxed) => false,
             What::Slot { table, route, key, sequence } => {
                 let found = table.reader(route.shard).contains(route.hash, key);
                 let now = found.filter(|meta| !table.is_over(meta)).map(|meta| meta.sequence);

@@ -465,7 +465,7 @@ impl StoreInner {
     /// Returns an error if the table was dropped or its store was closed.
     #[inline]
     pub(crate) fn check_readable(&self, table: &TableHead) -> Result<()> {
-        if table.dropped.load(Ordering::Relaxed) || self.using.is_over() {
+        if table.is_retired(Ordering::Relaxed) || self.using.is_over() {
             return Err(self.unreadable(table));
         }
         Ok(())
@@ -473,7 +473,7 @@ impl StoreInner {
 
     #[cold]
     fn unreadable(&self, table: &TableHead) -> Error {
-        if table.dropped.load(Ordering::Relaxed) { table.gone() } else { self.over() }
+        if table.is_retired(Ordering::Relaxed) { table.gone() } else { self.over() }
     }
 
     /// The error of calls after the store was closed, or in a forked child.
@@ -613,13 +613,13 @@ impl StoreInner {
 /// Stops merges, which would delay the closing.
 fn stop_merges(shards: &[Arc<Shard>]) {
     for shard in shards {
-        shard.stopping.store(true, Ordering::Relaxed);
+        shard.stop_merges();
     }
 }
 
 fn refuse_writers(shards: &[Arc<Shard>]) {
     for shard in shards {
-        shard.lock().state().closed = true;
+        shard.lock().state().refuse_writers();
     }
 }
 

@@ -127,7 +127,7 @@ impl Batch {
                     return Ok(None);
                 }
                 let sequence = guard.write_batch(&steps, Absent::Omitted)?;
-                guard.state().counters.batches += 1;
+                guard.state().count_batch();
                 Ok(Some(sequence))
             })?
         };

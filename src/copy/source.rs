@@ -19,7 +19,6 @@ use slotcask_replication::store::{
 use slotcask_replication::wire::{Ack, ImageMark, Upstream};
 use slotcask_shard::{Error, Shard};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The leader's read access to a store, on behalf of its followers.
@@ -41,7 +40,7 @@ impl ReplicaReader {
         let identity = store.inner.identity()?;
         store.inner.begin_restored_epoch();
         for shard in &store.inner.shards {
-            shard.is_followed.store(true, Ordering::Relaxed);
+            shard.role.accept_followers();
         }
         let durable = store.inner.durable_cursors();
         let complete = durable.iter().map(|_| Mutex::default()).collect();

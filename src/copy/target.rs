@@ -22,7 +22,6 @@ use slotcask_shard::Error;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// The follower's write access to its copy, which is either complete or still being made.
 pub struct ReplicaWriter {
@@ -200,7 +199,7 @@ impl ReplicaWriter {
     /// Records that `shard` follows the leader with this copy.
     fn goes_on(&self, shard: u8) {
         if let Ok(store) = self.store() {
-            store.inner.shards[usize::from(shard)].awaits_leader.store(false, Ordering::Release);
+            store.inner.shards[usize::from(shard)].role.join_leader();
         }
         let mut beside = self.beside.lock();
         let Some((_, shards)) = &mut *beside else { return };
@@ -255,7 +254,7 @@ impl ReplicaWriter {
             }
         };
         for shard in &store.inner.shards {
-            shard.awaits_leader.store(false, Ordering::Release);
+            shard.role.join_leader();
         }
         let identity = store.inner.identity()?;
         let mut state = self.state.lock();

@@ -47,7 +47,7 @@ pub fn commit(writes: &[RowWrite<'_>]) -> Result<()> {
     }
     let sequence = store.accept(0, WaitPolicy::Until(None), |guard| {
         let sequence = guard.write_batch(&steps, Absent::Omitted)?;
-        guard.state().counters.batches += 1;
+        guard.state().count_batch();
         Ok(sequence)
     })?;
     store.finish(0, sequence, &WriteOptions::default(), None)

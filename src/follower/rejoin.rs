@@ -12,7 +12,6 @@ use slotcask_replication::position::beyond;
 use slotcask_shard::Shard;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Returns whether `store` has records that a store with this history lacks.
 pub(super) fn has_more(store: &Store, history: &History) -> bool {
@@ -29,7 +28,7 @@ impl CopyDir {
         let Some(store) = self.store() else { return Ok(false) };
         // A copy that has been following would take a checkpoint when it is closed.
         let shards = store.inner.shards.clone();
-        shards.iter().for_each(|shard| shard.awaits_leader.store(true, Ordering::Release));
+        shards.iter().for_each(|shard| shard.role.await_leader());
         if let Some(reason) = hindrance(&store, epoch) {
             tracing::info!(
                 "the leader lacks records that this copy has, and the whole store is copied: {reason}"

@@ -80,7 +80,7 @@ impl<R: Backing> IndexedTable<R> {
                 return Ok(None);
             }
             let sequence = unguarded(|| locked.write_batch(&steps, Absent::Omitted))?;
-            locked.state().counters.batches += 1;
+            locked.state().count_batch();
             Ok(Some(sequence))
         })?;
         let Some(sequence) = sequence else {

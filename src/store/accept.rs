@@ -61,7 +61,7 @@ impl StoreInner {
     ) -> Result<T> {
         loop {
             let state = guard.state_ref();
-            if state.closed || !state.epoch_open {
+            if !state.accepts_records() {
                 drop(guard);
                 // Returns an error if the store was closed.
                 self.begin_epoch()?;

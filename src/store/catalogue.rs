@@ -217,7 +217,7 @@ impl StoreInner {
             let mut names = self.names.write();
             self.names_taken.fetch_add(1, Ordering::Release);
             if let Some(table) = names.remove(name) {
-                table.dropped.store(true, Ordering::Release);
+                table.retire();
             }
             self.set_bars(&names, name);
         }
@@ -246,8 +246,7 @@ impl StoreInner {
         if let Some(cause) = &catalogue.interrupted {
             // The table stays in the catalogue, and calls on its handles return the cause.
             if let Some(table) = self.names.read().get(name) {
-                let _ = table.interrupted.set(cause.clone());
-                table.dropped.store(true, Ordering::Release);
+                table.interrupt(cause);
             }
         }
         changed
@@ -321,7 +320,7 @@ impl StoreInner {
             if is_logged {
                 catalogue.interrupted = Some(error.to_string());
                 for shard in &self.shards {
-                    shard.lock().state().interrupted = ddl.table;
+                    shard.lock().state().interrupt_table(ddl.table);
                 }
                 let names = self.names.read();
                 let table = names.values().find(|table| table.id == ddl.table);

@@ -83,7 +83,7 @@ impl StoreInner {
             if !mutants::active("reissue_sequence") {
                 guard.set_epoch(number);
             }
-            guard.state().epoch_open = true;
+            guard.state().open_epoch();
         }
         // Clear `pending` last: while it is set, writers of a shard that lacks the new epoch come here and wait.
         state.pending = None;

@@ -239,7 +239,7 @@ impl Store {
         let (base, omitted) =
             if options.keeps_time { (recorded, Some(time - recorded)) } else { (time, None) };
         let driven = options.is_time_driven.then(Default::default);
-        let timer = Arc::new(Timer { base, opened: now, driven, marks, omitted });
+        let timer = Arc::new(Timer::new(base, now, driven, marks, omitted));
         if !options.read_only {
             timer.keep_mark(&env);
         }

@@ -87,13 +87,15 @@ impl StoreInner {
     pub(crate) fn follow(&self) -> Result<()> {
         let epoch = self.epoch.lock().history.last();
         for shard in &self.shards {
-            shard.follows.store(true, Ordering::Relaxed);
-            shard.awaits_leader.store(self.options.follow, Ordering::Release);
+            shard.role.follow();
+            if self.options.follow {
+                shard.role.await_leader();
+            }
             let mut guard = shard.lock();
             if guard.epoch() < epoch {
                 guard.set_epoch(epoch);
             }
-            guard.state().epoch_open = true;
+            guard.state().open_epoch();
         }
         self.prepare_found_tables()
     }

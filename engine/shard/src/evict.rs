@@ -111,8 +111,7 @@ impl Shard {
         let keydir = {
             let guard = self.lock();
             let state = guard.state_ref();
-            let may_write =
-                state.epoch_open && !state.closed && !self.follows.load(Ordering::Relaxed);
+            let may_write = state.epoch_open && !state.closed && !self.role.follows();
             // Each member of a cluster would evict other rows.
             state.casks.get(&table).filter(|_| may_write && self.timer.driven.is_none()).cloned()
         };

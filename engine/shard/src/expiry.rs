@@ -80,7 +80,7 @@ impl Shard {
     /// holds the upkeep lock. Returns whether any entries were due.
     pub(crate) fn expire_due(&self, upkeep: &mut Upkeep) -> Result<bool> {
         let now = self.timer.now_ms(&self.env);
-        if self.follows.load(Ordering::Relaxed) && !mutants::active("copy_expires") {
+        if self.role.follows() && !mutants::active("copy_expires") {
             // On a follower, the leader's log removes expired keys. Only stale entries are cleaned up here.
             self.forget_stale(now);
             return Ok(self.remove_stale_keys(&mut upkeep.passes, false));
@@ -200,7 +200,7 @@ impl Shard {
         self.forget_stale_slots();
         self.forget_stale_records(now);
         self.forget_stale_leased();
-        if !self.follows.load(Ordering::Relaxed) {
+        if !self.role.follows() {
             self.sweep_exact();
         }
     }

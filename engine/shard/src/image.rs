@@ -106,7 +106,7 @@ impl Shard {
     /// Returns whether merges must wait. They wait while an image is being read, and while a
     /// follower may need older records to roll back the end of its log.
     pub(crate) fn is_copied(&self) -> bool {
-        self.copying.load(Ordering::Acquire) > 0 || self.awaits_leader.load(Ordering::Acquire)
+        self.copying.load(Ordering::Acquire) > 0 || self.role.awaits_leader()
     }
 
     /// Returns the encoded records that create the current tables.

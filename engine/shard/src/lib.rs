@@ -8,7 +8,7 @@
 
 // The layers, from the bottom up. A module imports only from its own layer and from lower ones.
 //
-// 1. Parts that know no shard: `error`, `timer`, `catalogue`, `deadlines`, `due`, `file_usage`, `versions`, `context`, `record_reader`.
+// 1. Parts that know no shard: `error`, `timer`, `role`, `catalogue`, `deadlines`, `due`, `file_usage`, `versions`, `context`, `record_reader`.
 // 2. `state`: the parts that the shard lock protects.
 // 3. `shard`, the handle, with `apply` (writes), `scan`, `expiry`, `merge` and `large`. The handle holds their private state.
 // 4. Other work on a running shard: `snapshot`, `checkpoint`, `evict`, `image`, `watches`, `upkeep`, `worker`.
@@ -46,6 +46,7 @@ mod opening;
 mod record_reader;
 mod recover;
 mod report;
+mod role;
 pub mod scan;
 mod scan_lengths;
 mod scrub;
@@ -82,6 +83,7 @@ pub use opening::{latest, open_shards, serve_shard, settle_log, time_ahead, time
 pub use record_reader::RecordReader;
 pub use recover::{OpenedShard, Redo};
 pub use report::{RecoveryReport, ShardRecovery};
+pub use role::ShardRole;
 pub use scan_lengths::ScanLength;
 pub use scrub::ScrubReport;
 pub use shard::{Shard, ShardOptions, Upkeep};

@@ -312,7 +312,7 @@ impl Shard {
                     continue;
                 }
                 // A watch of the table may have begun during the merge. A follower logs only its leader's records.
-                let may_log = guard.state_ref().epoch_open && !self.follows.load(Ordering::Relaxed);
+                let may_log = guard.state_ref().epoch_open && !self.role.follows();
                 if may_log && self.names_expired(gone.table) {
                     let row = Row::Cask(gone.table, &keydir, gone.hash);
                     let change = Change::remove(&gone.key, RecordKind::Expire);

@@ -10,6 +10,7 @@ use crate::merge::backlog::Backlog;
 use crate::merge::job::MergeJob;
 use crate::merge::loan::Desk;
 use crate::record_reader::RecordReader;
+use crate::role::ShardRole;
 use crate::state::ShardState;
 use crate::timer::Timer;
 use crate::versions::Snapshots;
@@ -59,13 +60,13 @@ pub struct Shard {
     /// Lock for checkpoints, growing files and changes of the catalogue, which exclude each other.
     pub upkeep: Mutex<Upkeep>,
     /// Statistics of the upkeep, readable without its lock.
-    pub figures: Mutex<UpkeepStats>,
+    pub(crate) figures: Mutex<UpkeepStats>,
     /// Merged files that could not be deleted yet.
-    pub removals: Mutex<Removals>,
+    pub(crate) removals: Mutex<Removals>,
     /// Held for reading while a bulk load, or a merge of a large table, writes or removes a file. Closing waits for it.
     pub(crate) loading: RwLock<()>,
     /// Wakes the shard's thread. Shared, because a reference from the log to its shard would be a cycle.
-    pub bell: Arc<Wakeup>,
+    pub(crate) bell: Arc<Wakeup>,
     /// The thread that writes the flushes of a stream.
     pub(crate) flusher: Helper,
     /// The flusher must also write the open flush.
@@ -81,36 +82,31 @@ pub struct Shard {
     pub batch_mark: BatchMark,
     /// Remaining pause time that writers owe for the last flush-sized amount of a nearly full log, in
     /// microseconds.
-    pub pause_owed_us: AtomicU64,
+    pub(crate) pause_owed_us: AtomicU64,
     /// Writers make longer pauses until `pause_owed_us` is 0.
-    pub pause_late: AtomicBool,
+    pub(crate) pause_late: AtomicBool,
     /// Limits the rate of writers while merges are behind.
     pub(crate) brake: Mutex<Brake>,
     /// Large buffers may lie on huge pages.
     pub(crate) huge_pages: bool,
     /// Set when a future is waiting for a flush.
-    pub flush_asked: AtomicBool,
+    pub(crate) flush_asked: AtomicBool,
     /// Time of the last flush during a checkpoint, in microseconds of the monotonic clock.
-    pub served_us: AtomicU64,
+    pub(crate) served_us: AtomicU64,
     /// Time at which a rate-limited merge continues, in microseconds of the monotonic clock; 0 if there is none.
-    pub merge_at_us: AtomicU64,
+    pub(crate) merge_at_us: AtomicU64,
     /// Number of images being read. Merges wait for them.
-    pub copying: Arc<AtomicUsize>,
-    /// Set on a reopened follower until the leader has accepted its position. The follower may have
-    /// to roll back the end of its log, so no segment may leave the log.
-    pub awaits_leader: AtomicBool,
-    /// The shard belongs to a follower. The leader decides which values expire.
-    pub follows: AtomicBool,
-    /// The store has accepted followers since it was opened. Their watchers need the keys of expired values.
-    pub is_followed: AtomicBool,
+    pub(crate) copying: Arc<AtomicUsize>,
+    /// The role in replication.
+    pub role: ShardRole,
     /// The last round of upkeep left expired values for the next round.
-    pub expire_more: AtomicBool,
+    pub(crate) expire_more: AtomicBool,
     /// Any cask table may exceed its limits, because these were set.
     pub(crate) limits_changed: AtomicBool,
     /// The shard was closed. Its directory may belong to another process.
-    pub closed: AtomicBool,
+    pub(crate) closed: AtomicBool,
     /// The store is being closed. Long optional work is cancelled.
-    pub stopping: AtomicBool,
+    pub(crate) stopping: AtomicBool,
     /// Reads the records of cask tables.
     pub shelf: Arc<RecordReader>,
     /// The open snapshots of the store.
@@ -120,7 +116,7 @@ pub struct Shard {
     /// Seed of the in-memory hashes.
     pub hash_seed: u64,
     /// Ids of the watched tables. Their expired keys are logged in full instead of by hash.
-    pub watched: RwLock<BTreeSet<u32>>,
+    pub(crate) watched: RwLock<BTreeSet<u32>>,
     /// The epochs of the store.
     pub history: Mutex<History>,
 }
@@ -221,6 +217,11 @@ impl Shard {
         *self.figures.lock()
     }
 
+    /// Cancels merges and other long optional work, which would delay the closing.
+    pub fn stop_merges(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+    }
+
     /// False if the shard writes no sorted files.
     pub const fn sorts(&self) -> bool {
         self.options.sorts
@@ -239,7 +240,7 @@ impl Shard {
     /// Returns whether a table's expired keys must be logged in full instead of by hash.
     pub(crate) fn names_expired(&self, table: u32) -> bool {
         self.options.name_expired
-            || self.is_followed.load(Ordering::Relaxed)
+            || self.role.is_followed()
             || [table, slotcask_watch::ALL_TABLES].iter().any(|id| self.watched.read().contains(id))
     }
 

@@ -10,7 +10,7 @@ use slotcask_format::slot::SlotLayout;
 use slotcask_large::Part;
 use slotcask_ordered::Order;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// Properties and current size of a table.
@@ -61,11 +61,11 @@ pub struct TableHead {
     /// The schema of the table.
     pub schema: TableSchema,
     /// The table was dropped, renamed, or cleared on some shards only. Its handles can no longer be used.
-    pub dropped: AtomicBool,
+    dropped: AtomicBool,
     /// See [`TableHead::bar`].
     pub(crate) bar: AtomicU32,
     /// The error that interrupted a clear or a rename.
-    pub interrupted: OnceLock<String>,
+    interrupted: OnceLock<String>,
 }
 
 impl TableHead {
@@ -77,6 +77,23 @@ impl TableHead {
             bar: AtomicU32::new(0),
             interrupted: OnceLock::new(),
         }
+    }
+
+    /// Makes calls on the table's handles fail, after a drop or a rename.
+    pub fn retire(&self) {
+        self.dropped.store(true, Ordering::Release);
+    }
+
+    /// As [`TableHead::retire`], after a change that only some shards have logged. The calls return `cause`.
+    pub fn interrupt(&self, cause: &str) {
+        let _ = self.interrupted.set(cause.to_owned());
+        self.retire();
+    }
+
+    /// Returns whether calls on the table's handles must fail with [`TableHead::gone`].
+    #[inline]
+    pub fn is_retired(&self, order: Ordering) -> bool {
+        self.dropped.load(order)
     }
 
     /// The error for a table that was dropped, or cleared on some shards only.

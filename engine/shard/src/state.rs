@@ -26,19 +26,19 @@ pub struct ShardState {
     /// All tables of the store, including those without keys on this shard.
     pub catalogue: Catalogue,
     /// The epoch of this opening has begun, so records can be appended.
-    pub epoch_open: bool,
+    pub(crate) epoch_open: bool,
     /// The store is closing. New records are refused, because they would follow the clean-shutdown
     /// marker.
-    pub closed: bool,
+    pub(crate) closed: bool,
     /// Id of a table whose clear or drop was logged on only some shards, or 0. The table must not
     /// be written, because the next opening completes the change after all existing records.
-    pub interrupted: u32,
+    pub(crate) interrupted: u32,
     /// Number of new keys since the last check whether a table must grow.
     pub inserts: u32,
     /// The tables that need upkeep.
     pub due: DueTables,
     /// Write counters since the store was opened.
-    pub counters: Counters,
+    pub(crate) counters: Counters,
     /// Signs of expired rows that the opening found: expiries and drops in the log, and free slots with room for an expiry
     /// time.
     pub expired_found: u64,
@@ -109,6 +109,33 @@ impl Counters {
 }
 
 impl ShardState {
+    /// Accepts records from now on, because the epoch of this opening has begun.
+    pub const fn open_epoch(&mut self) {
+        self.epoch_open = true;
+    }
+
+    /// Refuses all further records, because the store is closing.
+    pub const fn refuse_writers(&mut self) {
+        self.closed = true;
+    }
+
+    /// Returns whether the epoch has begun, and the store is not closing.
+    #[inline]
+    pub const fn accepts_records(&self) -> bool {
+        !self.closed && self.epoch_open
+    }
+
+    /// Refuses writes to a table until the next opening, because only some shards have logged its clear or drop.
+    pub const fn interrupt_table(&mut self, id: u32) {
+        self.interrupted = id;
+    }
+
+    /// Counts a committed batch.
+    #[inline]
+    pub const fn count_batch(&mut self) {
+        self.counters.batches += 1;
+    }
+
     /// The fixed table `id`, if it has slots on this shard.
     #[inline]
     pub fn table(&mut self, id: u32) -> Option<&mut FixedTable> {

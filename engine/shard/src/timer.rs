@@ -18,7 +18,7 @@ pub struct Timer {
     pub opened: Duration,
     /// The current time in milliseconds since 1970, if the store's owner sets the time explicitly.
     /// The clock is then ignored.
-    pub driven: Option<AtomicU64>,
+    pub(crate) driven: Option<AtomicU64>,
     /// Records how far this clock is ahead of the wall clock.
     pub marks: ClockMarks,
     /// The time for which the store was closed, if this clock omits it. The mark of the last opening then stays.
@@ -32,6 +32,25 @@ thread_local! {
 }
 
 impl Timer {
+    /// Creates a timer from the fields of these names. With `driven`, only [`Timer::advance`] moves the time.
+    pub const fn new(
+        base: Duration,
+        opened: Duration,
+        driven: Option<AtomicU64>,
+        marks: ClockMarks,
+        omitted: Option<Duration>,
+    ) -> Self {
+        Self { base, opened, driven, marks, omitted }
+    }
+
+    /// Sets a driven time. No-op for an earlier time, and for a timer that follows the clock.
+    #[inline]
+    pub fn advance(&self, time_ms: u64) {
+        if let Some(driven) = &self.driven {
+            driven.fetch_max(time_ms, Ordering::AcqRel);
+        }
+    }
+
     /// Runs `f` with the time of driven stores advanced to `time_ms`, on this thread only.
     pub fn ahead<T>(time_ms: u64, f: impl FnOnce() -> T) -> T {
         struct Restore(u64);

@@ -260,7 +260,7 @@ impl Shard {
             Err(error) => first = first.and(Err(error)),
         }
         let mut between = || self.between();
-        if upkeep.trim_due && !self.awaits_leader.load(Ordering::Acquire) {
+        if upkeep.trim_due && !self.role.awaits_leader() {
             match self.trim_log_held(upkeep, &mut between) {
                 // A later round tries again.
                 Err(error) if !error.is_out_of_resources() => first = first.and(Err(error)),
@@ -479,7 +479,7 @@ impl Shard {
         let epoch_open = self.lock().state().epoch_open;
         // Skip the checkpoint while waiting for a leader, so that records which the leader lacks
         // can still be rolled back.
-        let awaits_leader = self.awaits_leader.load(Ordering::Acquire);
+        let awaits_leader = self.role.awaits_leader();
         let has_dirty =
             || self.lock().state().tables.iter().flatten().any(|table| table.has_dirty());
         let has_unspilled = || {

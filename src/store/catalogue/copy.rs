@@ -130,7 +130,7 @@ impl StoreInner {
         let (mut tables, mut names) = (self.role.tables.write(), Names::new());
         for (id, name) in wanted {
             let Some(table) = tables.get_mut(&id) else { continue };
-            if table.schema.name != name || table.dropped.load(Ordering::Acquire) {
+            if table.schema.name != name || table.is_retired(Ordering::Acquire) {
                 *table = table.renamed(&name);
             }
             names.insert(name, table.clone());
@@ -139,7 +139,7 @@ impl StoreInner {
         let mut current = self.names.write();
         for (name, old) in std::mem::replace(&mut *current, names) {
             if !current.get(&name).is_some_and(|new| std::ptr::eq::<TableHead>(&**new, &*old)) {
-                old.dropped.store(true, Ordering::Release);
+                old.retire();
             }
         }
     }
@@ -181,7 +181,7 @@ impl StoreInner {
             drop(names);
             self.hide_table(id);
         } else if let Some(older) = names.insert(schema.name.clone(), table) {
-            older.dropped.store(true, Ordering::Release);
+            older.retire();
         }
         Ok(())
     }
@@ -189,7 +189,7 @@ impl StoreInner {
     /// Takes a dropped table away from readers.
     fn hide_table(&self, id: u32) {
         let Some(table) = self.role.tables.read().get(&id).cloned() else { return };
-        table.dropped.store(true, Ordering::Release);
+        table.retire();
         let mut names = self.names.write();
         if names.get(&table.schema.name).is_some_and(|named| named.id == id) {
             names.remove(&table.schema.name);

@@ -128,10 +128,10 @@ impl StoreInner {
         let mut names = self.names.write();
         self.names_taken.fetch_add(1, Ordering::Release);
         for (table, _) in &moves {
-            if let Some(cause) = &catalogue.interrupted {
-                let _ = table.interrupted.set(cause.clone());
+            match &catalogue.interrupted {
+                Some(cause) => table.interrupt(cause),
+                None => table.retire(),
             }
-            table.dropped.store(true, Ordering::Release);
             self.set_bar(table, Bar::Gone);
         }
         changed?;

@@ -17,7 +17,6 @@ use slotcask_format::BLOCK_SIZE;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::DdlAction;
 use slotcask_format::slot::SlotLayout;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Interval over which the writes are measured.
@@ -235,7 +234,7 @@ impl Shard {
 
     /// True if watchers or followers may read the log.
     pub(crate) fn has_log_readers(&self) -> bool {
-        self.is_followed.load(Ordering::Relaxed) || !self.watched.read().is_empty()
+        self.role.is_followed() || !self.watched.read().is_empty()
     }
 
     /// Drops the free slots at the end of each fixed table, when a checkpoint begins. Snapshots and copies need them.
@@ -255,7 +254,7 @@ impl Shard {
 
     /// True unless a rollback or a copy still needs the log, or the disk is full.
     fn may_empty_log(&self) -> bool {
-        !self.awaits_leader.load(Ordering::Acquire) && !self.is_copied() && !self.log.is_refused()
+        !self.role.awaits_leader() && !self.is_copied() && !self.log.is_refused()
     }
 
     fn still_holds(&self, estimate: &Estimate) -> bool {

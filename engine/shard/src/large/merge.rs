@@ -96,9 +96,8 @@ impl Merges {
 
 impl Shard {
     pub(super) fn may_merge_large(&self) -> bool {
-        let is_held = [&self.stopping, &self.closed, &self.awaits_leader]
-            .iter()
-            .any(|flag| flag.load(Acquire));
+        let is_held =
+            self.stopping.load(Acquire) || self.closed.load(Acquire) || self.role.awaits_leader();
         !is_held && self.log.poison_cause().is_none()
     }
 

@@ -125,7 +125,7 @@ impl Shard {
     /// The part of a round of upkeep. Returns whether there was work.
     pub(crate) fn tend_large(&self, idle: bool) -> Result<bool> {
         // A follower may still have to undo the end of its log.
-        if !self.large.is_used() || self.awaits_leader.load(Acquire) {
+        if !self.large.is_used() || self.role.awaits_leader() {
             return Ok(false);
         }
         if idle {

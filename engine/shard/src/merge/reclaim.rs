@@ -27,7 +27,6 @@ use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_io::{held_bytes, hold, lend};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Maximum number of input files of a merge on a full disk.
@@ -217,7 +216,7 @@ impl Shard {
     ) -> Result<bool> {
         // Without any prepared segment, deletes are blocked too. On a follower, a blocked put always blocks the deletes
         // after it, because records are applied in order.
-        let urgent = self.lock().prepared() == 0 || self.follows.load(Ordering::Relaxed);
+        let urgent = self.lock().prepared() == 0 || self.role.follows();
         while self.reclaim(upkeep, urgent)? {
             match self.log.prepare() {
                 Err(error) if error.is_out_of_resources() => {}

@@ -9,7 +9,6 @@ use slotcask_log::{Cursor, LogError};
 use slotcask_watch::{EpochMark, Ident, Place, Previous, ReadError, Run, Source, Standing};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 #[derive(Debug)]
@@ -120,7 +119,7 @@ impl Source for Shards {
 
     fn standing(&self, shard: u8, place: Place) -> Standing {
         let at = self.shard(shard);
-        let (last, follows) = (at.lock().last_sequence(), at.follows.load(Ordering::Relaxed));
+        let (last, follows) = (at.lock().last_sequence(), at.role.follows());
         let history = at.history.lock();
         if let Some(common) = parted(&history, usize::from(shard), place, last, follows) {
             return Standing::Parted(common);

@@ -1,0 +1,51 @@
+//! A shard's role in replication, and the transitions between roles.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+
+/// A shard's role in replication. A shard begins as a leader without followers. It never stops following or being
+/// followed, because a promotion opens the store again.
+#[derive(Debug, Default)]
+pub struct ShardRole {
+    follows: AtomicBool,
+    awaits_leader: AtomicBool,
+    is_followed: AtomicBool,
+}
+
+impl ShardRole {
+    /// Makes the shard part of a follower. From now on, the leader decides which values expire.
+    pub fn follow(&self) {
+        self.follows.store(true, Relaxed);
+    }
+
+    /// Keeps all segments in the log until [`ShardRole::join_leader`], because the follower may have to roll back the
+    /// end of its log.
+    pub fn await_leader(&self) {
+        self.awaits_leader.store(true, Release);
+    }
+
+    /// Records that the leader has accepted the shard's position, or sends a new copy. Segments may leave the log again.
+    pub fn join_leader(&self) {
+        self.awaits_leader.store(false, Release);
+    }
+
+    /// Records that the store accepts followers. Their watchers need the keys of expired values.
+    pub fn accept_followers(&self) {
+        self.is_followed.store(true, Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn follows(&self) -> bool {
+        self.follows.load(Relaxed)
+    }
+
+    #[inline]
+    pub(crate) fn awaits_leader(&self) -> bool {
+        self.awaits_leader.load(Acquire)
+    }
+
+    #[inline]
+    pub(crate) fn is_followed(&self) -> bool {
+        self.is_followed.load(Relaxed)
+    }
+}
