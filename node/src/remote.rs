@@ -3,17 +3,14 @@
 use crate::errors::{Exit, Failure};
 use crate::status::{LOSS, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS};
 use crate::tls::{TlsArgs, Wire};
-use bytes::BytesMut;
-use redis_protocol::resp2::decode::decode;
-use redis_protocol::resp2::encode::extend_encode_borrowed;
-use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
 use slotcask_net::socket::notice_loss;
 use slotcask_net::tls::advice;
 use slotcask_net::{Secret, unix};
 use slotcask_redis::TLS_ONLY;
+use slotcask_resp::client::{Inbox, Reply, encode, is_foreign, is_late};
 use socket2::SockRef;
 use std::ffi::OsStr;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -134,7 +131,7 @@ pub fn ask_again<T>(
 pub struct Remote {
     address: String,
     stream: Wire,
-    received: BytesMut,
+    received: Inbox,
     within: Duration,
 }
 
@@ -187,8 +184,8 @@ impl Remote {
             self.send(&words.into_iter().flatten().collect::<Vec<_>>())?;
             match self.frame(ASK_AGAIN)?.ok_or_else(|| unanswered(&self.address, self.within))? {
                 // Only a wrong password is sure to leave the connection open.
-                OwnedFrame::Error(text) if text.contains("password") => refusal = Some(text),
-                OwnedFrame::Error(text) => return Ok(Some(text)),
+                Reply::Error(text) if text.contains("password") => refusal = Some(text),
+                Reply::Error(text) => return Ok(Some(text)),
                 _ => return Ok(None),
             }
         }
@@ -220,7 +217,7 @@ impl Remote {
                     // A watch would otherwise wait for ever if the server's machine is lost.
                     notice_loss(&SockRef::from(&stream), Duration::ZERO);
                     let stream = Wire::over(stream, address, tls)?;
-                    let received = BytesMut::new();
+                    let received = Inbox::default();
                     return Ok(Self { address: address.to_owned(), stream, received, within });
                 }
                 Err(error) => last = error,
@@ -254,11 +251,8 @@ impl Remote {
     /// # Errors
     /// If the connection fails.
     pub fn send(&mut self, command: &[&[u8]]) -> Result<(), Failure> {
-        let words: Vec<BorrowedFrame<'_>> =
-            command.iter().map(|word| BorrowedFrame::BulkString(word)).collect();
-        let mut bytes = BytesMut::new();
-        // The encoder only fails for lack of room, and the buffer grows.
-        let _ = extend_encode_borrowed(&mut bytes, &BorrowedFrame::Array(&words), false);
+        let mut bytes = Vec::new();
+        encode(&mut bytes, command);
         self.stream.write_all(&bytes).map_err(|error| match is_late(&error) {
             true => unanswered(&self.address, self.within),
             false => lost(&self.address, &error, ASK_AGAIN),
@@ -271,12 +265,13 @@ impl Remote {
     /// As [`Remote::ask`].
     pub fn receive(&mut self) -> Result<String, Failure> {
         match self.frame(ASK_AGAIN)?.ok_or_else(|| unanswered(&self.address, self.within))? {
-            OwnedFrame::Error(error) => Err(self.refused(&error)),
-            OwnedFrame::SimpleString(text) | OwnedFrame::BulkString(text) => {
+            Reply::Error(error) => Err(self.refused(&error)),
+            Reply::Status(text) => Ok(text),
+            Reply::Bulk(text) => {
                 String::from_utf8(text).map_err(|_| wrong_port(&self.address, FOREIGN))
             }
-            OwnedFrame::Integer(number) => Ok(number.to_string()),
-            OwnedFrame::Array(_) | OwnedFrame::Null => Ok(String::new()),
+            Reply::Integer(number) => Ok(number.to_string()),
+            Reply::Array(_) | Reply::Null => Ok(String::new()),
         }
     }
 
@@ -284,32 +279,16 @@ impl Remote {
     ///
     /// # Errors
     /// If the connection ends, or the server speaks another protocol.
-    pub fn frame(&mut self, help: &str) -> Result<Option<OwnedFrame>, Failure> {
-        let (address, mut piece) = (&self.address, [0; 16 << 10]);
-        let foreign = || wrong_port(address, FOREIGN);
-        loop {
-            if self.received.starts_with(b"HTTP") {
-                return Err(wrong_port(address, "speaks HTTP, as the port of --metrics does"));
+    pub fn frame(&mut self, help: &str) -> Result<Option<Reply>, Failure> {
+        self.received.receive(&mut self.stream, ANSWER_MAX).map_err(|error| {
+            if self.received.pending().starts_with(b"HTTP") {
+                wrong_port(&self.address, "speaks HTTP, as the port of --metrics does")
+            } else if is_foreign(&error) {
+                wrong_port(&self.address, FOREIGN)
+            } else {
+                lost(&self.address, &error, help)
             }
-            if let Some((frame, size)) = decode(&self.received).map_err(|_| foreign())? {
-                let _ = self.received.split_to(size);
-                return Ok(Some(frame));
-            }
-            match self.stream.read(&mut piece) {
-                Ok(0) => {
-                    return Err(lost(
-                        address,
-                        &std::io::Error::other("the server closed the connection"),
-                        help,
-                    ));
-                }
-                Ok(_) if self.received.len() > ANSWER_MAX => return Err(foreign()),
-                Ok(len) => self.received.extend_from_slice(&piece[..len]),
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if is_late(&error) => return Ok(None),
-                Err(error) => return Err(lost(address, &error, help)),
-            }
-        }
+        })
     }
 
     /// Converts an error of the server, with advice for the user.
@@ -371,11 +350,6 @@ impl Remote {
 /// Describes a lost connection. `help` applies unless TLS has failed.
 fn lost(address: &str, error: &std::io::Error, help: &str) -> Failure {
     Failure::new(Exit::Io, format!("{address}: {error}"), advice(error).unwrap_or(help))
-}
-
-/// True for the errors of a timeout.
-fn is_late(error: &std::io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
 /// Describes a timeout of a connection or an answer.

@@ -2,9 +2,9 @@
 
 use crate::errors::{Exit, Failure};
 use crate::remote::{ANSWER_WITHIN, Remote, SecretArgs, unanswered};
-use redis_protocol::resp2::types::OwnedFrame;
 use slotcask_net::Secret;
 use slotcask_redis::WatchEvent;
+use slotcask_resp::client::Reply;
 use std::time::Duration;
 
 const CONTINUE: &str =
@@ -35,9 +35,7 @@ pub fn start(
         return Err(refused(&text));
     }
     server.send(command)?;
-    if let OwnedFrame::Error(text) =
-        frame(&mut server)?.ok_or_else(|| unanswered(address, within))?
-    {
+    if let Reply::Error(text) = frame(&mut server)?.ok_or_else(|| unanswered(address, within))? {
         return Err(refused(&text));
     }
     server.set_timeout(Some(patience));
@@ -51,11 +49,11 @@ pub fn start(
     })
 }
 
-fn event(frame: OwnedFrame) -> Option<WatchEvent> {
-    let OwnedFrame::Array(words) = frame else { return None };
+fn event(frame: Reply) -> Option<WatchEvent> {
+    let Reply::Array(words) = frame else { return None };
     let word = |frame| match frame {
-        OwnedFrame::BulkString(bytes) => Some(Some(bytes)),
-        OwnedFrame::Null => Some(None),
+        Reply::Bulk(bytes) => Some(Some(bytes)),
+        Reply::Null => Some(None),
         _ => None,
     };
     WatchEvent::of_words(words.into_iter().map(word).collect::<Option<_>>()?)

@@ -1,7 +1,7 @@
 //! A connection to a server.
 
-use crate::reply::{self, Reply};
 use crate::{Error, Side};
+use slotcask_resp::client::{self, Reply, is_late};
 use std::io::{BufReader, Read, Write};
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -67,17 +67,11 @@ impl Connection {
     }
 
     pub(crate) fn foreign(&self) -> Error {
-        self.lost(reply::foreign())
+        self.lost(client::foreign())
     }
 
     pub(crate) fn queue(&mut self, words: &[impl AsRef<[u8]>]) {
-        // Writing to a vector cannot fail.
-        let _ = write!(self.output, "*{}\r\n", words.len());
-        for word in words.iter().map(AsRef::as_ref) {
-            let _ = write!(self.output, "${}\r\n", word.len());
-            self.output.extend_from_slice(word);
-            self.output.extend_from_slice(b"\r\n");
-        }
+        client::encode(&mut self.output, words);
     }
 
     pub(crate) fn flush(&mut self) -> Result<(), Error> {
@@ -195,9 +189,4 @@ pub struct Database {
     pub number: u64,
     pub keys: u64,
     pub may_expire: bool,
-}
-
-/// True for the errors of a timeout.
-pub fn is_late(error: &std::io::Error) -> bool {
-    matches!(error.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut)
 }

@@ -1,13 +1,13 @@
 //! Gets a dump from a running server: as a replica does, or key by key.
 
 use crate::check::BLOCK_LEN_MAX;
-use crate::connection::{ANSWER_WITHIN, is_late};
+use crate::connection::ANSWER_WITHIN;
 use crate::error::describe;
 use crate::load::now_ms;
 use crate::progress::step;
-use crate::reply::{self, Reply};
 use crate::{Connection, Error, Progress, Side, Stage};
 use slotcask_rdb::{Item, Key, Payload, Reader, Version, Writer};
+use slotcask_resp::client::{self, Reply, is_late};
 use std::fs::File;
 use std::io::{BufRead, ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
@@ -62,7 +62,7 @@ fn wait(source: &mut Connection, done: u64, progress: &mut dyn Progress) -> Resu
     loop {
         step(progress, done)?;
         match source.input.fill_buf() {
-            Ok([]) => return Err(source.lost(reply::closed())),
+            Ok([]) => return Err(source.lost(client::closed())),
             Ok(_) => return Ok(()),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) if is_late(&error) && start.elapsed() < ANSWER_WITHIN => {}
@@ -74,7 +74,7 @@ fn wait(source: &mut Connection, done: u64, progress: &mut dyn Progress) -> Resu
 /// Returns the next line that is not empty. The source sends an empty line each second while it prepares the dump.
 fn next_line(source: &mut Connection, progress: &mut dyn Progress) -> Result<Vec<u8>, Error> {
     loop {
-        let line = reply::line(&mut source.input).map_err(|error| source.lost(error))?;
+        let line = client::line(&mut source.input).map_err(|error| source.lost(error))?;
         if !line.is_empty() {
             return Ok(line);
         }
@@ -110,7 +110,7 @@ pub fn replicate(
     let position = position.ok_or_else(|| source.foreign())?;
     let head = next_line(source, progress)?;
     let mark = head.strip_prefix(b"$EOF:").filter(|mark| mark.len() == MARK_LEN);
-    let size = head.strip_prefix(b"$").and_then(reply::number::<u64>);
+    let size = head.strip_prefix(b"$").and_then(client::number::<u64>);
     if mark.is_none() && size.is_none() {
         return Err(source.foreign());
     }

@@ -3,11 +3,11 @@
 //! Redis disconnects a replica whose unsent commands exceed a limit, or that is silent for a minute. A load can take much
 //! longer, so the thread reads and acknowledges all the time. It also continues after a broken connection.
 
-use crate::connection::{ANSWER_WITHIN, is_late};
+use crate::connection::ANSWER_WITHIN;
 use crate::download::{POLL_EVERY, Position, introduce};
-use crate::reply::{self, Reply};
 use crate::{Connect, Connection, Error};
 use parking_lot::{Condvar, Mutex};
+use slotcask_resp::client::{self, Reply, is_late};
 use std::fs::File;
 use std::io::{BufRead, ErrorKind, Read};
 use std::os::unix::fs::FileExt;
@@ -202,7 +202,7 @@ impl Receiver {
                 next_beat = Instant::now() + BEAT;
             }
             let len = match source.input.fill_buf() {
-                Ok([]) => return Err(source.lost(reply::closed())),
+                Ok([]) => return Err(source.lost(client::closed())),
                 Ok(bytes) => {
                     let mut spool = self.shared.spool.lock();
                     spool.file.write_all_at(bytes, spool.unread.end)?;

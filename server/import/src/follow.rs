@@ -6,10 +6,10 @@ use crate::error::describe;
 use crate::feed::Feed;
 use crate::load::{self, now_ms};
 use crate::replay::{self, Step};
-use crate::reply::{self, Reply};
 use crate::target::Target;
 use crate::{Connect, Connection, Error, Progress, Side, Stage};
 use slotcask_rdb::Key;
+use slotcask_resp::client::{self, Reply};
 use std::time::{Duration, Instant};
 
 /// The outcome of following.
@@ -50,7 +50,7 @@ pub fn follow(
 }
 
 fn next(feed: &mut Feed) -> Result<Step, Error> {
-    match Reply::read(feed).and_then(|reply| reply.into_words().ok_or_else(reply::foreign)) {
+    match Reply::read(feed).and_then(|reply| reply.into_words().ok_or_else(client::foreign)) {
         Ok(words) => Ok(replay::step(words, now_ms())),
         Err(error) => Err(feed.take_failure().unwrap_or(Error::Lost(Side::Source, error))),
     }

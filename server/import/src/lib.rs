@@ -18,7 +18,6 @@ mod limits;
 mod load;
 mod progress;
 pub mod replay;
-mod reply;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -30,4 +29,4 @@ pub use error::{Error, Side};
 pub use export::{export, save};
 pub use import::{Existing, Imported, Source, import};
 pub use progress::{Progress, Stage};
-pub use reply::Reply;
+pub use slotcask_resp::client::Reply;

@@ -4,7 +4,7 @@
 //! still be on its way. Expiry times are therefore *postponed* by a constant until the cut-over. They move with their
 //! keys through `RENAME`, `COPY` and `SWAPDB`. The source sends a `DEL` for each key that expires meanwhile.
 
-use crate::reply::number;
+use slotcask_resp::client::number;
 
 /// About 2,230 years in milliseconds.
 const DELAY_MS: i64 = 1 << 46;

@@ -1,9 +1,11 @@
-//! The server's side of the Redis protocol (RESP 2 and 3). A [`Reader`] parses requests, [`Replies`] encodes answers, and
-//! [`Buffers`] limits the memory that both take in all connections. The crate knows no command and no socket.
+//! The Redis protocol (RESP 2 and 3). In a server, a [`Reader`] parses requests, [`Replies`] encodes answers, and
+//! [`Buffers`] limits the memory that both take in all connections. [`client`] has the other side.
+//! The crate knows no command and no socket.
 
 #![forbid(unsafe_code)]
 
 mod buffers;
+pub mod client;
 mod inline;
 mod reply;
 mod request;

@@ -1,8 +1,10 @@
-//! Parser for the answers of a server (RESP 2), and for the commands that it sends to replicas.
-//!
-//! The decoder of `redis-protocol` is unsuitable, because it restarts after each read, and has no limit on nesting.
+//! The client's side of RESP 2: encodes commands, and parses a server's answers and the commands that it sends to replicas.
 
-use std::io::{BufRead, Error, ErrorKind, Read, Result};
+mod inbox;
+
+pub use inbox::Inbox;
+
+use std::io::{BufRead, Error, ErrorKind, Read, Result, Write};
 
 /// Maximum bytes of a line.
 const LINE_MAX: u64 = 64 << 10;
@@ -30,9 +32,34 @@ pub enum Reply {
     Array(Vec<Reply>),
 }
 
+/// Appends a command to `output`.
+pub fn encode(output: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
+    // Writing to a vector cannot fail.
+    let _ = write!(output, "*{}\r\n", words.len());
+    for word in words.iter().map(AsRef::as_ref) {
+        let _ = write!(output, "${}\r\n", word.len());
+        output.extend_from_slice(word);
+        output.extend_from_slice(b"\r\n");
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the answer is not that of a Redis server")]
+struct Foreign;
+
 /// The error for bytes that are not the expected answer.
 pub fn foreign() -> Error {
-    Error::new(ErrorKind::InvalidData, "the answer is not that of a Redis server")
+    Error::new(ErrorKind::InvalidData, Foreign)
+}
+
+/// Tells [`foreign`] from the errors of a stream. Those of TLS have the same kind.
+pub fn is_foreign(error: &Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<Foreign>())
+}
+
+/// True for the errors of a timeout.
+pub fn is_late(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
 /// The error for the end of a connection.
