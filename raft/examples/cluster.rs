@@ -1,9 +1,8 @@
 //! Three nodes in one process: they elect a leader, take writes and answer linearizable reads. One node fails and
 //! returns, and a fourth node, started from a snapshot, replaces the first. Run it with `cargo run -p slotcask-raft
-//! --features openraft --example cluster`. With a number after `--`, the example measures writes by that many clients
-//! instead.
+//! --features openraft --example cluster`.
 
-#![allow(clippy::disallowed_methods, reason = "the program waits and measures in real time")]
+#![allow(clippy::disallowed_methods, reason = "the program waits in real time")]
 
 use bytes::Bytes;
 use slotcask::Options;
@@ -11,7 +10,7 @@ use slotcask_io::{Env, OsOptions};
 use slotcask_raft::consensus::{Call, Members, Node, NodeConfig, Transport};
 use slotcask_raft::machine::{Handler, SnapshotPolicy};
 use slotcask_raft::store::{Command, Operation, Query, Reply, StoreMachine};
-use slotcask_raft::{Entry, Error, GroupId, LogId, RaftLog, RaftLogConfig};
+use slotcask_raft::{Error, GroupId, RaftLog, RaftLogConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,11 +18,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 type Member = Node<StoreMachine>;
-type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
+pub(crate) type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Duration of each measurement.
-const LOAD_TIME: Duration = Duration::from_secs(5);
 /// Pause before a client retries.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -43,7 +40,7 @@ impl Transport for Switch {
     }
 }
 
-struct Cluster {
+pub(crate) struct Cluster {
     env: Env,
     root: PathBuf,
     switch: Arc<Switch>,
@@ -51,6 +48,22 @@ struct Cluster {
 }
 
 impl Cluster {
+    /// Starts three nodes in `root`, and makes them the voters.
+    pub(crate) async fn of_three(root: &Path) -> Outcome<Self> {
+        let mut cluster = Self {
+            env: Env::system(OsOptions::default()),
+            root: root.to_owned(),
+            switch: Arc::default(),
+            logs: BTreeMap::new(),
+        };
+        for id in 1..=3 {
+            cluster.start(id).await?;
+        }
+        let members: Members = (1..=3).map(|id| (id, format!("node-{id}"))).collect();
+        cluster.node(1).initialize(&members).await?;
+        Ok(cluster)
+    }
+
     /// Starts a node with the files in its directory.
     async fn start(&mut self, id: u64) -> Outcome<()> {
         let (env, dir) = (self.env.clone(), self.root.join(format!("node-{id}")));
@@ -91,7 +104,7 @@ impl Cluster {
     }
 
     /// Waits for a leader. A node that was cut off may still consider itself the leader of an earlier term.
-    async fn leader(&self) -> Outcome<Arc<Member>> {
+    pub(crate) async fn leader(&self) -> Outcome<Arc<Member>> {
         let nodes: BTreeMap<u64, Arc<Member>> =
             self.switch.0.lock().expect("no holder panics").clone();
         let until = Instant::now() + PATIENCE;
@@ -106,7 +119,7 @@ impl Cluster {
         Err("nobody leads".into())
     }
 
-    async fn write(&self, key: &str, value: &str) -> Outcome<Reply> {
+    pub(crate) async fn write(&self, key: &str, value: &str) -> Outcome<Reply> {
         let put = Operation::Put {
             table: "greetings".to_owned(),
             key: Bytes::copy_from_slice(key.as_bytes()),
@@ -137,17 +150,7 @@ impl Cluster {
 
 /// Runs everything in `root`.
 pub async fn run(root: &Path) -> Outcome<()> {
-    let mut cluster = Cluster {
-        env: Env::system(OsOptions::default()),
-        root: root.to_owned(),
-        switch: Arc::default(),
-        logs: BTreeMap::new(),
-    };
-    for id in 1..=3 {
-        cluster.start(id).await?;
-    }
-    let members: Members = (1..=3).map(|id| (id, format!("node-{id}"))).collect();
-    cluster.node(1).initialize(&members).await?;
+    let mut cluster = Cluster::of_three(root).await?;
     let state = cluster.leader().await?.state();
     println!("node {:?} leads in term {}", state.leader, state.term);
 
@@ -200,61 +203,8 @@ pub async fn run(root: &Path) -> Outcome<()> {
     Ok(())
 }
 
-/// Measures writes per second of `clients`, each with one write in flight, and for comparison the synced writes of a
-/// single log.
-async fn load(root: &Path, clients: u64) -> Outcome<()> {
-    let mut cluster = Cluster {
-        env: Env::system(OsOptions::default()),
-        root: root.to_owned(),
-        switch: Arc::default(),
-        logs: BTreeMap::new(),
-    };
-    let alone = RaftLog::open(root.join("alone"), RaftLogConfig::default())?;
-    let (group, start, mut index) = (alone.group(GroupId(0)), Instant::now(), 0);
-    while start.elapsed() < LOAD_TIME {
-        index += 1;
-        group.append(&[Entry::new(LogId::new(1, index), vec![7; 100])])?;
-        alone.sync()?;
-    }
-    let alone_rate = index as f64 / start.elapsed().as_secs_f64();
-    alone.close()?;
-    for id in 1..=3 {
-        cluster.start(id).await?;
-    }
-    let members: Members = (1..=3).map(|id| (id, format!("node-{id}"))).collect();
-    cluster.node(1).initialize(&members).await?;
-    cluster.leader().await?;
-    let (cluster, start) = (Arc::new(cluster), Instant::now());
-    let write = |client: u64| {
-        let cluster = cluster.clone();
-        async move {
-            let mut count = 0;
-            while start.elapsed() < LOAD_TIME {
-                let key = format!("key-{client}-{}", count % 100);
-                // The error type cannot be sent to another thread.
-                cluster.write(&key, &"x".repeat(80)).await.map_err(|error| error.to_string())?;
-                count += 1;
-            }
-            Ok::<u64, String>(count)
-        }
-    };
-    let mut written = 0;
-    for count in futures_util::future::join_all((0..clients).map(write)).await {
-        written += count?;
-    }
-    let rate = written as f64 / start.elapsed().as_secs_f64();
-    println!(
-        "{clients} clients write {rate:.0} times a second, one log alone {alone_rate:.0}: {:.1} times",
-        rate / alone_rate
-    );
-    Ok(())
-}
-
 #[tokio::main]
 async fn main() -> Outcome<()> {
     let dir = tempfile::tempdir()?;
-    match std::env::args().nth(1) {
-        Some(clients) => load(dir.path(), clients.parse()?).await,
-        None => run(dir.path()).await,
-    }
+    run(dir.path()).await
 }

@@ -1,4 +1,4 @@
-//! Measures one table: `cargo run --release -p slotcask-index --example probe -- [keys] [small]`.
+//! Measures one table: `cargo bench -p slotcask-index --bench probe -- [keys] [small]`.
 //!
 //! Prints nanoseconds of CPU time per operation on one thread, with random 16-byte keys and 64-byte
 //! values. As a baseline, it also copies random slots by number, without the index. `small` turns
@@ -134,8 +134,13 @@ fn lookups(keys: u32, reader: &SlotReader) {
 }
 
 fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let keys: u32 = arguments.first().and_then(|count| count.parse().ok()).unwrap_or(2_000_000);
+    let is_measured = std::env::args().any(|argument| argument == "--bench");
+    let arguments: Vec<String> =
+        std::env::args().skip(1).filter(|it| !it.starts_with("--")).collect();
+    let keys: u32 = arguments
+        .first()
+        .and_then(|count| count.parse().ok())
+        .unwrap_or(if is_measured { 2_000_000 } else { 10_000 });
     let huge_pages = !arguments.iter().any(|argument| argument == "small");
     let layout = SlotLayout::new(16, 64, false);
     let options = TableOptions { slot_max: keys.max(20_000_000), huge_pages };

@@ -1,7 +1,7 @@
 //! Measures how long one shard of a table takes to load and to checkpoint. Arguments: directory (created, and emptied
 //! at the end), number of slots, key length, value length.
 //!
-//! `cargo run --release -p slotcask-fixed --example load -- DIR 1000000 16 64`
+//! `cargo bench -p slotcask-fixed --bench load -- DIR 1000000 16 64`
 
 use slotcask_fixed::{
     FixedError, FixedOptions, FixedTable, Loading, ShardIdent, SlotBudget, SlotMeta, remove_files,
@@ -18,11 +18,16 @@ use std::time::Duration;
 const IDENT: ShardIdent = ShardIdent { store: StoreId([1; 16]), shard: 0 };
 
 fn main() -> Result<(), FixedError> {
-    let mut arguments = std::env::args().skip(1);
-    let dir = PathBuf::from(arguments.next().expect("the first argument is a directory"));
+    let is_measured = std::env::args().any(|argument| argument == "--bench");
+    let mut arguments = std::env::args().skip(1).filter(|it| !it.starts_with("--"));
+    let dir =
+        PathBuf::from(arguments.next().unwrap_or_else(|| {
+            format!("{}/load-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id())
+        }));
     let mut number =
         |default| arguments.next().map_or(default, |text| text.parse().expect("a number"));
-    let (count, key_len, value_len) = (number(1_000_000), number(16).max(8), number(64));
+    let (count, key_len, value_len) =
+        (number(if is_measured { 1_000_000 } else { 10_000 }), number(16).max(8), number(64));
     let env = Env::system(OsOptions::default());
     let clock = SystemClock::new();
     let schema = TableSchema {
