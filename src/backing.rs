@@ -1,15 +1,18 @@
 //! What indexes, queues and migrations need from a table. They use nothing else, so a store and a cluster share their
 //! code. For `slotcask-raft`.
 
+mod large;
 mod rows;
 mod steps;
 mod store;
 
 pub use crate::index::INDEX_LIST;
 pub use crate::lock::waiting::{Attempt, try_lock, wait_for_lock};
-pub use crate::migrate::{MIGRATIONS, Migrations, Pair, Source};
+pub use crate::migrate::{Migrations, Pair, Source};
 pub use crate::pool::{Lane, Pool, Waiter};
 pub use crate::queue::QueueOf;
+pub use crate::store::MIGRATIONS;
+pub use crate::transact::backend::{Backend, Living, Running, unstorable};
 pub use rows::{InTransactions, ViaTransactions};
 pub use slotcask_format::guards::GuardKind;
 pub use slotcask_shard::Bar;
@@ -19,27 +22,12 @@ use crate::cask::CaskTable;
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
 use slotcask_shard::Error;
-use slotcask_typed::{
-    AsyncRows, BackendTable, BulkRows, Malformed, ReadRows, Rows, Timed, Transaction,
-    TransactionBackend, WatchRows,
-};
+use slotcask_typed::{AsyncRows, BackendTable, BulkRows, ReadRows, Rows, Transaction, WatchRows};
 use std::borrow::Cow;
 use std::fmt::Debug;
 
 /// Result of a call on the table `R`.
 pub type Outcome<T, R> = Result<T, <R as ReadRows>::Error>;
-
-/// The backend of a running transaction, with the tokens of its reads.
-pub type Running<'a, G> = (&'a mut G, &'a mut Vec<<G as TransactionBackend>::Read>);
-
-/// A value, with options that give another value the same expiry time or lease.
-pub type Living = (Vec<u8>, WriteOptions);
-
-/// The error for a value that cannot be encoded.
-#[must_use]
-pub fn unstorable(table: &str, Malformed { expected, reason }: Malformed) -> Error {
-    Error::Unstorable { table: table.to_owned(), reason: format!("{expected}: {reason}") }
-}
 
 /// An error of a store or of a cluster.
 pub trait Failure: From<Error> + Clone + Debug + Send + Sync + 'static {
@@ -51,15 +39,6 @@ pub trait Failure: From<Error> + Clone + Debug + Send + Sync + 'static {
 
     /// Returns whether this is [`Error::Duplicate`], or its counterpart.
     fn is_duplicate(&self) -> bool;
-}
-
-/// The backend of the transactions of a store or of a cluster.
-pub trait Backend: Timed<Options = WriteOptions, Expiry = Expiry> {
-    /// Options of the puts without their own.
-    fn options(&self) -> WriteOptions;
-
-    /// Makes the commit return `error`, because the transaction holds only a part of a write.
-    fn spoil(&mut self, error: Self::Error);
 }
 
 /// A table of a store or of a cluster. All methods can return its errors.

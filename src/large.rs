@@ -1,26 +1,22 @@
 //! Large tables: sorted rows on disk, of which no key needs memory.
 
-mod backing;
 mod load;
-mod map;
 mod options;
 mod range;
 mod read;
 mod remove;
 mod stats;
-mod transact;
 mod view;
 mod write;
 
 pub use load::Loader;
-pub use map::{LargeChanges, LargeMap, LargeMapView};
 pub use options::LargeOptions;
 pub use range::LargeRange;
 pub use stats::LargeStats;
 pub use view::LargeView;
 
+pub(crate) use range::span_of;
 pub(crate) use read::LargeRead;
-pub(crate) use transact::Current;
 
 use crate::store::StoreHandle;
 use slotcask_large::Part;
@@ -66,7 +62,7 @@ impl LargeTable {
     }
 
     /// The parts of the table, with their shards.
-    fn parts(&self) -> impl Iterator<Item = (usize, &Arc<Part>)> + Clone {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = (usize, &Arc<Part>)> + Clone {
         self.shared
             .parts
             .iter()
@@ -86,7 +82,7 @@ impl LargeTable {
     /// Converts the error of a read. If the store was closed or taken by a writer, or the table
     /// dropped meanwhile, its files may be gone, so that is the cause.
     #[cold]
-    fn failed(&self, error: slotcask_large::LargeError) -> Error {
+    pub(crate) fn failed(&self, error: slotcask_large::LargeError) -> Error {
         let overtaken = || self.store.shelves.iter().find_map(|shelf| shelf.overtaken());
         self.check_readable().err().or_else(overtaken).unwrap_or_else(|| Error::of_large(error, 0))
     }

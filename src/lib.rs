@@ -32,14 +32,15 @@
 //!
 //! The [`guide`] explains kinds of tables, keys, time to live, transactions, async, fork and sizes.
 
-// The layers, from the bottom up. A module imports only from those that come before it.
+// The layers, from the bottom up. A module imports only from its own layer and from lower ones.
+// `tests/library/calls/layer_rule.rs` checks this list, and names the exceptions.
 //
 // 1. Settings and checks: `options`, `expiry`, `stats`, `error_fuse`, `reentry`, `guard`, `pool`.
-// 2. The open store: `store`, `ticket`, `snapshot`, and the writes of all tables, `write` and `conditional`.
-// 3. Tables of bytes: `table`, `cask`, `large`, `either`, `view`, `ordered`, `live`, `watch`, `observe`, and their common methods, `api`.
-// 4. Atomic writes: `reads`, `batch`, `transact`.
-// 5. Typed tables and coordination: `map`, `fixed_map`, `lease`, `lock`.
-// 6. Shared with clusters: `backing`, and on it `index`, `queue`, `migrate`.
+// 2. The open store: `store`, `encryption`, `ticket`, `snapshot`, and the writes of all tables, `write` and `conditional`.
+// 3. Tables of bytes: `table`, `cask`, `large`, `either`, `view`, `reads`, `ordered`, `live`, `watch`, `observe`, and their common methods, `api`.
+// 4. Atomic writes: `batch`, `transact`.
+// 5. Typed tables and leases: `map`, `fixed_map`, `lease`.
+// 6. Shared with clusters: `backing`, and on it `index`, `queue`, `migrate`, `lock`.
 // 7. Work on whole stores: `copy`, `leader`, `follower`, `changes`, `driven`, `tools`, `archive`.
 
 #![forbid(unsafe_code)]
@@ -105,10 +106,7 @@ pub use follower::{
     LeaderAnswer, PromotionLoss, aside,
 };
 pub use index::{AnyIndex, By, Found, Index, IndexedMap, IndexedTable};
-pub use large::{
-    LargeChanges, LargeMap, LargeMapView, LargeOptions, LargeRange, LargeStats, LargeTable,
-    LargeView, Loader,
-};
+pub use large::{LargeOptions, LargeRange, LargeStats, LargeTable, LargeView, Loader};
 #[cfg(feature = "replication")]
 pub use leader::{
     FollowerId, FollowerProgress, ImageProgress, Leader, LeaderOptions, Replicated, Secret,
@@ -116,7 +114,7 @@ pub use leader::{
 };
 pub use lease::{LeasedKey, Leases};
 pub use lock::{Held, Lock};
-pub use map::{Changes, Map, MapTableView, MapView};
+pub use map::{Changes, LargeChanges, LargeMap, LargeMapView, Map, MapTableView, MapView};
 pub use queue::{DeadLetter, Job, Queue, Retry};
 #[doc(hidden)]
 pub use {index::recode_index_list, map::MapWatcher};

@@ -8,6 +8,8 @@
 mod backend;
 mod byte_table;
 mod changes;
+mod large;
+mod load;
 mod of_bytes;
 mod scan;
 mod view;
@@ -15,6 +17,7 @@ mod whole;
 
 use byte_table::range;
 pub use changes::{Changes, MapWatcher};
+pub use large::{LargeChanges, LargeMap, LargeMapView};
 use scan::Scan;
 pub use view::{MapTableView, MapView};
 
@@ -23,7 +26,7 @@ use crate::cask::check_compression;
 use crate::either::AnyTable;
 use crate::either::MapTable;
 use crate::options::{Durability, TableOptions, WriteOptions};
-use crate::store::Store;
+use crate::store::{Store, TYPES};
 use crate::table::Table;
 use slotcask_format::schema::{Placement, TableSchema};
 use slotcask_shard::{Bar, Error, Result};
@@ -54,9 +57,6 @@ use std::borrow::Borrow;
 /// itself, or `T` for `Plain<T>` and `Serde<T>`.
 pub type Map<K, V> = slotcask_typed::Map<K, V, MapTable>;
 
-/// Name of the table that records the types of maps. Key: the name of a map. Value: its table id and the names of its
-/// types.
-pub(crate) const TYPES: &str = "slotcask.types";
 type Types = (u32, String, String);
 
 /// Maximum length of a row, key and value together, for which a map uses a fixed table. Such a row takes about as much

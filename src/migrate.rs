@@ -7,15 +7,12 @@ use crate::backing::{Backing, Failure, GuardKind, Outcome, Rest, after, read_som
 use crate::cask::CaskTable;
 use crate::either::MapTable;
 use crate::options::{Durability, WriteOptions};
-use crate::store::Store;
+use crate::store::{MIGRATIONS, Store};
 use crate::transact::{Transaction, TransactionBackend};
 use slotcask_format::mutants;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{AsKey, Key, Map, ReadRows, TransactTable, Value};
 use std::ops::Bound::Unbounded;
-
-/// Name of the map from the names of complete migrations to their times, in milliseconds since 1970.
-pub const MIGRATIONS: &str = "slotcask.migrations";
 
 /// A map that a migration reads or fills: a [`Map`](crate::Map) or an [`IndexedMap`](crate::IndexedMap).
 pub trait Source<G: slotcask_typed::TransactionBackend>: TransactTable<G> {

@@ -23,7 +23,9 @@ pub(crate) use catalogue::{FIXED_TYPES, finds_tables_by_name, is_hidden, is_left
 pub(crate) use chain::{Complete, Feed};
 use epoch::EpochState;
 pub(crate) use handle::StoreHandle;
+pub use names::MIGRATIONS;
 use names::Names;
+pub(crate) use names::TYPES;
 pub(crate) use names::{NamedTable, other_kind};
 use parking_lot::{Mutex, RwLock};
 use role::Role;

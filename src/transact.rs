@@ -2,7 +2,9 @@
 //! compares the reads under the shard lock, without disk access, and applies the writes as one batch under the same
 //! lock.
 
+pub(crate) mod backend;
 mod conflicts;
+mod large;
 mod passes;
 mod ranges;
 mod reads;

@@ -2,9 +2,9 @@
 
 use crate::cask::CaskOptions;
 use crate::either::MapTable;
-use crate::map::{Map, TYPES};
+use crate::map::Map;
 use crate::options::WriteOptions;
-use crate::store::Store;
+use crate::store::{Store, TYPES};
 use slotcask_format::history::{Epoch, EpochKind};
 use slotcask_format::schema::TableKind;
 use slotcask_shard::Result;

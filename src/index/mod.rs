@@ -39,8 +39,9 @@ pub use table::IndexedTable;
 
 use crate::backing::{Backing, GuardKind, Outcome, Source};
 use crate::either::MapTable;
+use crate::large::{LargeOptions, LargeTable};
 use crate::store::Store;
-use slotcask_shard::Result;
+use slotcask_shard::{Error, Result};
 use slotcask_typed::{Key, Map, Pairs, TransactTable, Value};
 use std::fmt::{self, Debug};
 use std::ops::Deref;
@@ -72,7 +73,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// As [`Store::map`]. [`Error::Options`](crate::Error::Options) for an index that is declared twice, and for an
+    /// As [`Store::map`]. [`Error::Options`] for an index that is declared twice, and for an
     /// existing map that has a size limit or lies on several shards. A new map lies on shard 0.
     pub fn indexed_map<K: Key + Debug + 'static, V: Value + 'static>(
         &self,
@@ -80,6 +81,25 @@ impl Store {
         indexes: &[&dyn AnyIndex<V::Item>],
     ) -> Result<IndexedMap<K, V>> {
         IndexedMap::new(self.pinned_map(name)?, indexes)
+    }
+
+    /// As [`Store::indexed_map`], for a large map. Its indexes are large too. Each write reads the
+    /// old row.
+    ///
+    /// # Errors
+    /// As [`Store::large_map`] and [`Store::indexed_map`].
+    pub fn indexed_large_map<K: Key + Debug + 'static, V: Value + 'static>(
+        &self,
+        name: &str,
+        indexes: &[&dyn AnyIndex<V::Item>],
+    ) -> Result<IndexedMap<K, V, LargeTable>> {
+        let map = match self.open_large(name) {
+            Err(Error::NoSuchTable { .. }) => {
+                self.large_map_with(name, LargeOptions::new().pinned(0))
+            }
+            _ => self.large_map(name),
+        };
+        IndexedMap::new(map?, indexes)
     }
 }
 

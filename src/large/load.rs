@@ -1,13 +1,12 @@
 //! Bulk loads. A load fills a table under a hidden name, and then gives it its name. So nobody sees
 //! a part of the rows, and an opening drops what a crash has left.
 
-use super::{LargeMap, LargeOptions, LargeTable};
+use super::{LargeOptions, LargeTable};
 use crate::options::WriteOptions;
 use crate::store::Store;
 use crate::write::WriteTable;
 use slotcask_format::guards::LOADING;
 use slotcask_shard::{Change, Error, HashedKey, LargeLoad, Result, WaitPolicy};
-use slotcask_typed::{AsKey, AsValue, Key, Rows, Value};
 
 /// Fills a new large table with rows in ascending order of their keys; see [`Store::loader`].
 /// Dropping it before [`Loader::finish`] removes the rows.
@@ -15,7 +14,7 @@ use slotcask_typed::{AsKey, AsValue, Key, Rows, Value};
 #[must_use = "the table appears only at `finish`"]
 pub struct Loader {
     /// The table under its hidden name.
-    table: LargeTable,
+    pub(crate) table: LargeTable,
     name: String,
     /// By shard; `None` if its rows go through the log.
     loads: Vec<Option<LargeLoad>>,
@@ -55,48 +54,6 @@ impl Store {
         schema.name = format!("{LOADING}{:016x}", self.inner.random());
         let created = self.inner.create(schema).map_err(|error| error.refusing("a new table"))?;
         Ok(Loader::of(LargeTable::new(self.inner.clone(), created.into_large()?), name))
-    }
-
-    /// Creates the large map `name` from rows in ascending order of their keys, as [`Store::loader`]
-    /// does.
-    ///
-    /// ```
-    /// # let directory = tempfile::tempdir().unwrap();
-    /// # let store = slotcask::Store::open(directory.path().join("s"))?;
-    /// let squares: slotcask::LargeMap<u64, u64> = store.load_map("squares", (0..1000_u64).map(|n| (n, n * n)))?;
-    /// assert_eq!(squares.get(&12)?, Some(144));
-    /// # Ok::<(), slotcask::Error>(())
-    /// ```
-    ///
-    /// # Errors
-    /// As [`Store::loader`], [`Loader::push`] and [`Loader::finish`]. No map is created then,
-    /// except after [`Error::NotEnoughReplicas`].
-    pub fn load_map<K: Key, V: Value>(
-        &self,
-        name: &str,
-        rows: impl IntoIterator<Item = (impl AsKey<K>, impl AsValue<V>)>,
-    ) -> Result<LargeMap<K, V>> {
-        self.load_map_with(name, &LargeOptions::new(), rows.into_iter().map(Ok))
-    }
-
-    /// As [`Store::load_map`], with options, and for rows whose source may fail.
-    ///
-    /// # Errors
-    /// As [`Store::load_map`], and the first error among the rows.
-    pub fn load_map_with<K: Key, V: Value, E: From<Error>>(
-        &self,
-        name: &str,
-        options: &LargeOptions,
-        rows: impl IntoIterator<Item = std::result::Result<(impl AsKey<K>, impl AsValue<V>), E>>,
-    ) -> std::result::Result<LargeMap<K, V>, E> {
-        let mut loader = self.loader(name, options)?;
-        for row in rows {
-            let (key, value) = row?;
-            let pushed = value.lend_value(|value| key.lend(|key| loader.push(key, value)));
-            pushed.map_err(|error| loader.named(loader.table.unstorable(error)))??;
-        }
-        self.record_types_by_id(loader.table.shared.id, (K::type_name(), V::value_name()))?;
-        Ok(LargeMap::new(loader.finish()?))
     }
 }
 
@@ -148,7 +105,7 @@ impl Loader {
 
     /// Replaces the hidden name in an error.
     #[cold]
-    fn named(&self, mut error: Error) -> Error {
+    pub(crate) fn named(&self, mut error: Error) -> Error {
         if let Error::KeyTooLong { table, .. }
         | Error::ValueTooLong { table, .. }
         | Error::Unstorable { table, .. } = &mut error

@@ -31,7 +31,7 @@ pub struct LargeRange {
     is_started: bool,
 }
 
-pub(super) fn span_of<K: AsRef<[u8]>>(bounds: &impl RangeBounds<K>) -> KeySpan {
+pub(crate) fn span_of<K: AsRef<[u8]>>(bounds: &impl RangeBounds<K>) -> KeySpan {
     KeySpan::of(bounds.start_bound().map(K::as_ref), bounds.end_bound().map(K::as_ref))
 }
 
@@ -62,7 +62,7 @@ impl LargeRange {
         Self { descending: true, cursors: Vec::new(), is_started: false, ..self }
     }
 
-    pub(super) fn directed(self, descending: bool) -> Self {
+    pub(crate) fn directed(self, descending: bool) -> Self {
         if descending { self.descending() } else { self }
     }
 
@@ -127,7 +127,7 @@ impl LargeRange {
     }
 
     /// Ends the range for good, which frees its memtables and files.
-    pub(super) fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         self.views.clear();
     }
 
@@ -147,7 +147,7 @@ impl LargeRange {
 }
 
 /// The number of rows in a range.
-pub(super) struct Count {
+pub(crate) struct Count {
     pub rows: u64,
     /// The earliest expiry time of these rows.
     until_ms: u64,
@@ -174,7 +174,7 @@ impl Iterator for LargeRange {
 impl LargeTable {
     /// Lets later readers jump over a gap in the part at this position.
     #[cold]
-    pub(super) fn mark_gap(&self, at: usize, seen: (&View, u64), gap: KeySpan) {
+    pub(crate) fn mark_gap(&self, at: usize, seen: (&View, u64), gap: KeySpan) {
         // This thread may hold a shard lock inside an `update` or a waker.
         if let Some((shard, part)) = self.parts().nth(at)
             && let Some(shard) = self.store.shards.get(shard)
@@ -186,7 +186,7 @@ impl LargeTable {
     }
 
     /// The parts of the table at this moment, in the order of their shards, and the time.
-    pub(super) fn views(&self) -> Result<(Vec<View>, u64)> {
+    pub(crate) fn views(&self) -> Result<(Vec<View>, u64)> {
         refuse_in_update()?;
         self.check_readable()?;
         let shards = self.parts().filter_map(|(shard, _)| Some(&**self.store.shards.get(shard)?));

@@ -63,7 +63,7 @@ impl LargeTable {
 
     /// Calls `f` with the live value of a key and its expiry time, and with the sequence of the
     /// table's last record before the read.
-    pub(super) fn look<T>(
+    pub(crate) fn look<T>(
         &self,
         key: &[u8],
         f: impl FnOnce(Option<(&[u8], Option<u64>)>, u64) -> T,
@@ -151,7 +151,7 @@ impl LargeTable {
         Ok(self.count(&KeySpan::default())?.rows)
     }
 
-    pub(super) fn count(&self, span: &KeySpan) -> Result<Count> {
+    pub(crate) fn count(&self, span: &KeySpan) -> Result<Count> {
         // Merges on a full disk take the files of a count.
         for _ in 1..COUNT_ATTEMPTS {
             match self.range_of(span.clone())?.count_rows() {
@@ -183,7 +183,7 @@ impl LargeTable {
         self.look(key, |found, sequence| self.seen(key, found, sequence, f))
     }
 
-    pub(super) fn seen<T>(
+    pub(crate) fn seen<T>(
         &self,
         key: &[u8],
         found: Option<(&[u8], Option<u64>)>,

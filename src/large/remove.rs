@@ -63,7 +63,7 @@ impl LargeTable {
     }
 
     /// Removes the rows of a range, and returns them.
-    pub(super) fn clear_span(&self, span: KeySpan, options: &WriteOptions) -> Result<LargeRange> {
+    pub(crate) fn clear_span(&self, span: KeySpan, options: &WriteOptions) -> Result<LargeRange> {
         self.store.check_writable("delete a range")?;
         let (store, deadline) = (&self.store, self.store.deadline(options));
         let (mut views, mut last) = (Vec::new(), vec![None; store.shards.len()]);
@@ -104,7 +104,7 @@ impl LargeTable {
     }
 
     /// Removes a row if it has the value `expected`. Otherwise the answer is the value that it has.
-    pub(super) fn remove_if_equal(&self, key: &[u8], expected: &[u8]) -> Result<Decided<Swapped>> {
+    pub(crate) fn remove_if_equal(&self, key: &[u8], expected: &[u8]) -> Result<Decided<Swapped>> {
         self.decide(key, WaitPolicy::Until(None), |guard, seen| match seen.value {
             Some(value) if value == expected => {
                 Ok((Ok(()), Some(guard.write(seen.row, &Change::remove(key, RecordKind::Delete))?)))
@@ -130,7 +130,7 @@ impl LargeTable {
     }
 
     /// Removes the first or last row, and returns the result of `read`. If that fails, the row stays.
-    pub(super) fn pop_with<T>(
+    pub(crate) fn pop_with<T>(
         &self,
         last: bool,
         mut read: impl FnMut(&[u8], &[u8]) -> Result<T>,

@@ -13,7 +13,7 @@ use std::ops::RangeBounds;
 /// A large table as it was at the moment of a snapshot: `table.at(&snapshot)`.
 #[derive(Debug, Clone)]
 pub struct LargeView {
-    pub(super) table: LargeTable,
+    pub(crate) table: LargeTable,
     snapshot: Snapshot,
 }
 
@@ -37,7 +37,7 @@ impl LargeView {
     }
 
     /// Calls `f` with the value of `key` and its expiry time.
-    pub(super) fn look<T>(
+    pub(crate) fn look<T>(
         &self,
         key: &[u8],
         f: impl FnOnce(&[u8], Option<u64>) -> T,

@@ -14,7 +14,7 @@ impl BackendTable<TransactionBackend> for MapTable {
     }
 
     fn refused(&self, error: Malformed) -> Error {
-        crate::backing::unstorable(self.name(), error)
+        crate::transact::backend::unstorable(self.name(), error)
     }
 
     fn staged(&self, backend: &TransactionBackend, key: &[u8]) -> Option<Option<Vec<u8>>> {

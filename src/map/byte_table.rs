@@ -160,7 +160,7 @@ impl Rows for MapTable {
     }
 
     fn unstorable(&self, error: Malformed) -> Error {
-        crate::backing::unstorable(self.name(), error)
+        crate::transact::backend::unstorable(self.name(), error)
     }
 
     fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {

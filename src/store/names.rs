@@ -16,6 +16,13 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
+/// Name of the table that records the types of maps. Key: the name of a map. Value: its table id and the names of its
+/// types.
+pub(crate) const TYPES: &str = "slotcask.types";
+
+/// Name of the map from the names of complete migrations to their times, in milliseconds since 1970.
+pub const MIGRATIONS: &str = "slotcask.migrations";
+
 /// The tables of a store, by name.
 pub(crate) type Names = BTreeMap<String, NamedTable>;
 

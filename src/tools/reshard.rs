@@ -2,10 +2,9 @@
 
 use crate::cask::CaskTable;
 use crate::large::LargeTable;
-use crate::map::TYPES;
 use crate::options::{Options, slot_count_default};
-use crate::store::is_left_over;
 use crate::store::{FIXED_TYPES, NamedTable, Store, is_hidden};
+use crate::store::{TYPES, is_left_over};
 use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_directory::{Target, look};

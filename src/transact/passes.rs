@@ -94,7 +94,7 @@ impl slotcask_typed::Timed for TransactionBackend {
     }
 }
 
-impl crate::backing::Backend for TransactionBackend {
+impl crate::transact::backend::Backend for TransactionBackend {
     fn options(&self) -> WriteOptions {
         self.options
     }

@@ -1,16 +1,17 @@
 //! Reads and writes of tables in transactions.
 
 use super::TransactionBackend;
-use crate::backing::{Living, Running};
+use super::large::Current;
 use crate::batch::BatchTable;
 use crate::cask::CaskTable;
 use crate::expiry::Expiry;
-use crate::large::{Current, LargeTable};
+use crate::large::LargeTable;
 use crate::options::WriteOptions;
 use crate::ordered::sources;
 use crate::reads::{Read, Seen};
 use crate::snapshot::Snapshot;
 use crate::table::Table;
+use crate::transact::backend::{Living, Running};
 use crate::write::WriteTable;
 use slotcask_cask::KeyHash;
 use slotcask_shard::{Error, Result};
@@ -203,7 +204,7 @@ macro_rules! transacted {
             }
 
             fn refused(&self, error: Malformed) -> Error {
-                crate::backing::unstorable(self.name(), error)
+                crate::transact::backend::unstorable(self.name(), error)
             }
 
             fn staged(&self, backend: &TransactionBackend, key: &[u8]) -> Option<Option<Vec<u8>>> {

@@ -4,11 +4,9 @@
 //! Those are dropped afterwards; if a crash prevents that, the next opening drops them. A renamed table keeps its id and
 //! its rows, but its handles end.
 
-use crate::map::TYPES;
-use crate::migrate::MIGRATIONS;
-use crate::store::StoreInner;
 use crate::store::catalogue::{Catalogue, is_hidden};
 use crate::store::names::NamedTable;
+use crate::store::{MIGRATIONS, StoreInner, TYPES};
 use slotcask_format::guards::LOADING;
 use slotcask_format::guards::{GuardKind, discarded_name, is_discarded};
 use slotcask_format::schema::{Ddl, DdlAction, TABLE_NAME_LEN_MAX};

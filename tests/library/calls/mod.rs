@@ -13,6 +13,7 @@ mod example_tour;
 mod expired_rows;
 mod expiry;
 mod first_slice;
+mod layer_rule;
 mod leases;
 mod linearizable;
 mod lock;

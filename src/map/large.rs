@@ -1,11 +1,9 @@
 //! Typed maps on large tables.
 
-use super::range::span_of;
-use super::{LargeOptions, LargeRange, LargeTable, LargeView};
 use crate::batch::{Batch, BatchTable};
 use crate::conditional;
 use crate::expiry::Expiry;
-use crate::index::{AnyIndex, IndexedMap};
+use crate::large::{LargeOptions, LargeRange, LargeTable, LargeView, span_of};
 use crate::map::MapWatcher;
 use crate::options::{Durability, WriteOptions};
 use crate::snapshot::Snapshot;
@@ -19,7 +17,6 @@ use slotcask_typed::{
     ReadRows, Rows, RowsAt, Span, Update, Value, WatchRows, Watched, Work, put_in_groups,
 };
 use std::borrow::Borrow;
-use std::fmt::Debug;
 use std::time::Duration;
 
 /// An ordered map for more rows than memory could list; see [`Store::large_map`].
@@ -69,25 +66,6 @@ impl Store {
         self.open_typed::<K, V>(open, options.placement(), || options.schema(name))?
             .into_large()
             .map(LargeMap::new)
-    }
-
-    /// As [`Store::indexed_map`], for a large map. Its indexes are large too. Each write reads the
-    /// old row.
-    ///
-    /// # Errors
-    /// As [`Store::large_map`] and [`Store::indexed_map`].
-    pub fn indexed_large_map<K: Key + Debug + 'static, V: Value + 'static>(
-        &self,
-        name: &str,
-        indexes: &[&dyn AnyIndex<V::Item>],
-    ) -> Result<IndexedMap<K, V, LargeTable>> {
-        let map = match self.open_large(name) {
-            Err(Error::NoSuchTable { .. }) => {
-                self.large_map_with(name, LargeOptions::new().pinned(0))
-            }
-            _ => self.large_map(name),
-        };
-        IndexedMap::new(map?, indexes)
     }
 }
 
@@ -171,7 +149,7 @@ impl Rows for LargeTable {
     }
 
     fn unstorable(&self, error: Malformed) -> Error {
-        crate::backing::unstorable(self.name(), error)
+        crate::transact::backend::unstorable(self.name(), error)
     }
 
     fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Range reads of large tables in transactions.
 
-use super::{LargeRead, LargeTable};
+use crate::large::{LargeRead, LargeTable};
 use crate::reads::{Read, Seen};
 use crate::transact::{KeyWalk, TransactionBackend};
 use slotcask_large::{Cursor, View};

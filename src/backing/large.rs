@@ -1,7 +1,7 @@
 //! Large tables as the backing of indexes and migrations. The guard of a large table is large too.
 
-use super::{LargeTable, LargeView};
 use crate::backing::{Backing, Bar, GuardKind, Living, Running};
+use crate::large::{LargeTable, LargeView};
 use crate::options::WriteOptions;
 use crate::pool::Pool;
 use crate::snapshot::Snapshot;
