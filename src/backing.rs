@@ -2,21 +2,23 @@
 //! code. For `slotcask-raft`.
 
 mod large;
+mod placed;
 mod rows;
 mod steps;
 mod store;
 
-pub use crate::index::INDEX_LIST;
+pub use crate::index::{INDEX_LIST, without_indexes};
 pub use crate::lock::waiting::{Attempt, try_lock, wait_for_lock};
-pub use crate::migrate::{Migrations, Pair, Source};
+pub use crate::migrate::{Migrations, Pair, Source, StoreMap};
 pub use crate::pool::{Lane, Pool, Waiter};
 pub use crate::queue::QueueOf;
 pub use crate::store::MIGRATIONS;
 pub use crate::transact::backend::{Backend, Living, Running, unstorable};
+pub use placed::Placed;
 pub use rows::{InTransactions, ViaTransactions};
 pub use slotcask_format::guards::GuardKind;
 pub use slotcask_shard::Bar;
-pub(crate) use steps::{Rest, after, read_some, step};
+pub(crate) use steps::{BYTES_MAX, Rest, SOON, after, read_some, step};
 
 use crate::cask::CaskTable;
 use crate::expiry::Expiry;
@@ -66,6 +68,11 @@ pub trait Backing:
 
     /// The table itself, if it is a cask table of a plain store.
     fn as_cask(&self) -> Option<&CaskTable> {
+        None
+    }
+
+    /// The table with its shards, if it belongs to a plain store.
+    fn placed(&self) -> Option<Placed> {
         None
     }
 

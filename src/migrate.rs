@@ -1,20 +1,26 @@
 //! Migrations: changes of the data that run once.
 //!
-//! The map [`MIGRATIONS`] has a row for each migration that is complete, which commits together with its last writes. A
+//! The map [`MIGRATIONS`] has a row for each migration that is complete, which is never durable before its last writes. A
 //! migration of rows first guards the old map against all writes. That guard holds its cursor.
 
-use crate::backing::{Backing, Failure, GuardKind, Outcome, Rest, after, read_some, step};
-use crate::cask::CaskTable;
+mod in_place;
+mod read;
+mod run;
+
+use crate::backing::{Backing, Failure, GuardKind, Outcome, after};
 use crate::either::MapTable;
-use crate::options::{Durability, WriteOptions};
+use crate::options::WriteOptions;
 use crate::store::{MIGRATIONS, Store};
 use crate::transact::{Transaction, TransactionBackend};
-use slotcask_format::mutants;
+use parking_lot::ReentrantMutex;
+use read::Row;
+use run::Run;
 use slotcask_shard::{Error, Result};
-use slotcask_typed::{AsKey, Key, Map, ReadRows, TransactTable, Value};
-use std::ops::Bound::Unbounded;
+use slotcask_typed::{AsKey, AsValue, BackendTable, Key, Map, ReadRows, TransactTable, Value};
+use std::sync::Arc;
 
-/// A map that a migration reads or fills: a [`Map`](crate::Map) or an [`IndexedMap`](crate::IndexedMap).
+/// A map that a migration reads or fills: a [`Map`](crate::Map), a [`LargeMap`](crate::LargeMap) or an
+/// [`IndexedMap`](crate::IndexedMap).
 pub trait Source<G: slotcask_typed::TransactionBackend>: TransactTable<G> {
     /// Type of the table that holds the rows.
     type Table;
@@ -29,6 +35,17 @@ impl<K: Key, V: Value, R: Backing> Source<R::Backend> for Map<K, V, R> {
     fn source(&self) -> &R {
         self.table()
     }
+}
+
+/// A map of any kind in a plain store.
+pub trait StoreMap:
+    Source<TransactionBackend, Table: Backing<Backend = TransactionBackend, Error = Error>>
+{
+}
+
+impl<M> StoreMap for M where
+    M: Source<TransactionBackend, Table: Backing<Backend = TransactionBackend, Error = Error>>
+{
 }
 
 /// The key and the value of a row of the map `T`.
@@ -59,11 +76,13 @@ impl Store {
 
     /// Fills the map `new` from the rows of `old`, unless a migration with this name has run. `f` converts a row, or returns
     /// `None` to leave it out. Expiry times and leases are kept. Returns whether this call has completed the migration.
+    /// The maps may be of any kinds, and lie on any shards. To keep the name of the map, use [`Store::migrate_in_place`].
     ///
     /// From the start, `old` refuses all writes with [`Error::Migrated`]. It keeps its rows until you drop it. The rows are
     /// copied in steps, and `f` may get a row more than once. After an error or a crash, the next call resumes. It starts
     /// over if `new` has another name, or lacks the lowest key that was copied. Change neither map until the migration is
-    /// complete: it does not notice other changes.
+    /// complete: it does not notice other changes. If `new` spans shards or `old` is unordered, a row may be written twice,
+    /// so `f` must give it the same key each time.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -77,11 +96,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// As [`Store::migrate`], and the errors of puts to `new`.
-    pub fn migrate_rows<
-        O: Source<TransactionBackend, Table = MapTable>,
-        N: Source<TransactionBackend, Table = MapTable>,
-    >(
+    /// The errors of reads of `old` and of puts to `new`; [`Error::Options`] if both are the same map.
+    pub fn migrate_rows<O: StoreMap, N: StoreMap>(
         &self,
         name: &str,
         old: &O,
@@ -95,18 +111,29 @@ impl Store {
     ///
     /// # Errors
     /// The first error of `f`, which stops the migration; errors of [`Store::migrate_rows`], converted.
-    pub fn try_migrate_rows<
-        O: Source<TransactionBackend, Table = MapTable>,
-        N: Source<TransactionBackend, Table = MapTable>,
-        E: From<Error>,
-    >(
+    pub fn try_migrate_rows<O: StoreMap, N: StoreMap, E: From<Error>>(
         &self,
         name: &str,
         old: &O,
         new: &N,
         f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
     ) -> std::result::Result<bool, E> {
-        self.migrations()?.rows(name, old, new, f)
+        // On one shard, each step conflicts with the completion. On several, a late step could overwrite newer rows.
+        let turn = (self.shard_count() > 1).then(|| self.turn_of(name));
+        let _turn = turn.as_ref().map(|turn| turn.lock());
+        let freeze = || {
+            self.inner.check_writable("migrate rows")?;
+            let [Some(from), Some(to)] = [old.source().placed(), new.source().placed()]
+                .map(|map| map.filter(|map| map.store().is(&self.inner)))
+            else {
+                return Err(refusal("a map belongs to another store".to_owned()));
+            };
+            // Refuse unreadable maps while the old one can still be written.
+            self.inner.check_readable(to.0.head())?;
+            read::part(old.source(), None, None, 1)?;
+            from.freeze(to.shard().unwrap_or(0))
+        };
+        self.migrations()?.copy(name, (old, new), freeze, f)
     }
 
     /// Returns whether the migration with this name is complete.
@@ -120,6 +147,13 @@ impl Store {
         }
     }
 
+    /// The lock at which the threads that run one migration take turns.
+    fn turn_of(&self, name: &str) -> Arc<ReentrantMutex<()>> {
+        let mut turns = self.inner.migrating.lock();
+        turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+        Arc::clone(turns.entry(name.to_owned()).or_default())
+    }
+
     fn migrations(&self) -> Result<Migrations<MapTable>> {
         self.pinned_map(MIGRATIONS).map(Migrations)
     }
@@ -130,22 +164,6 @@ impl Store {
 pub struct Migrations<R>(pub Map<String, u64, R>);
 
 type Running<R> = slotcask_typed::Transaction<<R as Backing>::Backend>;
-
-/// The value in the guard: the name of the new map, a witness, and the last key that was read.
-type Cursor = (String, Option<Witness>, Vec<u8>);
-
-/// Whether a copied row expires, and its key. The least one shows that the copies still exist: a clear of the new map removes
-/// it first.
-type Witness = (bool, Vec<u8>);
-
-/// The state of a migration of rows after a step.
-#[derive(PartialEq, Eq)]
-enum Progress {
-    GoesOn,
-    Completed,
-    /// Another caller has completed it.
-    Found,
-}
 
 #[expect(clippy::missing_errors_doc, reason = "the methods of `Store` describe them")]
 impl<R: Backing> Migrations<R> {
@@ -168,7 +186,7 @@ impl<R: Backing> Migrations<R> {
         })
     }
 
-    /// See [`Store::try_migrate_rows`].
+    /// As [`Store::try_migrate_rows`], for maps that one transaction can use.
     pub fn rows<
         O: Source<R::Backend, Table = R>,
         N: Source<R::Backend, Table = R>,
@@ -178,134 +196,78 @@ impl<R: Backing> Migrations<R> {
         name: &str,
         old: &O,
         new: &N,
-        mut f: impl FnMut(
+        f: impl FnMut(
             O::Key,
             <O::Value as Value>::Item,
         ) -> std::result::Result<Option<Pair<R::Backend, N>>, E>,
     ) -> std::result::Result<bool, E> {
-        if self.0.contains(name)? {
-            return Ok(false);
-        }
-        let (table, old) = (self.0.table(), old.source());
-        // Another caller may complete the migration at any time, and then drop or rename its maps.
-        let unless_complete = |error: R::Error| match self.0.contains(name) {
-            Ok(true) if error.of_store().is_some_and(has_lost_table) => Ok(false),
-            _ => Err(error.into()),
+        let freeze = || {
+            // Refuse maps of other clusters while the old one can still be written.
+            self.0.table().transact(&WriteOptions::new(), |transaction| {
+                let nothing = (after(Some(Vec::new())), after(Some(Vec::new())));
+                [old.source(), new.source()]
+                    .into_iter()
+                    .try_for_each(|it| transaction.get_rows(it, &nothing, 1).map(drop))
+            })?;
+            old.source().add_guard(GuardKind::Migrated, Some(name))
         };
-        let guard = match self.freeze(name, old, new.source()) {
-            Ok(guard) => guard,
-            Err(error) => return unless_complete(error),
-        };
-        let mut failure = None;
-        let mut copy = |transaction: &Running<R>, rows: &[(Vec<u8>, Vec<u8>)]| {
-            let mut written = None::<Witness>;
-            for (key, _) in rows {
-                let found =
-                    transaction.with_reads(|backend, reads| old.living((backend, reads), key))?;
-                let Some((value, life)) = found else { continue };
-                let row =
-                    O::Key::of_bytes(key).and_then(|key| Ok((key, O::Value::of_value(&value)?)));
-                let (key, value) = row.map_err(|error| ReadRows::malformed(old, error))?;
-                match f(key, value) {
-                    Ok(Some((key, value))) => {
-                        transaction.put_with(new, &key, &value, &life)?;
-                        let witness = (life.vanish.is_some(), AsKey::<N::Key>::to_bytes(&key));
-                        written = written.take().into_iter().chain([witness]).min();
-                    }
-                    Ok(None) => {}
-                    Err(error) => {
-                        failure = Some(error);
-                        // Any error cancels the step; the caller gets that of `f`.
-                        return Err(Error::Migrated { table: old.name().to_owned() }.into());
-                    }
-                }
-            }
-            Ok::<_, R::Error>(written)
-        };
-        // The last commit makes all steps durable, and a crash loses none without its cursor.
-        let (soon, mut progress) =
-            (WriteOptions::new().durability(Durability::Buffered), Ok(Progress::GoesOn));
-        while progress.as_ref().is_ok_and(|progress| *progress == Progress::GoesOn) {
-            let mut left_out = Vec::new();
-            progress = step(table, &soon, |transaction, limit| {
-                if transaction.get(&self.0, name)?.is_some() {
-                    return Ok(Progress::Found);
-                }
-                let (mut written, cursor) = match cursor_of(transaction, &guard, name)? {
-                    // Somebody has cleared the new map meanwhile. A cache would evict the witness in every run.
-                    Some((_, Some((false, key)), _))
-                        if !new.source().as_cask().is_some_and(CaskTable::is_cache)
-                            && transaction.get_row(new.source(), &key)?.is_none() =>
-                    {
-                        (None, None)
-                    }
-                    Some((_, written, read)) => (written, Some(read)),
-                    None => (None, None),
-                };
-                let is_first = cursor.is_none();
-                let (rows, rest) = read_some(transaction, old, &(after(cursor), Unbounded), limit)?;
-                match mutants::active("cursor_commits_alone") && rest != Rest::None {
-                    true => left_out = rows,
-                    false => written = copy(transaction, &rows)?.into_iter().chain(written).min(),
-                }
-                let Rest::After(cursor) = rest else {
-                    transaction.delete(&self.0, &begun(name))?;
-                    transaction.put(&self.0, name, &transaction.now_ms()?)?;
-                    return Ok(Progress::Completed);
-                };
-                if is_first {
-                    transaction.put(&self.0, &begun(name), &transaction.now_ms()?)?;
-                }
-                let cursor = AsKey::<Cursor>::to_bytes(&(new.source().name(), written, cursor));
-                set_cursor(transaction, &guard, name, Some(&cursor)).map(|()| Progress::GoesOn)
-            });
-            if !left_out.is_empty() {
-                progress = table.transact(&soon, |it| copy(it, &left_out)).and(progress);
-            }
-        }
-        let progress = match progress {
-            Ok(progress) => progress,
-            Err(error) => return failure.map_or_else(|| unless_complete(error), Err),
-        };
-        table.transact(&WriteOptions::new(), |transaction| transaction.get(&self.0, name))?;
-        Ok(progress == Progress::Completed)
+        self.copy(name, (old, new), freeze, f)
     }
 
-    /// Guards `old` against writes, and returns the guard. Resets the cursor unless `new` has the rows before it.
-    fn freeze(&self, name: &str, old: &R, new: &R) -> Outcome<R, R> {
-        if old.name() == new.name() {
-            let reason = "the new map must differ from the old one; fill another map, and rename it afterwards";
-            return Err(Error::Options { option: "migration", reason: reason.to_owned() }.into());
+    /// Runs a migration of rows. `freeze` guards `old` against writes, and returns the guard.
+    fn copy<O, N, E: From<R::Error>>(
+        &self,
+        name: &str,
+        (old, new): (&O, &N),
+        freeze: impl FnOnce() -> Outcome<R, R>,
+        mut f: impl FnMut(
+            O::Key,
+            <O::Value as Value>::Item,
+        ) -> std::result::Result<Option<Pair<R::Backend, N>>, E>,
+    ) -> std::result::Result<bool, E>
+    where
+        O: Source<R::Backend, Table: Backing<Backend = R::Backend, Error = R::Error>>,
+        N: Source<R::Backend, Table: Backing<Backend = R::Backend, Error = R::Error>>,
+    {
+        let (list, old, writer, new) = (&self.0, old.source(), new.rows(), new.source());
+        if list.contains(name)? {
+            return Ok(false);
         }
-        let table = self.0.table();
-        // Refuse maps of other shards or stores while the old one can still be written.
-        table.transact(&WriteOptions::new(), |transaction| {
-            transaction.get(&self.0, name)?;
-            let nothing = (after(Some(Vec::new())), after(Some(Vec::new())));
-            [old, new]
-                .into_iter()
-                .try_for_each(|it| transaction.get_rows(it, &nothing, 1).map(drop))
-        })?;
-        let guard = old.add_guard(GuardKind::Migrated, Some(name))?;
-        table.transact(&WriteOptions::new(), |transaction| {
-            let is_stale = match cursor_of(transaction, &guard, name)? {
-                Some((map, ..)) if map != new.name() => true,
-                Some((_, Some((_, key)), _)) => transaction.get_row(new, &key)?.is_none(),
-                None if transaction.get(&self.0, &begun(name))?.is_some()
-                    && transaction.get_rows(old, &(Unbounded, Unbounded), 1)?.is_empty() =>
-                {
-                    let reason = format!(
-                        "{name:?} is unfinished, and its old map {:?} was dropped or renamed; put that map back, or use another name to go on without its rows",
-                        old.name()
-                    );
-                    return Err(Error::Options { option: "migration", reason }.into());
-                }
-                _ => false,
-            };
-            if is_stale { set_cursor(transaction, &guard, name, None) } else { Ok(()) }
-        })?;
-        Ok(guard)
+        if old.name() == new.name() {
+            let reason = "the new map must differ from the old one; fill another map, and rename it afterwards, as `Store::migrate_in_place` does";
+            return Err(R::Error::from(refusal(reason.to_owned())).into());
+        }
+        let mut failure = None;
+        let mut convert = |Row { key, value, life }: &Row| {
+            let row = O::Key::of_bytes(key).and_then(|key| Ok((key, O::Value::of_value(value)?)));
+            let (key, value) = row.map_err(|error| ReadRows::malformed(old, error))?;
+            let converted = f(key, value).map_err(|error| {
+                failure = Some(error);
+                // Any error cancels the step; the caller gets that of `f`.
+                Error::Migrated { table: old.name().to_owned() }
+            });
+            let Some((key, value)) = converted? else { return Ok(None) };
+            let value = AsValue::<N::Value>::to_value(&value).map_err(|it| writer.refused(it))?;
+            Ok(Some(Row { key: AsKey::<N::Key>::to_bytes(&key), value, life: *life }))
+        };
+        let run = |guard| Run { name, list, guard, old, new, writer }.finish(&mut convert);
+        let has_completed = match (freeze().and_then(run), failure) {
+            (Ok(has_completed), _) => has_completed,
+            (Err(_), Some(failure)) => return Err(failure),
+            // Another caller may complete the migration at any time, and then drop or rename its maps.
+            (Err(error), None) => match list.contains(name) {
+                Ok(true) if error.of_store().is_some_and(has_lost_table) => false,
+                _ => return Err(error.into()),
+            },
+        };
+        // This commit makes all steps durable.
+        list.table().transact(&WriteOptions::new(), |transaction| transaction.get(list, name))?;
+        Ok(has_completed)
     }
+}
+
+const fn refusal(reason: String) -> Error {
+    Error::Options { option: "migration", reason }
 }
 
 const fn has_lost_table(error: &Error) -> bool {
@@ -318,25 +280,4 @@ const fn has_lost_table(error: &Error) -> bool {
 /// The key in [`MIGRATIONS`] while a migration of rows is unfinished.
 fn begun(name: &str) -> String {
     format!("{name}\0begun")
-}
-
-fn cursor_of<R: Backing>(
-    transaction: &Running<R>,
-    guard: &R,
-    name: &str,
-) -> Outcome<Option<Cursor>, R> {
-    let cursor = transaction.get_row(guard, name.as_bytes())?.map(|it| Cursor::of_bytes(&it));
-    cursor.transpose().map_err(|error| ReadRows::malformed(guard, error))
-}
-
-fn set_cursor<R: Backing>(
-    transaction: &Running<R>,
-    guard: &R,
-    name: &str,
-    cursor: Option<&[u8]>,
-) -> Outcome<(), R> {
-    transaction.with_backend(|backend| {
-        guard.pass_as_guard(backend)?;
-        guard.stage_passing(backend, name.as_bytes(), cursor, None)
-    })
 }

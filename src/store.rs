@@ -98,6 +98,8 @@ pub(crate) struct StoreInner {
     pub pool: Pool,
     /// The plans of [`crate::KeyPages`]. A thread that holds this lock takes no lock of a plan.
     pub plans: Mutex<crate::cask::AllPlans>,
+    /// A lock for each running migration, by its name.
+    pub migrating: Mutex<std::collections::BTreeMap<String, Arc<parking_lot::ReentrantMutex<()>>>>,
     pub epoch: Mutex<EpochState>,
     pub leases: Arc<Leases>,
     pub recovery: RecoveryReport,

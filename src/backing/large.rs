@@ -1,6 +1,6 @@
-//! Large tables as the backing of indexes and migrations. The guard of a large table is large too.
+//! Large tables as the backing of indexes and migrations. The indexes of a large table are large too.
 
-use crate::backing::{Backing, Bar, GuardKind, Living, Running};
+use crate::backing::{Backing, Bar, GuardKind, Living, Placed, Running};
 use crate::large::{LargeTable, LargeView};
 use crate::options::WriteOptions;
 use crate::pool::Pool;
@@ -29,6 +29,10 @@ impl Backing for LargeTable {
 
     fn name(&self) -> &str {
         self.name()
+    }
+
+    fn placed(&self) -> Option<Placed> {
+        Some(Placed(self.clone().into()))
     }
 
     fn pool(&self) -> &Pool {

@@ -1,7 +1,7 @@
 //! Work on any number of rows, as a series of short transactions.
 
 use super::{Backing, Failure, Outcome};
-use crate::options::WriteOptions;
+use crate::options::{Durability, WriteOptions};
 use slotcask_shard::Error;
 use slotcask_typed::{BackendTable, Span, Transaction};
 use std::ops::Bound::{self, Excluded, Unbounded};
@@ -10,9 +10,16 @@ use std::time::Duration;
 /// Maximum number of rows in a step.
 const ROWS_MAX: usize = 256;
 /// A step reads no further row once it has this many bytes.
-const BYTES_MAX: usize = 1 << 20;
+pub(crate) const BYTES_MAX: usize = 1 << 20;
 /// A step waits this often, and this long each time, for the rows of an ended lease to go.
 const LEASE_WAITS: (u32, Duration) = (2000, Duration::from_millis(5));
+/// A crash loses steps only together with their cursor, and the commit that ends the work makes all of them durable.
+pub(crate) const SOON: WriteOptions = WriteOptions {
+    durability: Some(Durability::Buffered),
+    timeout: None,
+    vanish: None,
+    keeps_ttl: false,
+};
 
 /// Runs a transaction, and tells `f` how many rows to take. The number halves whenever `f` must run again, so a step
 /// succeeds beside busy writers, and with large rows.
@@ -31,6 +38,8 @@ pub(crate) fn step<R: Backing, T>(
             |error: &R::Error| matches!(error.of_store(), Some(Error::NoSuchLease { .. }));
         match result {
             Err(error) if error.is_too_large() && limit > 1 => {}
+            // A row has expired between its read and the write that takes over its expiry time.
+            Err(error) if options.vanish.is_none() && error.of_store().is_some_and(is_past) => {}
             Err(error)
                 if has_lost_lease(&error)
                     && options.lease_id().is_none()
@@ -42,6 +51,10 @@ pub(crate) fn step<R: Backing, T>(
             result => return result,
         }
     }
+}
+
+const fn is_past(error: &Error) -> bool {
+    matches!(error, Error::Deadline { deadline_ms: Some(at), now_ms } if *at <= *now_ms)
 }
 
 /// Whether a range goes on after the rows that were read.

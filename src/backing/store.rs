@@ -1,6 +1,6 @@
 //! The tables of a store as the backing of indexes, queues and migrations.
 
-use super::{Backing, Failure, Living, Running};
+use super::{Backing, Failure, Living, Placed, Running};
 use crate::cask::CaskTable;
 use crate::either::{MapTable, either};
 use crate::map::MapTableView;
@@ -86,8 +86,8 @@ impl StoreHandle {
         let is_spread = table.schema.placement == Placement::Hashed;
         let reason = if is_cache && kind == GuardKind::Indexes {
             "has a size limit, and evictions would leave entries in its indexes; use a map without limits"
-        } else if is_spread && self.shard_count > 1 {
-            "lies on several shards; copy the store to one shard (`slotcask reshard DIR TO --shards 1`), or use a pinned map"
+        } else if is_spread && self.shard_count > 1 && kind == GuardKind::Indexes {
+            "lies on several shards; move it to one with `Store::migrate_in_place`, or copy the store to one shard (`slotcask reshard DIR TO --shards 1`)"
         } else if kind.name_for(&table.schema.name).len() > TABLE_NAME_LEN_MAX {
             "has a name that leaves no room for the prefix of its guard; use a name of at most 237 bytes"
         } else {
@@ -119,6 +119,10 @@ impl Backing for MapTable {
 
     fn as_cask(&self) -> Option<&CaskTable> {
         if let Self::Cask(table) = self { Some(table) } else { None }
+    }
+
+    fn placed(&self) -> Option<Placed> {
+        Some(Placed(self.clone().into()))
     }
 
     fn pool(&self) -> &Pool {

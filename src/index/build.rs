@@ -7,11 +7,12 @@
 use super::entries::Indexes;
 use super::stored::{self, LIST, State, Stored};
 use super::table::{IndexedTable, Known, is_too_long};
-use crate::backing::{Backing, Failure, GuardKind, Outcome, Rest, after, read_some, step};
-use crate::options::{Durability, WriteOptions};
+use crate::backing::{Backing, Failure, GuardKind, Outcome, Rest, SOON, after, read_some, step};
+use crate::options::WriteOptions;
 use slotcask_format::mutants;
 use slotcask_shard::Error;
 use slotcask_typed::{ReadRows, Transaction, span_of_prefix};
+use std::collections::BTreeSet;
 use std::ops::Bound::Included;
 use std::sync::Arc;
 
@@ -19,13 +20,6 @@ use std::sync::Arc;
 const SAMPLE: usize = 64;
 /// Number of runs of a change whose guard keeps being dropped.
 const TRIES: usize = 4;
-/// A crash loses steps only together with their cursor, and the commit that ends the work makes all of them durable.
-pub(super) const SOON: WriteOptions = WriteOptions {
-    durability: Some(Durability::Buffered),
-    timeout: None,
-    vanish: None,
-    keeps_ttl: false,
-};
 
 impl<R: Backing> IndexedTable<R> {
     pub(super) fn build(&self) -> Outcome<(), R> {
@@ -62,7 +56,7 @@ impl<R: Backing> IndexedTable<R> {
     }
 
     /// Returns whether this handle declares only later versions of a stored index.
-    fn is_outdated(&self, index: &Stored) -> bool {
+    pub(super) fn is_outdated(&self, index: &Stored) -> bool {
         index.state != State::Retired
             && self.0.declared.position(&index.name, index.version).is_none()
             && self.has_later_version(&index.name, index.version)
@@ -75,14 +69,16 @@ impl<R: Backing> IndexedTable<R> {
         })
     }
 
-    pub(super) fn drop_index(&self, name: &str) -> Outcome<bool, R> {
-        let mut had_it = false;
+    /// Removes the indexes that `which` selects, and returns their names.
+    pub(super) fn drop_indexes(&self, which: impl Fn(&Stored) -> bool) -> Outcome<Vec<String>, R> {
+        let mut names = BTreeSet::new();
         self.beside_drops(|| {
             self.change_list(|list| {
-                had_it = list.iter().any(|it| it.name == name && it.state != State::Retired);
-                list.iter_mut()
-                    .filter(|it| it.name == name)
-                    .for_each(|it| it.state = State::Retired);
+                names.clear();
+                for index in list.iter_mut().filter(|it| it.state != State::Retired && which(it)) {
+                    index.state = State::Retired;
+                    names.insert(index.name.clone());
+                }
                 // The entries go with the guard.
                 if list.iter().all(|it| it.state == State::Retired) {
                     list.clear();
@@ -94,7 +90,7 @@ impl<R: Backing> IndexedTable<R> {
             self.sweep()?;
             self.current()?.closed_guard().map_or(Ok(()), R::drop_guard)
         })?;
-        Ok(had_it)
+        Ok(Vec::from_iter(names))
     }
 
     /// Runs `f`, and again if another caller has dropped the guard under it.
@@ -108,7 +104,7 @@ impl<R: Backing> IndexedTable<R> {
         f()
     }
 
-    fn current(&self) -> Outcome<Arc<Known<R>>, R> {
+    pub(super) fn current(&self) -> Outcome<Arc<Known<R>>, R> {
         self.known_at(&self.rows().snapshot()?)
     }
 
@@ -169,7 +165,8 @@ impl<R: Backing> IndexedTable<R> {
                     return Ok(());
                 };
                 f(&mut list)?;
-                if list == known.list || known.closed_guard().is_some() {
+                // A builder may have died before it wrote its first list. An empty list then closes its guard.
+                if list == known.list && known.bytes.is_some() || known.closed_guard().is_some() {
                     return Ok(());
                 }
                 guard.pass_as_guard(backend)?;

@@ -129,6 +129,14 @@ impl Declarations {
         Ok(Self { indexes, keys: Box::new(keys), show_row: |key| shown(K::of_bytes(key)) })
     }
 
+    pub(super) fn none() -> Self {
+        Self {
+            indexes: Vec::new(),
+            keys: Box::new(|_, _, _| Ok(())),
+            show_row: |key| shown(Ok(key)),
+        }
+    }
+
     /// The position of an index among the declared ones.
     pub(super) fn position(&self, name: &str, version: u32) -> Option<usize> {
         self.indexes.iter().position(|index| index.name == name && index.version == version)

@@ -3,11 +3,10 @@
 //! Finding them takes a pass over all entries. So the writer only marks the row, and the next build removes the entries
 //! of all marked rows in one pass. Lookups skip them meanwhile.
 
-use super::build::SOON;
 use super::entries::Indexes;
 use super::stored::{MARKS, State, Stored, mark_of};
 use super::table::IndexedTable;
-use crate::backing::{Backing, Outcome, Rest, after, read_some, step};
+use crate::backing::{Backing, Outcome, Rest, SOON, after, read_some, step};
 use slotcask_typed::{ReadRows, span_of_prefix};
 use std::collections::BTreeMap;
 

@@ -15,6 +15,7 @@
 //! | `lookup` | reads |
 //! | `futures` | futures and tickets |
 //! | `build` | adds and removes indexes |
+//! | `undeclared` | lists indexes, and removes those of other programs |
 //! | `leftovers` | removes the entries of rows that a writer could not decode |
 //! | `verify` | compares entries and rows |
 
@@ -28,6 +29,7 @@ mod lookup;
 mod rows;
 mod stored;
 mod table;
+mod undeclared;
 mod verify;
 
 pub use declared::{AnyIndex, Index};
@@ -36,6 +38,7 @@ pub use stored::LIST as INDEX_LIST;
 #[doc(hidden)]
 pub use stored::recode_index_list;
 pub use table::IndexedTable;
+pub use undeclared::without_indexes;
 
 use crate::backing::{Backing, GuardKind, Outcome, Source};
 use crate::either::MapTable;
@@ -122,7 +125,8 @@ impl<K: Key + Debug + 'static, V: Value + 'static, R: Backing> IndexedMap<K, V, 
     /// # Errors
     /// - `Duplicate` if two rows have the same key in a unique index. Change one of them, and call this again. If the index
     ///   was to replace a unique one, that one stays, and the change needs a handle that declares it.
-    /// - `IndexNotDeclared` if the map has an index that this handle lacks, or has in an earlier version only.
+    /// - `IndexNotDeclared` if the map has an index that this handle lacks, or has in an earlier version only. To
+    ///   survive a roll-back, call `drop_undeclared_indexes` first.
     /// - `IndexChanged` if an index was built by another function under the same version.
     /// - `Malformed` for a row that cannot be decoded, and the errors of writes.
     pub fn build_indexes(&self) -> Outcome<(), R> {
@@ -135,7 +139,7 @@ impl<K: Key + Debug + 'static, V: Value + 'static, R: Backing> IndexedMap<K, V, 
     /// # Errors
     /// The errors of writes.
     pub fn drop_index(&self, name: &str) -> Outcome<bool, R> {
-        self.0.table().drop_index(name)
+        Ok(!self.0.table().drop_indexes(|index| index.name == name)?.is_empty())
     }
 
     /// Compares all rows with all entries of the declared indexes, at one snapshot. Returns the number of entries.

@@ -281,6 +281,7 @@ impl Store {
             names_taken: AtomicU64::new(0),
             pool: Pool::default(),
             plans: Mutex::default(),
+            migrating: Mutex::default(),
             epoch: Mutex::new(EpochState {
                 history,
                 pending: (!follows).then_some(kind),

@@ -126,9 +126,11 @@ fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardRepo
     tables.retain(|table| !is_left_over(table) && table.schema.name != FIXED_TYPES);
     // The table that stands for the feature `guards` precedes all guards.
     tables.sort_unstable_by_key(|table| (table.schema.name != GUARDS_TABLE, table.id));
-    // A guarded table must lie on the shard of its guard.
+    // A table must lie on the shard of its indexes.
     let with_guard = |table: &NamedTable| {
-        let (_, guarded) = GuardKind::of_name(&table.schema.name)?;
+        let (GuardKind::Indexes, guarded) = GuardKind::of_name(&table.schema.name)? else {
+            return None;
+        };
         let shard = match table.schema.placement {
             Placement::Pinned(shard) if !together.iter().any(|name| name == guarded) => shard,
             _ => 0,

@@ -486,7 +486,7 @@ pub enum Error {
     },
     /// The map has an index that this handle does not maintain.
     #[error(
-        "table {table:?} has {}, which this handle does not declare; open it with `indexed_map` or `indexed_large_map` and all its indexes, update a program that is older than them, or remove them (`drop_index`, or drop the table {:?})",
+        "table {table:?} has {}, which this handle does not declare; open it with `indexed_map` or `indexed_large_map` and all its indexes, or, after a roll-back, call `drop_undeclared_indexes` on the map before `build_indexes` and writes. Dropping the table {:?} removes all indexes, and no rows",
         index.as_ref().map_or_else(|| "indexes".to_owned(), |(name, version)| format!("the index {name:?} in version {version}")),
         GuardKind::Indexes.name_for(table)
     )]

@@ -1,7 +1,9 @@
-//! The methods of transactions for indexes and queues, which other crates implement on top of tables.
+//! The methods of maps and transactions for indexes and queues, which other crates implement on top of tables.
 
 use crate::bounds::{KeyRange, Span};
+use crate::byte_table::ReadRows;
 use crate::key::{AsKey, Key};
+use crate::map::Map;
 use crate::transaction::{Transaction, TransactionBackend};
 use crate::value::{AsValue, Value};
 use std::ops::Bound::Included;
@@ -14,6 +16,38 @@ pub trait Timed: TransactionBackend {
     /// # Errors
     /// Errors of the backend.
     fn now_ms(&mut self) -> Result<u64, Self::Error>;
+}
+
+/// A table that may have indexes.
+#[expect(clippy::missing_errors_doc, reason = "the methods of `Map` describe them")]
+pub trait IndexRows: ReadRows {
+    /// See [`Map::index_names`].
+    fn index_names(&self) -> Result<Vec<String>, Self::Error>;
+
+    /// See [`Map::drop_undeclared_indexes`].
+    fn drop_undeclared_indexes(&self) -> Result<Vec<String>, Self::Error>;
+}
+
+impl<K, V, R: IndexRows> Map<K, V, R> {
+    /// Returns the sorted names of the map's stored indexes, also those that are half built or that this handle lacks.
+    ///
+    /// # Errors
+    /// The errors of reads.
+    pub fn index_names(&self) -> Result<Vec<String>, R::Error> {
+        self.table().index_names()
+    }
+
+    /// Removes the indexes and the later versions that this handle does not declare, and returns their sorted names. A plain
+    /// map declares none. Earlier versions of declared indexes stay until `build_indexes` replaces them.
+    ///
+    /// Call it at each start, before `build_indexes`, so that the program still works after a roll-back. A newer program
+    /// that runs at the same time loses its indexes, and their checks for duplicates, until it builds them again.
+    ///
+    /// # Errors
+    /// The errors of reads, and those of writes if there is something to remove. The next call resumes.
+    pub fn drop_undeclared_indexes(&self) -> Result<Vec<String>, R::Error> {
+        self.table().drop_undeclared_indexes()
+    }
 }
 
 /// An index that transactions can search.

@@ -36,7 +36,7 @@ pub use changes::{
 };
 pub use futures::{AsyncRows, Work, offload};
 pub use key::{AsKey, Key, Malformed, Place};
-pub use layers::{Timed, TransactIndex, TransactJob, TransactQueue};
+pub use layers::{IndexRows, Timed, TransactIndex, TransactJob, TransactQueue};
 pub use map::Map;
 pub use overlay::Overlay;
 pub use own::OwnKey;

@@ -16,27 +16,47 @@ use slotcask_shard::{Bar, Error, Result, TableHead};
 impl StoreInner {
     /// Creates a guard for a table that lies on one shard, unless it has that guard. Durable when this returns.
     pub(crate) fn add_guard(&self, table: &TableHead, kind: GuardKind) -> Result<NamedTable> {
+        let shard = match table.schema.placement {
+            Placement::Hashed => 0,
+            Placement::Pinned(shard) => shard,
+        };
+        self.add_guard_on(table, kind, shard)
+    }
+
+    /// As [`StoreInner::add_guard`], for any table. A new guard lies on `shard`.
+    pub(crate) fn add_guard_on(
+        &self,
+        table: &TableHead,
+        kind: GuardKind,
+        shard: u8,
+    ) -> Result<NamedTable> {
         let catalogue = &mut *self.lock_catalogue()?;
         self.check_readable(table)?;
-        // Indexes and migrations read ranges. Their guard would stop all writes to a table that they cannot read.
-        if !table.schema.ordered {
+        // Indexes read ranges. Their guard would stop all writes to a table that they cannot read.
+        if kind == GuardKind::Indexes && !table.schema.ordered {
             return Err(Error::NotOrdered { table: table.schema.name.clone() });
         }
         let name = kind.name_for(&table.schema.name);
         if let Some(guard) = self.names.read().get(&name) {
             return Ok(guard.clone());
         }
-        let placement = match table.schema.placement {
-            Placement::Hashed => Placement::Pinned(0),
-            pinned => pinned,
-        };
         let schema = match table.schema.kind {
-            TableKind::Large => LargeOptions::new().schema(&name)?,
+            TableKind::Large if kind == GuardKind::Indexes => LargeOptions::new().schema(&name)?,
             _ => CaskOptions::new().ordered(true).schema(&name)?,
         };
-        let schema = TableSchema { placement, ..schema };
+        let schema = TableSchema { placement: Placement::Pinned(shard), ..schema };
         self.require_guards(catalogue)?;
         self.create_in(catalogue, schema, true, &mut |_| {})
+    }
+
+    /// Orders the logs of all shards: no later write survives a crash, or reaches a follower's copy, without all earlier
+    /// ones. Each change of the catalogue does that, so this clears a table that is always empty.
+    pub(crate) fn barrier(&self) -> Result<()> {
+        if self.shard_count == 1 {
+            return Ok(());
+        }
+        self.require_guards(&mut *self.lock_catalogue()?)?;
+        self.clear_table(GUARDS_TABLE, None)
     }
 
     /// Gives the store and its copies the required feature `guards`.

@@ -9,6 +9,7 @@ mod maps;
 pub mod migrations;
 pub mod moments;
 pub mod queues;
+mod roll_backs;
 pub mod users;
 mod waiters;
 

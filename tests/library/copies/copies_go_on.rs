@@ -1,6 +1,8 @@
 //! An interrupted copy continues where it stopped, whichever side restarts. A former leader removes the records that
 //! its new leader lacks, instead of copying the whole store. The sessions run on one thread, over simulated disks.
 
+mod migrations;
+
 use crate::common::{ROOT, world};
 use slotcask::parts::{CopyDir, CopyOutcome, ReplicaReader, ReplicaWriter};
 use slotcask::{Durability, Options, Store};

@@ -25,8 +25,6 @@ fn maps_that_indexes_cannot_follow_are_refused() {
         store.map_with::<u32, User>("cache", CaskOptions::new().pinned(1).rows_max(9)).unwrap();
     assert_says(&IndexedMap::new(cache, &[&CITY]).unwrap_err(), &["size limit"]);
     let users = store.indexed_map::<u32, User>("users", &[&CITY]).unwrap();
-    let refused = store.migrate_rows("001", &spread, &users, |id, user| Some((id, user)));
-    assert!(matches!(refused, Err(Error::BatchOverShards { .. })));
     spread.put(&1, &own_user(1, 0)).unwrap();
     assert!(!store.has_guards(), "declaring changes nothing");
 

@@ -105,17 +105,13 @@ fn transactions_and_maps_use_the_bytes_of_the_fixed_map() -> Result<()> {
 }
 
 #[test]
-fn indexes_and_migrations_refuse_an_unordered_table_and_leave_it_writable() -> Result<()> {
+fn indexes_refuse_an_unordered_table_and_leave_it_writable() -> Result<()> {
     const VALUE: Index<u64, u64> = Index::new("value", 1, |value| vec![*value]);
     let (store, _disk) = store(1, 1);
     let (prices, new) = (store.fixed_map::<u32, u64>("prices")?, store.map::<u32, u64>("new")?);
     prices.put(&7, &995)?;
     let built = IndexedMap::new(prices.as_map(), &[&VALUE]).and_then(|map| map.build_indexes());
-    let moved =
-        store.migrate_rows("move", &prices.as_map(), &new, |key, value| Some((key.0, value)));
-    for result in [built, moved.map(drop)] {
-        assert!(matches!(result, Err(Error::NotOrdered { .. })), "{result:?}");
-    }
+    assert!(matches!(built, Err(Error::NotOrdered { .. })), "{built:?}");
     prices.put(&7, &899)?;
     new.load(prices.iter().collect::<Result<Vec<_>>>()?)?;
     assert_eq!(new.get(&7)?, Some(899));

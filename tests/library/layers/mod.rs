@@ -5,9 +5,11 @@ mod copies;
 mod dropped;
 mod edges;
 mod fixed_maps;
+mod migrations;
 mod model;
 mod planted;
 mod renames;
+mod roll_backs;
 #[path = "../../common/layers/mod.rs"]
 mod shared;
 #[cfg(feature = "serde")]

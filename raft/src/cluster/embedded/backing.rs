@@ -8,10 +8,10 @@ use crate::cluster::reads::Reading;
 use crate::cluster::wire::request::{End, Hasher, Place, Request};
 use crate::consensus::field::Field;
 use crate::error::{Error, Result};
-use slotcask::backing::{Backing, Failure, GuardKind, Living, Pool, Running};
+use slotcask::backing::{Backing, Failure, GuardKind, Living, Pool, Running, without_indexes};
 use slotcask::{LeaseId, WriteOptions};
 use slotcask_format::schema::TABLE_NAME_LEN_MAX;
-use slotcask_typed::{BackendTable, RowsAt, Timed};
+use slotcask_typed::{BackendTable, IndexRows, RowsAt, Timed};
 use std::borrow::Cow;
 use std::time::Duration;
 
@@ -83,6 +83,16 @@ impl ClusterTable {
         let lease = own_row(lease_key(self.name(), key))?.map(|row| LeaseId::decode(&row));
         let lease = lease.transpose().map_err(|reason| Error::machine(reason.to_string()))?;
         Ok(options_of(lease.map_or(End::Never, End::With)))
+    }
+}
+
+impl IndexRows for ClusterTable {
+    fn index_names(&self) -> Result<Vec<String>> {
+        without_indexes(self).index_names()
+    }
+
+    fn drop_undeclared_indexes(&self) -> Result<Vec<String>> {
+        without_indexes(self).drop_undeclared_indexes()
     }
 }
 

@@ -1,0 +1,110 @@
+//! Migrations whose new map takes the name of the old one.
+//!
+//! The new map is filled under an interim name, and renamed once the migration is complete.
+
+use super::{Own, StoreMap, begun, refusal};
+use crate::backing::{Backing, GuardKind, SOON};
+use crate::store::Store;
+use slotcask_shard::{Error, Result};
+use slotcask_typed::Value;
+
+/// Prefix of the interim name. The name of the migration follows.
+const INTERIM: &str = "slotcask.migrating/";
+
+impl Store {
+    /// Replaces the map `map` by one of another kind, place or type, unless a migration with this name has done so. Returns
+    /// whether this call has replaced it. Call it at each start, before you open the map.
+    ///
+    /// `open_old` and `open_new` open a map under the name that they get. The rows are copied as by [`Store::migrate_rows`].
+    /// Then the new map takes the name `map` at once, and **the old rows are dropped**, with their indexes.
+    ///
+    /// ```
+    /// # let directory = tempfile::tempdir().unwrap();
+    /// # let store = slotcask::Store::open(directory.path().join("s"))?;
+    /// store.map::<u64, String>("events")?.put(&1, "login")?;
+    /// store.migrate_in_place(
+    ///     "003-large",
+    ///     "events",
+    ///     |name| store.map::<u64, String>(name),
+    ///     |name| store.large_map::<u64, String>(name),
+    ///     |id, event| Some((id, event)),
+    /// )?;
+    /// assert_eq!(store.large_map::<u64, String>("events")?.get(&1)?.unwrap(), "login");
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Store::migrate_rows`] and [`Store::rename_table`]; errors of the functions that open the maps;
+    /// [`Error::Options`] if one of them uses another name. After an error or a crash, the next call resumes.
+    pub fn migrate_in_place<O: StoreMap, N: StoreMap>(
+        &self,
+        name: &str,
+        map: &str,
+        open_old: impl FnOnce(&str) -> Result<O>,
+        open_new: impl FnOnce(&str) -> Result<N>,
+        mut f: impl FnMut(O::Key, <O::Value as Value>::Item) -> Option<Own<N>>,
+    ) -> Result<bool> {
+        self.try_migrate_in_place(name, map, open_old, open_new, |key, value| Ok(f(key, value)))
+    }
+
+    /// As [`Store::migrate_in_place`], for a function that can fail.
+    ///
+    /// # Errors
+    /// The first error of `f`, which stops the migration; errors of [`Store::migrate_in_place`], converted.
+    pub fn try_migrate_in_place<O: StoreMap, N: StoreMap, E: From<Error>>(
+        &self,
+        name: &str,
+        map: &str,
+        open_old: impl FnOnce(&str) -> Result<O>,
+        open_new: impl FnOnce(&str) -> Result<N>,
+        f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
+    ) -> std::result::Result<bool, E> {
+        let (interim, turn) = ([INTERIM, name].concat(), self.turn_of(name));
+        let _turn = turn.lock();
+        if self.has_table(&interim)?
+            && self.has_table(map)?
+            && !self.has_table(&GuardKind::Migrated.name_for(map))?
+        {
+            self.discard_cancelled(name, &interim)?;
+        }
+        if !self.is_migrated(name)? {
+            let (old, new) = (opened(map, open_old)?, opened(&interim, open_new)?);
+            self.inner.check_rename(&interim, map)?;
+            self.try_migrate_rows(name, &old, &new, f)?;
+        }
+        let is_due = self.has_table(&interim)?;
+        if is_due {
+            self.rename_table(&interim, map)?;
+        }
+        Ok(is_due)
+    }
+
+    /// Drops the copies of a map that is not frozen, because it may have changed since.
+    fn discard_cancelled(&self, name: &str, interim: &str) -> Result<()> {
+        let list = self.migrations()?.0;
+        self.transact_with(&SOON, |transaction| {
+            transaction.delete(&list, name)?;
+            transaction.delete(&list, &begun(name))
+        })?;
+        // Without the interim map, the name would mean that the rename is done.
+        self.inner.barrier()?;
+        self.drop_table(interim)
+    }
+
+    fn has_table(&self, name: &str) -> Result<bool> {
+        match self.named(name) {
+            Err(Error::NoSuchTable { .. }) => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+}
+
+fn opened<M: StoreMap>(name: &str, open: impl FnOnce(&str) -> Result<M>) -> Result<M> {
+    let map = open(name)?;
+    match map.source().name() {
+        found if found == name => Ok(map),
+        found => Err(refusal(format!(
+            "a function has opened the map {found:?} instead of {name:?}; open the name that the function gets"
+        ))),
+    }
+}
