@@ -5,7 +5,7 @@ use crate::conditional::{self, Swapped};
 use crate::expiry::Expiry;
 use crate::large::LargeTable;
 use crate::options::WriteOptions;
-use crate::store::StoreHandle;
+use crate::store::{Entry, NamedTable, Passage, StoreHandle};
 use crate::table::Table;
 use crate::ticket::Ticket;
 use crate::watch::{Pairs, Watch, Watcher};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 macro_rules! table {
-    ($table:ty, $shared:ty) => {
+    ($table:ty, $shared:ty, $kind:path) => {
         impl $table {
             pub(crate) fn new(store: StoreHandle, shared: TableHandle<$shared>) -> Self {
                 Self { store, shared }
@@ -35,6 +35,50 @@ macro_rules! table {
                 self.store.check_readable(&self.shared)
             }
 
+            /// The table of this proxy in the current copy.
+            fn within(&self, copy: &Passage<'_>) -> Result<Self> {
+                let $kind(shared) = copy.table(&self.shared)? else {
+                    return Err(self.shared.gone());
+                };
+                Ok(Self { store: copy.store.local(), shared: shared.local() })
+            }
+
+            /// The table of this proxy. For another handle, returns the reason why it cannot be read.
+            #[inline(never)]
+            fn current(&self, entry: Entry) -> Result<Self> {
+                let gate = self.store.gate().ok_or_else(|| self.store.unreadable(&self.shared))?;
+                gate.pass(entry, |copy| self.within(&copy))
+            }
+
+            /// See `readable!`.
+            #[cold]
+            #[inline(never)]
+            pub(crate) fn forward<T>(&self, f: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
+                f(&self.current(Entry::New)?)
+            }
+
+            /// The table of a proxy, for calls that cannot fail. Without it, the proxy reports the error later.
+            #[inline]
+            pub(crate) fn behind(&self, entry: Entry) -> Option<Self> {
+                self.store.gate().and_then(|_| self.current(entry).ok())
+            }
+
+            /// A clone that is no proxy, if possible.
+            pub(crate) fn resolved(&self, entry: Entry) -> Self {
+                self.behind(entry).unwrap_or_else(|| self.clone())
+            }
+
+            /// As `forward`, but returns `None` instead of waiting for the next copy.
+            #[cold]
+            #[inline(never)]
+            pub(crate) fn try_forward<T>(
+                &self,
+                f: impl FnOnce(&Self) -> Result<Option<T>>,
+            ) -> Result<Option<T>> {
+                let gate = self.store.gate().ok_or_else(|| self.store.unreadable(&self.shared))?;
+                gate.try_pass(Entry::New, |copy| self.within(&copy)).map_or(Ok(None), |it| f(&it?))
+            }
+
             /// Name of the table.
             #[must_use]
             pub fn name(&self) -> &str {
@@ -44,7 +88,9 @@ macro_rules! table {
             /// Properties and current size of the table.
             #[must_use]
             pub fn info(&self) -> TableInfo {
-                self.shared.info()
+                let mut info = self.behind(Entry::New).as_ref().unwrap_or(self).shared.info();
+                info.len = self.store.gate().map_or(info.len, |gate| gate.len_of(&self.shared));
+                info
             }
 
             /// Builds a watch of the table, which reports durable changes in order. It covers all keys, unless
@@ -65,7 +111,8 @@ macro_rules! table {
             /// # Ok::<(), slotcask::Error>(())
             /// ```
             pub fn watch(&self) -> Watch {
-                Watch::new(Arc::new(self.clone()), self.shared.id, &self.shared.schema.placement)
+                let table = Arc::new(self.resolved(Entry::New));
+                Watch::new(table, self.shared.id, &self.shared.schema.placement)
             }
 
             /// Returns the pairs whose keys begin with `prefix`, and a watcher for all later changes to such keys. The
@@ -432,9 +479,9 @@ macro_rules! table {
     };
 }
 
-table!(Table, TableShared);
-table!(CaskTable, CaskShared);
-table!(LargeTable, LargeShared);
+table!(Table, TableShared, NamedTable::Fixed);
+table!(CaskTable, CaskShared, NamedTable::Cask);
+table!(LargeTable, LargeShared, NamedTable::Large);
 
 macro_rules! counted {
     ($table:ty) => {
@@ -443,13 +490,16 @@ macro_rules! counted {
             /// writes.
             #[must_use]
             pub fn len(&self) -> u64 {
-                self.shared.key_count()
+                match self.store.gate() {
+                    Some(gate) => gate.len_of(&self.shared),
+                    None => self.shared.key_count(),
+                }
             }
 
             /// Returns true if the table has no keys. Expired keys do not count.
             #[must_use]
             pub fn is_empty(&self) -> bool {
-                self.len() == 0 || !self.has_live()
+                self.len() == 0 || !self.behind(Entry::New).as_ref().unwrap_or(self).has_live()
             }
         }
     };

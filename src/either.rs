@@ -2,7 +2,7 @@
 
 use crate::cask::CaskTable;
 use crate::large::LargeTable;
-use crate::store::{NamedTable, StoreHandle, other_kind};
+use crate::store::{NamedTable, Passage, StoreHandle, other_kind};
 use crate::table::Table;
 use slotcask_format::schema::TableKind;
 use slotcask_shard::{Result, TableHead, TableInfo};
@@ -96,6 +96,11 @@ impl AnyTable {
             NamedTable::Cask(shared) => Self::Cask(CaskTable::new(store, shared)),
             NamedTable::Large(shared) => Self::Large(LargeTable::new(store, shared)),
         }
+    }
+
+    /// The table of this proxy in the current copy.
+    pub(crate) fn within(&self, copy: &Passage<'_>) -> Result<Self> {
+        Ok(Self::new(&copy.store.local(), copy.table(self.head())?.clone()))
     }
 
     #[inline]

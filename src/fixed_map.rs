@@ -9,7 +9,7 @@ pub use range::MapRange;
 use crate::either::MapTable;
 use crate::expiry::Expiry;
 use crate::options::{TableOptions, WriteOptions};
-use crate::store::Store;
+use crate::store::{Store, readable};
 use crate::table::{Iter, Route, Table};
 use crate::ticket::Ticket;
 use crate::write::GROUP;
@@ -131,9 +131,18 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
     // accesses of the next lookup early.
     #[inline(always)]
     pub fn get(&self, key: &K) -> Result<Option<V>> {
-        self.table.check_readable()?;
+        if self.table.store.is_unreadable(&self.table.shared) {
+            return self.get_forwarded(*key);
+        }
         let route = self.table.route(key.as_bytes());
         Ok(self.get_routed(key, route))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn get_forwarded(&self, key: K) -> Result<Option<V>> {
+        let mut value = V::new_zeroed();
+        Ok(self.table.get_into(key.as_bytes(), value.as_mut_bytes())?.then_some(value))
     }
 
     #[inline(always)]
@@ -148,7 +157,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
     /// # Errors
     /// As [`Table::get_durable`].
     pub fn get_durable(&self, key: &K) -> Result<Option<V>> {
-        self.table.check_readable()?;
+        readable!(self.table, table => Self::of(table.clone())?.get_durable(key));
         let route = self.table.route(key.as_bytes());
         let seen = self.table.reader(route.shard).get_into::<V>(route.hash, key.as_bytes());
         let seen = seen.filter(|(_, meta)| !self.table.is_over(meta));
@@ -175,7 +184,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
     /// If `values` and `keys` have different lengths.
     pub fn get_many_into(&self, keys: &[K], values: &mut [Option<V>]) -> Result<()> {
         assert_eq!(keys.len(), values.len(), "a place for each key");
-        self.table.check_readable()?;
+        readable!(self.table, table => Self::of(table.clone())?.get_many_into(keys, values));
         let mut routes = [Route { shard: 0, hash: 0 }; GROUP];
         for (keys, values) in keys.chunks(GROUP).zip(values.chunks_mut(GROUP)) {
             for (route, key) in routes.iter_mut().zip(keys) {

@@ -9,6 +9,7 @@ mod circle;
 mod dir;
 mod loss;
 mod meter;
+mod open;
 mod rejoin;
 mod run;
 mod siblings;
@@ -19,7 +20,7 @@ pub use dir::CopyDir;
 pub use loss::PromotionLoss;
 
 use crate::options::Options;
-use crate::store::Store;
+use crate::store::{Gate, Store};
 use parking_lot::{Condvar, Mutex};
 use run::Shared;
 use slotcask_directory::swap::NEXT;
@@ -210,7 +211,7 @@ pub struct FollowerStatus {
 ///
 /// The copy can be read; writes return [`Error::NotLeader`]. If the leader's log cannot bring the copy up to date, the
 /// follower copies the whole store again and replaces the old copy. Older handles then return [`Error::Closed`], and
-/// [`Follower::store`] returns the new store.
+/// [`Follower::store`] returns the new store. For handles that stay valid, open the store with [`Options::leader_addr`].
 ///
 /// ```no_run
 /// use slotcask::{Follower, FollowerOptions};
@@ -241,12 +242,23 @@ impl Follower {
         leader: impl Into<String>,
         options: FollowerOptions,
     ) -> Result<Self> {
-        let client = options.client(leader.into());
+        Self::start_in(options.store.env(), path.as_ref(), leader.into(), options, None)
+    }
+
+    fn start_in(
+        env: Env,
+        path: &Path,
+        leader: String,
+        options: FollowerOptions,
+        gate: Option<Arc<Gate>>,
+    ) -> Result<Self> {
+        let client = options.client(leader);
         if options.heir.is_none() {
-            circle::refuse(&options.store.env(), path.as_ref(), &client)?;
+            circle::refuse(&env, path, &client)?;
         }
-        let env = options.store.env();
-        let mut dir = CopyDir::open(env, path.as_ref(), options.store, &client.leader)?;
+        let mut dir = CopyDir::open(env, path, options.store, &client.leader)?;
+        dir.gate = gate;
+        dir.publish();
         dir.drops_old = options.drops_old;
         if let (Some(store), Some(heir)) = (dir.store(), options.heir) {
             store.inner.set_heir(heir);
@@ -338,8 +350,7 @@ impl Follower {
     /// keeps running, or when the copy is already promoted.
     pub fn promote(&self) -> Result<Store> {
         self.shared.dir.check_begun()?;
-        self.stop();
-        self.shared.dir.promote()
+        self.promote_with(&[], Duration::ZERO)
     }
 
     /// Stops following and closes the copy, as dropping the follower does. A concurrent second call waits for the

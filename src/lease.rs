@@ -2,7 +2,7 @@
 
 use crate::cask::{CaskOptions, CaskTable};
 use crate::options::{Durability, WriteOptions};
-use crate::store::{Store, StoreHandle};
+use crate::store::{Store, StoreHandle, forward};
 use slotcask_format::lease::{LeaseRow, lease_table};
 use slotcask_format::{LeaseId, mutants};
 use slotcask_lease::{Lease, Pin};
@@ -138,6 +138,7 @@ impl Leases {
     /// # Errors
     /// [`Error::Closed`]; [`Error::Corrupt`] when the leases cannot be read now, or could not be read at the opening.
     pub fn list(&self) -> Result<Vec<Lease>> {
+        forward!(self.store.inner, copy => copy.leases().list());
         let inner = &self.store.inner;
         inner.check_open()?;
         if inner.read_only || inner.role.follows() {
@@ -152,6 +153,7 @@ impl Leases {
     /// # Errors
     /// As [`CaskTable::get`]; [`Error::ReadOnly`] for read-only stores.
     pub fn keys(&self, id: LeaseId) -> Result<Vec<LeasedKey>> {
+        forward!(self.store.inner, copy => copy.leases().keys(id));
         let inner = &self.store.inner;
         inner.check_maintained("find what is attached to a lease")?;
         let names: BTreeMap<u32, String> =

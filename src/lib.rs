@@ -210,6 +210,12 @@ struct LayerPages;
 #[doc = include_str!("../docs/library/GUIDE.md")]
 pub mod guide {}
 
+#[cfg(all(any(doc, doctest), feature = "replication"))]
+#[doc = "[replication]: crate::LeaderOptions::sync_replicas"]
+#[doc = "[failover]: crate::aside\n\n"]
+#[doc = include_str!("../docs/library/FOLLOWERS.md")]
+pub mod followers {}
+
 const fn assert_send_sync<T: Send + Sync>() {}
 const _: () = {
     assert_send_sync::<Store>();

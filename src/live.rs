@@ -19,7 +19,7 @@ impl CaskTable {
     /// Returns true if some value has not expired, or cannot be read. Usually one of the first records is live.
     /// Otherwise, skips the records that are known to have expired.
     pub(crate) fn has_live(&self) -> bool {
-        if refuse_in_update().is_err() {
+        if refuse_in_update().is_err() || self.store.gate().is_some() {
             return true;
         }
         let keydirs = self.shared.keydirs.iter().enumerate();

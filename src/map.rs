@@ -32,6 +32,7 @@ use slotcask_format::schema::{Placement, TableSchema};
 use slotcask_shard::{Bar, Error, Result};
 use slotcask_typed::{Key, Value};
 use std::borrow::Borrow;
+use std::time::Duration;
 
 /// An ordered map whose keys and values are Rust types; see [`Store::map`].
 ///
@@ -220,6 +221,7 @@ impl Store {
         placement: Placement,
         schema: impl FnOnce() -> Result<TableSchema>,
     ) -> Result<Map<K, V>> {
+        self.await_table(name)?;
         let open = || self.any_table(name)?.into_map().map(AnyTable::from);
         self.open_typed::<K, V>(open, placement, schema)?.into_map().map(Map::new)
     }
@@ -305,6 +307,10 @@ impl Store {
             }
             types => Map::new(MapTable::Cask(types?)),
         };
+        // A follower gets a new table before its types. Only a fixed table must have them.
+        let is_fixed = matches!(table, AnyTable::Fixed(_));
+        let limit = if is_fixed { Duration::MAX } else { Duration::from_secs(1) };
+        self.await_leader(limit, || matches!(recorded(&types, table), Ok(None)));
         let is_of_table = |known: &Types| known.0 == wanted.0;
         let mut known = recorded(&types, table)?;
         if known.is_none() {

@@ -80,6 +80,17 @@ pub struct Options {
     pub(crate) went_on: Option<Arc<Epoch>>,
     #[cfg(feature = "encryption")]
     pub(crate) keys: Option<crate::EncryptionKeys>,
+    #[cfg(feature = "replication")]
+    pub(crate) leader: LeaderAccess,
+}
+
+/// The options that open a store as a follower.
+#[cfg(feature = "replication")]
+#[derive(Debug, Clone, Default)]
+pub(crate) struct LeaderAccess {
+    pub address: Option<String>,
+    pub secret: Option<slotcask_replication::secret::Secret>,
+    pub timeout: Option<Duration>,
 }
 
 /// The source of the memory for a store's caches.
@@ -145,6 +156,8 @@ impl Default for Options {
             went_on: None,
             #[cfg(feature = "encryption")]
             keys: None,
+            #[cfg(feature = "replication")]
+            leader: LeaderAccess::default(),
         }
     }
 }

@@ -130,7 +130,7 @@ impl Pool {
     }
 
     /// Monotonic time. It passes even if a store's clock is simulated.
-    pub(crate) fn now(&self) -> Duration {
+    pub fn now(&self) -> Duration {
         self.0.clock.monotonic()
     }
 }

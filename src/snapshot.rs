@@ -1,7 +1,7 @@
 //! Snapshots: all tables of a store as they were at one moment, while writers continue.
 
 use crate::reentry::refuse_in_update;
-use crate::store::{Store, StoreHandle};
+use crate::store::{Store, StoreHandle, forward};
 use parking_lot::RwLock;
 use slotcask_cask::{KeyHash, Location};
 use slotcask_io::File;
@@ -67,6 +67,7 @@ impl Store {
 
 impl Snapshot {
     pub(crate) fn open(store: &StoreHandle, reads: Reads) -> Result<Self> {
+        forward!(store, copy => Self::open(&copy.inner, reads));
         refuse_in_update()?;
         store.check_open()?;
         let names_taken = store.names_taken.load(Ordering::Acquire);
@@ -104,6 +105,7 @@ impl Snapshot {
     /// Checks whether a table can be read at this snapshot.
     pub(crate) fn check(&self, store: &StoreHandle, table: u32) -> Result<()> {
         if !store.is(&self.inner.store) {
+            self.inner.store.role.check_not_replaced()?;
             let reason = "the snapshot belongs to another store than the table".to_owned();
             return Err(Error::Options { option: "snapshot", reason });
         }

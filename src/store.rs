@@ -5,9 +5,12 @@ mod catalogue;
 #[cfg(feature = "replication")]
 mod chain;
 mod epoch;
+mod gate;
 mod handle;
 mod names;
 mod open;
+mod position;
+mod proxy;
 mod replicas;
 mod restored;
 mod role;
@@ -22,12 +25,14 @@ pub(crate) use catalogue::{FIXED_TYPES, finds_tables_by_name, is_hidden, is_left
 #[cfg(feature = "replication")]
 pub(crate) use chain::{Complete, Feed};
 use epoch::EpochState;
+pub(crate) use gate::{Entry, Passage};
 pub(crate) use handle::StoreHandle;
 pub use names::MIGRATIONS;
 use names::Names;
 pub(crate) use names::TYPES;
 pub(crate) use names::{NamedTable, other_kind};
 use parking_lot::{Mutex, RwLock};
+pub(crate) use proxy::{Proxy, forward, readable};
 use role::Role;
 use slotcask_format::StoreId;
 use slotcask_format::checksum::{route_hash, route_hash_prefix};
@@ -43,6 +48,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+#[cfg(feature = "replication")]
+pub(crate) use {gate::Gate, proxy::Stop};
 
 /// An open store. Cheap to clone; dropping the last handle closes it. Tables, maps, batches and iterators are handles
 /// too. Tickets do not keep the store open, because closing flushes their writes anyway.
@@ -111,6 +118,8 @@ pub(crate) struct StoreInner {
     /// Whether the store was closed without an error. Locked while the store is being closed.
     pub closed_well: Mutex<bool>,
     pub options: Options,
+    /// Set if this only stands for the current copy of a follower.
+    pub proxy: Option<Proxy>,
 }
 
 /// Returns [`Error::NoSuchTable`] if `name` is reserved for an internal table.
@@ -176,6 +185,7 @@ impl Store {
     /// # Errors
     /// [`Error::Closed`], [`Error::Reentered`].
     pub fn tables(&self) -> Result<Vec<TableInfo>> {
+        forward!(self.inner, copy => copy.tables());
         refuse_in_update()?;
         self.inner.check_open()?;
         Ok(self.inner.table_infos())
@@ -197,6 +207,7 @@ impl Store {
         self.inner.check_writable("drop a table")?;
         visible(name)?;
         self.inner.drop_table(name, id).map_err(|error| error.refusing("dropping a table"))?;
+        self.inner.role.forget_dropped();
         self.inner.await_followers()
     }
 
@@ -224,6 +235,7 @@ impl Store {
         let id = self.keep_types_by_id(from)?;
         let renamed = self.inner.rename_table((from, id), to);
         renamed.map_err(|error| error.refusing("renaming a table"))?;
+        self.inner.role.forget_dropped();
         self.inner.await_followers()
     }
 
@@ -241,7 +253,8 @@ impl Store {
     #[must_use]
     #[inline]
     pub fn has_guards(&self) -> bool {
-        self.inner.role.has(FEATURE_GUARDS)
+        // The current copy of a proxy may have.
+        self.inner.proxy.is_some() || self.inner.role.has(FEATURE_GUARDS)
     }
 
     /// Deletes all keys of a table. Durable when this returns. The shards accept no writes meanwhile, for a time
@@ -269,6 +282,7 @@ impl Store {
     /// # Errors
     /// [`Error::Poisoned`] when a shard failed; [`Error::Closed`], [`Error::Reentered`].
     pub fn sync(&self) -> Result<()> {
+        forward!(self.inner, copy => copy.sync());
         refuse_in_update()?;
         self.inner.check_open()?;
         // Sync all shards, even after an error.
@@ -286,6 +300,7 @@ impl Store {
     /// # Errors
     /// [`Error::Poisoned`] when a shard failed.
     pub fn checkpoint(&self) -> Result<()> {
+        forward!(self.inner, copy => copy.checkpoint());
         self.inner.check_maintained("checkpoint")?;
         for shard in &self.inner.shards {
             let mut upkeep = shard.upkeep.lock();
@@ -315,6 +330,7 @@ impl Store {
     /// [`Error::Corrupt`] or [`Error::Io`] when a data file is unreadable. The error names the file, and the other
     /// files of its shard are still merged. [`Error::Poisoned`] when a shard has failed.
     pub fn merge(&self) -> Result<bool> {
+        forward!(self.inner, copy => copy.merge());
         self.inner.check_maintained("merge")?;
         // Merge all shards, even after an error.
         let (mut done, mut first) = (false, Ok(()));
@@ -335,6 +351,7 @@ impl Store {
     /// # Errors
     /// [`Error::Closed`], [`Error::Reentered`], and errors of rewriting a damaged page.
     pub fn scrub(&self) -> Result<ScrubReport> {
+        forward!(self.inner, copy => copy.scrub());
         refuse_in_update()?;
         self.inner.check_open()?;
         let mut report = ScrubReport::default();
@@ -350,6 +367,7 @@ impl Store {
     /// [`Error::DiskFull`] when no segment can be created; [`Error::Poisoned`]. Shards are rotated in order, so the
     /// shards before the failed one already have a new segment.
     pub fn rotate(&self) -> Result<()> {
+        forward!(self.inner, copy => copy.rotate());
         self.inner.check_maintained("rotate the log")?;
         let refused = |error: Error| error.refusing("a new log segment");
         self.inner.shards.iter().try_for_each(|shard| shard.rotate()).map_err(refused)
@@ -358,6 +376,7 @@ impl Store {
     /// Ends [`Options::history_time`](crate::Options::history_time) early, once the readers that need the log have
     /// started. Each reader then keeps its own records.
     pub fn end_history_time(&self) {
+        self.inner.current().into_iter().flatten().for_each(|copy| copy.end_history_time());
         self.inner.shards.iter().for_each(|shard| shard.log.end_history_time());
     }
 
@@ -367,6 +386,7 @@ impl Store {
     /// # Errors
     /// The first failure, after all shards were tried.
     pub fn poll(&self) -> Result<bool> {
+        forward!(self.inner, copy => copy.poll());
         refuse_in_update()?;
         self.inner.check_open()?;
         if self.inner.read_only {
@@ -391,6 +411,7 @@ impl Store {
     /// # Errors
     /// [`Error::Closed`], [`Error::Reentered`].
     pub fn stats(&self) -> Result<Stats> {
+        forward!(self.inner, copy => copy.stats());
         refuse_in_update()?;
         self.inner.check_open()?;
         Ok(self.inner.stats())
@@ -399,6 +420,7 @@ impl Store {
     /// The shards of [`Store::stats`] without the sums over tables and files, for callers that ask often.
     #[doc(hidden)]
     pub fn quick_stats(&self) -> Result<Vec<ShardStats>> {
+        forward!(self.inner, copy => copy.quick_stats());
         refuse_in_update()?;
         self.inner.check_open()?;
         let running = self.inner.shards.iter().map(|shard| shard.quick_stats());
@@ -462,27 +484,43 @@ impl StoreInner {
 
     /// Runs the work of a future on another thread. A forked child must not touch the pool, whose threads it lacks.
     pub(crate) fn spawn(&self, work: slotcask_typed::Work) -> Result<()> {
-        self.check_open()?;
+        if self.proxy.is_none() || self.using.is_of_parent() {
+            self.check_open()?;
+        }
         self.pool.spawn(work)
     }
 
     /// Returns an error if the table was dropped or its store was closed.
     #[inline]
     pub(crate) fn check_readable(&self, table: &TableHead) -> Result<()> {
-        if table.is_retired(Ordering::Relaxed) || self.using.is_over() {
+        if self.is_unreadable(table) {
             return Err(self.unreadable(table));
         }
         Ok(())
     }
 
+    #[inline(always)]
+    pub(crate) fn is_unreadable(&self, table: &TableHead) -> bool {
+        table.is_retired(Ordering::Relaxed) || self.using.is_over()
+    }
+
     #[cold]
-    fn unreadable(&self, table: &TableHead) -> Error {
+    pub(crate) fn unreadable(&self, table: &TableHead) -> Error {
+        if let Some(gate) = self.gate() {
+            return self.refusal_of(gate, Some(table));
+        }
+        if let Err(error) = self.role.check_not_replaced() {
+            return error;
+        }
         if table.is_retired(Ordering::Relaxed) { table.gone() } else { self.over() }
     }
 
     /// The error of calls after the store was closed, or in a forked child.
     #[cold]
     pub(crate) fn over(&self) -> Error {
+        if let Some(gate) = self.gate() {
+            return self.refusal_of(gate, None);
+        }
         if self.using.is_of_parent() { Error::Forked } else { Error::Closed }
     }
 
@@ -510,7 +548,9 @@ impl StoreInner {
     /// As [`StoreInner::check_writable`], for operations that do not change rows and are allowed on copies.
     pub(crate) fn check_maintained(&self, what: &'static str) -> Result<()> {
         match self.check_writable(what) {
-            Err(Error::NotLeader { .. } | Error::ClusterMember { .. }) => refuse_in_update(),
+            Err(Error::NotLeader { .. } | Error::ClusterMember { .. }) if self.proxy.is_none() => {
+                refuse_in_update()
+            }
             result => result,
         }
     }
@@ -580,7 +620,7 @@ impl StoreInner {
         if slotcask_log::is_waking() {
             return Err(Error::Reentered);
         }
-        self.close_now()
+        self.proxy.as_ref().map_or_else(|| self.close_now(), Proxy::close)
     }
 
     /// As [`Store::close`], but without the check for wakers.
@@ -691,7 +731,7 @@ impl StoreInner {
     /// the disk.
     fn leave_to_parent(&mut self) {
         std::mem::forget(self.let_go());
-        std::mem::forget((self.env.clone(), self.shelves.clone()));
+        std::mem::forget((self.env.clone(), self.shelves.clone(), self.proxy.take()));
     }
 
     /// Takes the parts that must be closed out of the store, so that dropping the store does not close them.
@@ -738,6 +778,9 @@ impl Drop for StoreInner {
     fn drop(&mut self) {
         if self.using.is_of_parent() {
             return self.leave_to_parent();
+        }
+        if let Some(proxy) = self.proxy.take() {
+            return proxy.end();
         }
         match slotcask_log::is_waking() {
             true => self.close_elsewhere(),

@@ -8,7 +8,7 @@ pub use iter::Iter;
 
 use crate::options::TableOptions;
 use crate::reentry::refuse_in_update;
-use crate::store::{Store, StoreHandle};
+use crate::store::{Entry, Store, StoreHandle, readable};
 use crate::write::GROUP;
 use slotcask_fixed::{SlotMeta, SlotReader};
 use slotcask_shard::TableHandle;
@@ -57,6 +57,7 @@ impl Store {
     /// # Errors
     /// As [`Store::open_table`] and [`Store::create_table`].
     pub fn table_or_create(&self, name: &str, options: impl Borrow<TableOptions>) -> Result<Table> {
+        self.await_table(name)?;
         match self.open_table(name) {
             Err(Error::NoSuchTable { .. }) => {
                 self.inner.check_writable("create a table")?;
@@ -156,7 +157,7 @@ impl Table {
         let key = key.as_ref();
         self.check_key(key)?;
         self.check_value(out)?;
-        self.check_readable()?;
+        readable!(self, table => table.get_into(key, out));
         let route = self.route(key);
         let found = self.reader(route.shard).get(route.hash, key, out);
         Ok(found.is_some_and(|(_, meta)| !self.is_over(&meta)))
@@ -176,7 +177,7 @@ impl Table {
         let key = key.as_ref();
         let mut value = vec![0; self.shared.layout.value_len];
         self.check_key(key)?;
-        self.check_readable()?;
+        readable!(self, table => table.get_durable(key));
         let route = self.route(key);
         let seen = self.reader(route.shard).get(route.hash, key, &mut value);
         let seen = seen.filter(|(_, meta)| !self.is_over(meta));
@@ -204,7 +205,7 @@ impl Table {
         for key in keys {
             self.check_key(key.as_ref())?;
         }
-        self.check_readable()?;
+        readable!(self, table => table.get_many(keys));
         let routes: Vec<Route> = keys.iter().map(|key| self.route(key.as_ref())).collect();
         let mut values = Vec::with_capacity(keys.len());
         for (keys, routes) in keys.chunks(GROUP).zip(routes.chunks(GROUP)) {
@@ -237,7 +238,7 @@ impl Table {
     pub fn contains(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         let key = key.as_ref();
         self.check_key(key)?;
-        self.check_readable()?;
+        readable!(self, table => table.contains(key));
         let route = self.route(key);
         let found = self.reader(route.shard).contains(route.hash, key);
         Ok(found.is_some_and(|meta| !self.is_over(&meta)))
@@ -251,6 +252,6 @@ impl Table {
     /// rows; writers of other shards continue meanwhile.
     #[must_use]
     pub fn iter(&self) -> Iter {
-        Iter::new(self.clone(), None)
+        Iter::new(self.resolved(Entry::New), None)
     }
 }

@@ -5,7 +5,7 @@ use crate::archive::options::ArchiveOptions;
 use crate::archive::reading::{PATIENCE, PROBE_TIME};
 use crate::archive::source::{PIECE, held_bytes, read_log};
 use crate::copy::BackupReport;
-use crate::store::{Store, StoreInner};
+use crate::store::{Store, StoreInner, forward};
 use slotcask_archive::writer::{BaseReader, Moment, back_up};
 use slotcask_archive::{Description, Error, Piece, PieceKind, Pieces, Result};
 use slotcask_directory::look;
@@ -220,6 +220,7 @@ impl Store {
         options: &ArchiveOptions,
         progress: &dyn Fn(u64),
     ) -> Result<BackupReport> {
+        forward!(self.inner, copy => copy.backup_to(options, progress));
         let inner = &self.inner;
         let bucket = options.bucket_for(&inner.env, &inner.root, inner.options.keys.as_ref())?;
         bucket.patient(PROBE_TIME).probe()?;

@@ -27,6 +27,7 @@ const FLUSH_TIME: Duration = Duration::from_secs(30);
 /// # Errors
 /// As [`super::Archiver::start`].
 pub fn writer_of(store: &Store, options: &ArchiveOptions) -> Result<Arc<Writer>> {
+    store.inner.refuse_proxy("an archiver")?;
     let inner = &store.inner;
     inner.check_maintained("archive it")?;
     if inner.options.is_time_driven {

@@ -13,7 +13,7 @@ use std::borrow::Cow;
 
 impl LargeTable {
     fn indexes<'a>(&self, known: Option<&'a Self>) -> Result<Option<Cow<'a, Self>>> {
-        let known = known.filter(|known| known.check_readable().is_ok());
+        let known = known.filter(|known| known.store.check_exists(&known.shared).is_ok());
         self.store.indexes_of(&self.shared, known, |store, name| store.open_large(name))
     }
 

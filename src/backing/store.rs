@@ -40,7 +40,7 @@ impl MapTable {
     }
 
     pub(crate) fn check_readable(&self) -> Result<()> {
-        self.inner().check_readable(self.head())
+        self.inner().check_exists(self.head())
     }
 
     fn indexes<'a>(&self, known: Option<&'a Self>) -> Result<Option<Cow<'a, Self>>> {
@@ -58,7 +58,7 @@ impl StoreHandle {
         known: Option<&'a T>,
         open: impl FnOnce(&Store, &str) -> Result<T>,
     ) -> Result<Option<Cow<'a, T>>> {
-        self.check_readable(table)?;
+        self.check_exists(table)?;
         if let Some(known) = known {
             return Ok(Some(Cow::Borrowed(known)));
         }
@@ -73,7 +73,7 @@ impl StoreHandle {
             guard => Some(Cow::Owned(guard?)),
         };
         // After a rename, the name leads to the guard of another table.
-        self.check_readable(table).map(|()| guard)
+        self.check_exists(table).map(|()| guard)
     }
 
     /// See [`Backing::check_guardable`].

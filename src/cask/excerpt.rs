@@ -1,6 +1,7 @@
 //! Reads of cask tables that need only a range of a value, or none of it. They do not copy the rest.
 
 use crate::cask::shared::{CaskRoute, CaskTable};
+use crate::store::readable;
 use crate::view::TableView;
 use slotcask_cask::{CacheKey, CachedRecord, Excerpt, LONG_FROM, Location};
 use slotcask_shard::Result;
@@ -44,7 +45,7 @@ impl CaskTable {
         mut f: impl FnMut(Excerpt<'_>) -> T,
     ) -> Result<Option<T>> {
         self.check_key(key)?;
-        self.check_readable()?;
+        readable!(self, table => table.excerpt(key, range, may_block, f));
         self.glance(self.route(key), key, (&range, may_block), |_, found| f(found))
     }
 

@@ -4,6 +4,7 @@ use crate::cask::shared::CaskTable;
 use crate::error_fuse::ErrorFuse;
 use crate::expiry::Expiry;
 use crate::snapshot::Snapshot;
+use crate::store::Entry;
 use slotcask_cask::{BlockReader, CachedRecord, CaskError, KeyHash, Location};
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::mutants;
@@ -57,7 +58,7 @@ impl CaskTable {
     /// each pair once, with its old value. Needs 16 bytes of memory per key of one shard.
     #[must_use]
     pub fn iter(&self) -> CaskIter {
-        CaskIter::new(self.clone(), None)
+        CaskIter::new(self.resolved(Entry::New), None)
     }
 }
 

@@ -15,6 +15,7 @@ use crate::cask::iter::{CaskIter, GAP_SHORT};
 use crate::cask::key_plan::{ADDRESS_BITS, ShardPlans};
 use crate::cask::page::{HASH_BITS, PLANNED, STRIPE_BITS, UNPLANNED, position_of};
 use crate::cask::shared::{CaskRoute, CaskTable};
+use crate::store::Entry;
 use parking_lot::Mutex;
 use slotcask_cask::{Excerpt, LONG_FROM, Location};
 use slotcask_format::hint::HINT_STRIPES;
@@ -115,6 +116,9 @@ impl CaskTable {
     /// singly.
     #[must_use]
     pub fn key_pages(&self) -> KeyPages {
+        if let Some(table) = self.behind(Entry::New) {
+            return table.key_pages();
+        }
         let plans = self.shared.keydirs.iter().map(|_| Mutex::default()).collect();
         let all = &mut self.store.plans.lock().readers;
         if all.len() == all.capacity() {

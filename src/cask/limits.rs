@@ -1,6 +1,7 @@
 //! Cask tables that serve as caches.
 
 use crate::cask::CaskTable;
+use crate::store::Entry;
 use slotcask_cask::{CacheGroup, CacheLimits};
 use slotcask_shard::{Bar, Shard, WaitPolicy};
 
@@ -44,6 +45,9 @@ impl CaskTable {
     /// Size of the live records in bytes, as [`CacheLimits`] counts them.
     #[must_use]
     pub fn size(&self) -> u64 {
+        if let Some(table) = self.behind(Entry::New) {
+            return table.size();
+        }
         self.shared.size()
     }
 
@@ -51,6 +55,9 @@ impl CaskTable {
     /// while the key is unused. Returns `None` unless the table evicts its least frequently used rows.
     #[must_use]
     pub fn frequency(&self, key: impl AsRef<[u8]>) -> Option<u8> {
+        if self.store.gate().is_some() {
+            return self.behind(Entry::New)?.frequency(key);
+        }
         let route = self.route(key.as_ref());
         self.keydir(route.shard).frequency(route.hash)
     }

@@ -3,6 +3,7 @@
 
 use crate::cask::iter::{CaskIter, GAP_MAX, GAP_SHORT, joins};
 use crate::cask::shared::{CaskRoute, CaskTable};
+use crate::store::readable;
 use slotcask_cask::{CacheKey, CachedRecord, KeyHash, Location};
 use slotcask_io::side_by_side;
 use slotcask_shard::Result;
@@ -28,6 +29,9 @@ impl CaskTable {
     /// the server, which knows the next commands of a pipeline.
     #[doc(hidden)]
     pub fn prefetch_keys<'a>(&self, keys: impl Iterator<Item = (&'a [u8], bool)>) {
+        if self.store.gate().is_some() {
+            return;
+        }
         let mut reads = [None; 16];
         for (read, (key, is_read)) in reads.iter_mut().zip(keys) {
             let route = self.route(key);
@@ -47,7 +51,7 @@ impl CaskTable {
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Vec<u8>>>> {
-        self.check_readable()?;
+        readable!(self, table => table.get_many(keys));
         crate::reentry::refuse_in_update()?;
         let mut routes = Vec::with_capacity(keys.len());
         for key in keys {

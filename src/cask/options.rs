@@ -239,6 +239,7 @@ impl Store {
         name: &str,
         options: impl Borrow<CaskOptions>,
     ) -> Result<CaskTable> {
+        self.await_table(name)?;
         let table = match self.open_cask(name) {
             Err(Error::NoSuchTable { .. }) => {
                 self.inner.check_writable("create a table")?;

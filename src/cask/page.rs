@@ -4,6 +4,7 @@
 //! position stays valid across writes and merges.
 
 use crate::cask::shared::{CaskRoute, CaskTable};
+use crate::store::readable;
 use slotcask_cask::{Excerpt, KeyHash, Location};
 use slotcask_format::hint::HINT_STRIPES;
 use slotcask_shard::Result;
@@ -40,7 +41,7 @@ impl CaskTable {
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn keys_from(&self, position: u64, count: usize) -> Result<(Vec<Vec<u8>>, u64)> {
-        self.check_readable()?;
+        readable!(self, table => table.keys_from(position, count));
         crate::reentry::refuse_in_update()?;
         // The keys that a plan has returned are unknown here.
         let position =
@@ -59,7 +60,7 @@ impl CaskTable {
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn random_key(&self) -> Result<Option<Vec<u8>>> {
-        self.check_readable()?;
+        readable!(self, table => table.random_key());
         crate::reentry::refuse_in_update()?;
         let end = (self.shared.keydirs.len() as u64) << (STRIPE_BITS + HASH_BITS);
         let mut random = self.store.random();

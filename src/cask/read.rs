@@ -1,6 +1,7 @@
 //! Reads of cask tables.
 
 use crate::cask::shared::{CaskRoute, CaskTable};
+use crate::store::readable;
 use slotcask_cask::{CacheKey, CachedRecord, KeyHash, Location, RecordImage};
 use slotcask_format::mutants;
 use slotcask_log::Pinned;
@@ -76,7 +77,7 @@ impl CaskTable {
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
         let key = key.as_ref();
         self.check_key(key)?;
-        self.check_readable()?;
+        readable!(self, table => table.get(key));
         let mut value = Vec::new();
         Ok(self.copy_to(self.route(key), key, &mut value)?.then_some(value))
     }
@@ -93,7 +94,7 @@ impl CaskTable {
     ) -> Result<Option<T>> {
         let key = key.as_ref();
         self.check_key(key)?;
-        self.check_readable()?;
+        readable!(self, table => table.get_with(key, f));
         with_buffer(|value| {
             Ok(match self.lend(self.route(key), key, value)? {
                 None => None,
@@ -116,7 +117,9 @@ impl CaskTable {
     ) -> Result<Option<Option<T>>> {
         let key = key.as_ref();
         self.check_key(key)?;
-        self.check_readable()?;
+        if self.store.is_unreadable(&self.shared) {
+            return self.try_forward(move |table| table.get_cached_with(key, f));
+        }
         crate::reentry::refuse_in_update()?;
         let route = self.route(key);
         with_buffer(|value| {
@@ -137,6 +140,9 @@ impl CaskTable {
     /// Size of the record of `key` on disk, rounded up by at most an eighth; 0 if there is none. Does not read the
     /// disk. For callers that reserve memory before they read.
     pub fn size_on_disk(&self, key: impl AsRef<[u8]>) -> usize {
+        if self.store.gate().is_some() {
+            return self.forward(|table| Ok(table.size_on_disk(key))).unwrap_or(0);
+        }
         let route = self.route(key.as_ref());
         self.keydir(route.shard).get(route.hash).map_or(0, |at| at.size_max())
     }
@@ -150,7 +156,7 @@ impl CaskTable {
     pub fn contains(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         let key = key.as_ref();
         self.check_key(key)?;
-        self.check_readable()?;
+        readable!(self, table => table.contains(key));
         let route = self.route(key);
         if self.keydir(route.shard).ordered().is_some() {
             crate::reentry::refuse_in_update()?;
@@ -191,7 +197,7 @@ impl CaskTable {
     pub fn get_durable(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
         let key = key.as_ref();
         self.check_key(key)?;
-        self.check_readable()?;
+        readable!(self, table => table.get_durable(key));
         crate::reentry::refuse_in_update()?;
         let route = self.route(key);
         let found = self.find(route, key)?;

@@ -3,6 +3,7 @@
 use crate::cask::read::Found;
 use crate::cask::shared::CaskTable;
 use crate::expiry::Expiry;
+use crate::store::Entry;
 use slotcask_shard::Result;
 
 impl CaskTable {
@@ -12,6 +13,9 @@ impl CaskTable {
     /// # Errors
     /// As [`CaskTable::get`].
     pub fn expiry(&self, key: impl AsRef<[u8]>) -> Result<Option<Expiry>> {
+        if self.store.gate().is_some() {
+            return self.forward(|table| table.expiry(key));
+        }
         let deadline_ms =
             self.excerpt(key.as_ref(), 0..0, true, |found| found.head.deadline_ms())?;
         Ok(deadline_ms.map(|deadline_ms| Expiry::of(deadline_ms, || self.store.now_ms())))
@@ -21,6 +25,9 @@ impl CaskTable {
     /// former expiry time.
     #[must_use]
     pub fn expiring_len(&self) -> u64 {
+        if let Some(table) = self.behind(Entry::New) {
+            return table.expiring_len();
+        }
         let listed = self.store.shards.iter().map(|shard| shard.cask_deadlines(self.shared.id));
         listed.sum::<u64>().min(self.len())
     }

@@ -2,7 +2,7 @@
 
 use crate::copy::steps::{Backup, BackupPart};
 use crate::options::{Durability, Options};
-use crate::store::Store;
+use crate::store::{Store, forward};
 use slotcask_directory::{Origin, look, write_history, write_superblock};
 use slotcask_format::history::History;
 use slotcask_format::superblock::{
@@ -81,6 +81,7 @@ impl Store {
         path: impl AsRef<Path>,
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<BackupReport> {
+        forward!(self.inner, copy => copy.backup_in(env, path, progress));
         let (backup, parts) = Backup::begin_in(self, env, path.as_ref())?;
         let copy_all = |mut part: BackupPart| {
             while let Some(bytes) = backup.step(&mut part, PIECE)? {

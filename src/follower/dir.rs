@@ -4,7 +4,7 @@ use super::aside;
 use super::rejoin::has_more;
 use crate::copy::{CopyOutcome, ReplicaWriter, follower_of};
 use crate::options::Options;
-use crate::store::Store;
+use crate::store::{Gate, Store};
 use parking_lot::Mutex;
 use slotcask_directory::swap::{INSTALL, NEXT, OLD, commit, is_vacant, remove_store};
 use slotcask_directory::{Found, lock, look, make_root, refuse_unfinished};
@@ -25,6 +25,8 @@ pub struct CopyDir {
     leader: String,
     /// Delete the old copy before a new one is made.
     pub(super) drops_old: bool,
+    /// Leads the proxies to the copy, if the follower has any.
+    pub(super) gate: Option<Arc<Gate>>,
     pub(super) state: Mutex<Copies>,
     /// Lock of the directory while no store in it is open.
     held: Mutex<Option<Box<dyn FileLock>>>,
@@ -58,9 +60,11 @@ impl CopyDir {
     pub fn open(env: Env, path: &Path, mut options: Options, leader: &str) -> Result<Self> {
         let env = options.encrypting(env);
         let (root, leader) = (env.disk.absolute(path)?, leader.to_owned());
-        options.follow = true;
+        (options.follow, options.leader.address) = (true, None);
+        // The leader decides these.
+        (options.shards, options.shard_prefix_bits, options.segment_size) = (None, None, None);
         let (state, held) = (Mutex::default(), Mutex::new(None));
-        let dir = Self { env, root, options, leader, drops_old: false, state, held };
+        let dir = Self { env, root, options, leader, drops_old: false, gate: None, state, held };
         if is_vacant(&dir.env, &dir.root)? {
             refuse_unfinished(&dir.env, &dir.root)?;
             make_root(&dir.env, &dir.root)?;
@@ -184,6 +188,7 @@ impl CopyDir {
 
     /// Closes the store in the directory, and keeps the directory locked.
     pub(super) fn close_held(&self, store: Option<Store>) -> Result<()> {
+        self.gate.iter().for_each(|gate| gate.withdraw());
         if let Some(Err(error)) = store.map(|store| store.close()) {
             // The store is about to be replaced, or can be opened again.
             tracing::warn!(%error, "the copy that is replaced was not closed cleanly");
@@ -212,7 +217,14 @@ impl CopyDir {
         }
         let mut state = self.state.lock();
         (state.store, state.copying) = (Some(store), false);
+        drop(state);
+        self.publish();
         Ok(())
+    }
+
+    /// Leads the proxies to the copy.
+    pub(super) fn publish(&self) {
+        self.gate.iter().zip(self.store()).for_each(|(gate, store)| gate.publish(&store));
     }
 
     fn lock(&self) -> Result<Box<dyn FileLock>> {
@@ -220,6 +232,8 @@ impl CopyDir {
     }
 
     fn open_store(&self, held: Option<Box<dyn FileLock>>, options: Options) -> Result<Store> {
+        // The copy may have a larger log than the option asked for, to hold the leader's segments.
+        let options = Options { log_size: None, ..options };
         let store = match held {
             Some(held) => Store::open_locked(self.env.clone(), &self.root, options, Some(held))?,
             None => options.open_in(self.env.clone(), &self.root)?,
@@ -230,6 +244,7 @@ impl CopyDir {
 
     /// Closes the copy and unlocks the directory.
     pub fn close(&self) {
+        self.gate.iter().for_each(|gate| gate.stop());
         if let Some(Err(error)) = self.store().map(|store| store.close()) {
             tracing::warn!(%error, "the copy was not closed cleanly");
         }
@@ -246,7 +261,7 @@ impl CopyDir {
             return Err(no_copy());
         }
         let mut options = self.options.clone();
-        (options.follow, options.promote) = (false, true);
+        (options.follow, options.promote, options.log_size) = (false, true, None);
         let store = options.open_in(self.env.clone(), &self.root)?;
         if let Err(error) = self.env.disk.remove_dir_all(&self.root.join(NEXT)) {
             tracing::warn!(%error, "could not delete the files of an unfinished copy; delete them by hand");

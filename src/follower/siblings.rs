@@ -23,6 +23,13 @@ impl Follower {
     /// copy. The copy is then not promoted, but keeps the records that it received. The follower is stopped, and this
     /// method can be called again. Otherwise errors of [`Follower::promote`].
     pub fn promote_with(&self, siblings: &[String], timeout: Duration) -> Result<Store> {
+        match &self.shared.dir.gate {
+            Some(gate) => gate.promoting(|| self.stop_and_promote(siblings, timeout)),
+            None => self.stop_and_promote(siblings, timeout),
+        }
+    }
+
+    fn stop_and_promote(&self, siblings: &[String], timeout: Duration) -> Result<Store> {
         self.stop();
         for sibling in siblings {
             let mut client = self.shared.client.clone();

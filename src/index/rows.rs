@@ -7,7 +7,7 @@ use crate::options::{Durability, WriteOptions};
 use slotcask_typed::EstimateRows;
 use slotcask_typed::{
     AsyncRows, BackendTable, BulkRows, ClearRows, ExpireRows, Keep, LoadRows, Malformed, ReadRows,
-    Rows, RowsAt, Span, TransactionBackend, Update, WatchRows, Watched, Work, Writes,
+    Rows, RowsAt, Span, Started, TransactionBackend, Update, WatchRequest, WatchRows, Work, Writes,
     put_in_groups,
 };
 use std::time::Duration;
@@ -215,8 +215,8 @@ impl<R: Backing> WatchRows for IndexedTable<R> {
     type Position = R::Position;
     type Watcher = R::Watcher;
 
-    fn watch(&self, keys: Watched, from: Option<R::Position>) -> Outcome<R::Watcher, R> {
-        self.rows().watch(keys, from)
+    fn start_watch(&self, request: WatchRequest<R::Position>) -> Outcome<Started<R::Watcher>, R> {
+        self.rows().start_watch(request)
     }
 }
 

@@ -95,6 +95,7 @@ impl Store {
         name: &str,
         options: impl Borrow<LargeOptions>,
     ) -> Result<LargeTable> {
+        self.await_table(name)?;
         match self.open_large(name) {
             Err(Error::NoSuchTable { .. }) => {
                 self.inner.check_writable("create a table")?;

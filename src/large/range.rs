@@ -3,6 +3,7 @@
 use super::LargeTable;
 use crate::expiry::Expiry;
 use crate::reentry::refuse_in_update;
+use crate::store::readable;
 use slotcask_large::{Cursor, LargeError, Row, View};
 #[cfg(doc)]
 use slotcask_shard::Error;
@@ -199,6 +200,7 @@ impl LargeTable {
     }
 
     pub(super) fn range_of(&self, span: KeySpan) -> Result<LargeRange> {
+        readable!(self, table => table.range_of(span));
         Ok(LargeRange::new(self, self.views()?, span))
     }
 

@@ -5,7 +5,7 @@ use super::range::Count;
 use crate::expiry::Expiry;
 use crate::reads::Seen;
 use crate::reentry::refuse_in_update;
-use crate::store::StoreInner;
+use crate::store::{StoreInner, readable};
 use slotcask_format::layer::filter::filter_hash;
 use slotcask_large::{Part, Row};
 use slotcask_shard::{Error, KeySpan, ReadSet, Result};
@@ -69,7 +69,7 @@ impl LargeTable {
         f: impl FnOnce(Option<(&[u8], Option<u64>)>, u64) -> T,
     ) -> Result<T> {
         self.check_key(key)?;
-        self.check_readable()?;
+        readable!(self, table => table.look(key, f));
         refuse_in_update()?;
         let part = self.part(self.shard_of(key));
         let found = part.get(key, |row, sequence| {
@@ -111,7 +111,9 @@ impl LargeTable {
     ) -> Result<Option<Option<T>>> {
         let key = key.as_ref();
         self.check_key(key)?;
-        self.check_readable()?;
+        if self.store.is_unreadable(&self.shared) {
+            return self.try_forward(move |table| table.get_cached_with(key, f));
+        }
         let part = self.part(self.shard_of(key));
         self.unless_dropped(part, part.get_cached(key, |row| live(&self.store, &row).map(f)))
     }
@@ -137,6 +139,9 @@ impl LargeTable {
     /// # Errors
     /// As [`LargeTable::get`].
     pub fn expiry(&self, key: impl AsRef<[u8]>) -> Result<Option<Expiry>> {
+        if self.store.gate().is_some() {
+            return self.forward(|table| table.expiry(key));
+        }
         self.look(key.as_ref(), |found, _| {
             found.map(|(_, at)| Expiry::of(at, || self.store.now_ms()))
         })
@@ -175,7 +180,8 @@ impl LargeTable {
     /// merge drops them.
     #[must_use]
     pub fn estimated_len(&self) -> u64 {
-        self.shared.estimated_len()
+        let of_proxy = self.store.gate().map(|gate| gate.len_of(&self.shared));
+        of_proxy.unwrap_or_else(|| self.shared.estimated_len())
     }
 
     /// Calls `f` with the value of a key. Also returns the `Read` to check at the commit.

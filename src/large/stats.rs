@@ -1,6 +1,7 @@
 //! The files of a large table, in figures.
 
 use super::LargeTable;
+use crate::store::Entry;
 
 /// The files of a [`LargeTable`]. The newest rows are only in memory and in the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -18,6 +19,9 @@ impl LargeTable {
     /// Describes the files of the table, without reading them.
     #[must_use]
     pub fn stats(&self) -> LargeStats {
+        if let Some(table) = self.behind(Entry::New) {
+            return table.stats();
+        }
         let mut stats = LargeStats::default();
         for layers in self.parts().map(|(_, part)| part.layers()) {
             stats.files += layers.pieces().count() as u64;

@@ -11,6 +11,7 @@ use crate::options::{Durability, WriteOptions};
 use crate::ordered::{OrderedTable, Range, pop};
 use crate::reentry::refuse_in_update;
 use crate::snapshot::Snapshot;
+use crate::store::Entry;
 use crate::table::Table;
 use crate::ticket::Ticket;
 use slotcask_ordered::Direction;
@@ -80,6 +81,8 @@ impl ReadRows for MapTable {
     fn scan_all(&self, descending: bool) -> Result<Scan> {
         either!(self, table => {
             let snapshot = Snapshot::open(&table.store, Reads::Keys(table.shared.id));
+            let current = snapshot.as_ref().ok().and_then(|_| table.behind(Entry::Admitted));
+            let table = current.as_ref().unwrap_or(table);
             whole(table, snapshot, descending)
         })
     }
@@ -138,6 +141,9 @@ impl AsyncRows for MapTable {
     #[inline]
     fn get_at_once<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Option<Result<Option<T>>> {
         match self {
+            Self::Fixed(table) if table.store.gate().is_some() => {
+                table.try_forward(|table| lend(table, key, f).map(Some)).transpose()
+            }
             Self::Fixed(_) => Some(self.get_with(key, f)),
             Self::Cask(table) => table.get_cached_with(key, f).transpose(),
         }

@@ -14,7 +14,8 @@ use crate::write::Decided;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{
     AsyncRows, BulkRows, ClearRows, EstimateRows, ExpireRows, Keep, Key, LoadRows, Malformed,
-    ReadRows, Rows, RowsAt, Span, Update, Value, WatchRows, Watched, Work, put_in_groups,
+    ReadRows, Rows, RowsAt, Span, Started, Update, Value, WatchRequest, WatchRows, Work,
+    put_in_groups,
 };
 use std::borrow::Borrow;
 use std::time::Duration;
@@ -61,6 +62,7 @@ impl Store {
         name: &str,
         options: impl Borrow<LargeOptions>,
     ) -> Result<LargeMap<K, V>> {
+        self.await_table(name)?;
         let options = options.borrow();
         let open = || self.open_large(name).map(Into::into);
         self.open_typed::<K, V>(open, options.placement(), || options.schema(name))?
@@ -282,7 +284,7 @@ impl WatchRows for LargeTable {
     type Position = Position;
     type Watcher = MapWatcher;
 
-    fn watch(&self, keys: Watched, from: Option<Position>) -> Result<MapWatcher> {
-        MapWatcher::start((&self.store, &self.shared), Self::watch(self), keys, from)
+    fn start_watch(&self, request: WatchRequest<Position>) -> Result<Started<MapWatcher>> {
+        MapWatcher::start(self.clone().into(), request)
     }
 }

@@ -3,6 +3,7 @@
 use crate::cask::{CaskRoute, CaskTable};
 use crate::ordered::ahead::Ahead;
 use crate::reentry::refuse_in_update;
+use crate::store::Entry;
 use crate::table::Table;
 use crate::view::TableView;
 use slotcask_cask::KeyHash;
@@ -74,7 +75,7 @@ impl sealed::Sealed for Table {
 
     #[inline]
     fn for_scan(&self) -> Self {
-        self.local()
+        self.behind(Entry::New).unwrap_or_else(|| self.local())
     }
 
     #[inline]
@@ -148,7 +149,7 @@ impl sealed::Sealed for CaskTable {
 
     #[inline]
     fn for_scan(&self) -> Self {
-        self.local()
+        self.behind(Entry::New).unwrap_or_else(|| self.local())
     }
 
     #[inline]

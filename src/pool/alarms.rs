@@ -29,6 +29,15 @@ impl Pool {
         self.0.set_alarm(at, waker.clone()).map(|key| Alarm(self, key))
     }
 
+    /// Completes after `time`.
+    ///
+    /// # Errors
+    /// If the thread for alarms cannot be started.
+    pub async fn sleep(&self, time: Duration) -> Result<()> {
+        let never = std::future::pending::<Result<()>>();
+        self.until(self.now().saturating_add(time), never).await.map(drop)
+    }
+
     /// Awaits `future`. At the time `at`, drops it and returns `None`.
     pub(crate) async fn until<T, E: From<Error>>(
         &self,

@@ -83,6 +83,7 @@ impl StoreInner {
 
     /// Checks that the store can serve followers. A follower's copy can serve followers too.
     pub(crate) fn check_followable(&self) -> Result<()> {
+        self.refuse_proxy("a `Leader`")?;
         if self.role.follows() && !self.using.is_over() && !self.read_only {
             return Ok(());
         }

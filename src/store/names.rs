@@ -55,6 +55,25 @@ impl NamedTable {
         }
     }
 
+    /// Number of rows; an estimate for a large table.
+    pub(super) fn len(&self) -> u64 {
+        match self {
+            Self::Fixed(shared) => shared.key_count(),
+            Self::Cask(shared) => shared.key_count(),
+            Self::Large(shared) => shared.estimated_len(),
+        }
+    }
+
+    /// Returns whether both are handles of one table under one name.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        std::ptr::eq::<TableHead>(&**self, &**other)
+    }
+
+    /// Returns a table with the same id and schema, and no parts.
+    pub(super) fn hollow(&self) -> Self {
+        TableParts::default().finish(self.id, self.schema.clone(), SlotBudget::new(&self.schema))
+    }
+
     /// Returns the same table under a new name. Handles of `self` share nothing with it but the rows.
     pub(crate) fn renamed(&self, name: &str) -> Self {
         let schema = TableSchema { name: name.to_owned(), ..self.schema.clone() };
@@ -118,6 +137,9 @@ pub(crate) fn other_kind(head: &TableHead, expected: TableKind) -> Error {
 impl Store {
     /// Finds a table by name. Internal tables are reported as missing.
     pub(crate) fn named(&self, name: &str) -> Result<NamedTable> {
+        if let Some(gate) = self.inner.gate() {
+            return gate.proxy_of(name);
+        }
         refuse_in_update()?;
         self.inner.check_open()?;
         visible(name)?;

@@ -51,6 +51,11 @@ impl Options {
                 "it is empty; give the directory of the store, or \".\" for the current one";
             return Err(Error::Options { option: "path", reason: reason.to_owned() });
         }
+        #[cfg(feature = "replication")]
+        if let Some(leader) = self.leader.address.clone() {
+            let env = self.encrypting(env);
+            return self.open_follower(env, path.as_ref(), leader);
+        }
         // Errors about a full disk should name the opening as the refused operation, not a write.
         Store::open_with(self.encrypting(env), path.as_ref(), self)
             .map_err(|error| error.refusing("the opening of the store"))
@@ -296,6 +301,7 @@ impl Store {
             using: Using::new(),
             closed_well: Mutex::new(false),
             options,
+            proxy: None,
             env,
         };
         let created = inner.recovery.created;

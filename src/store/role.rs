@@ -1,5 +1,6 @@
 //! The role of a store: leader, or copy of a leader.
 
+use crate::store::gate::{Entry, Gate};
 use crate::store::replicas::Replicas;
 use crate::store::{NamedTable, Store, StoreInner};
 use parking_lot::{Mutex, RwLock};
@@ -8,14 +9,18 @@ use slotcask_format::superblock::FEATURE_COPY;
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
 use slotcask_shard::{Error, Result};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// Role of a store in replication.
 #[derive(Debug, Default)]
 pub(crate) struct Role {
     /// The store is a copy. Only the follower writes to it, with the records of its leader.
     follows: AtomicBool,
+    /// The gate that leads proxies to this store.
+    pub(super) gate: OnceLock<Weak<Gate>>,
+    /// The store was the copy of a proxy, and has a successor.
+    pub(super) is_replaced: AtomicBool,
     /// The required features of the superblock, for which followers of earlier builds are refused.
     pub features: AtomicU64,
     /// Address of the leader, for the error that refuses writes.
@@ -37,6 +42,24 @@ impl Role {
     pub(crate) fn new(features: u64) -> Self {
         let follows = AtomicBool::new(features & FEATURE_COPY != 0);
         Self { follows, features: AtomicU64::new(features), ..Self::default() }
+    }
+
+    /// Returns the error for an iterator or snapshot that has outlived the copy of a proxy.
+    pub(crate) fn check_not_replaced(&self) -> Result<()> {
+        if !self.is_replaced.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        Err(Error::SnapshotOver { reason: "The follower has replaced its copy".to_owned() })
+    }
+
+    /// Makes the proxies let go of dropped tables. The caller must not hold the lock of the names.
+    pub(crate) fn forget_dropped(&self) {
+        self.gate.get().and_then(Weak::upgrade).into_iter().for_each(|gate| gate.forget_dropped());
+    }
+
+    /// The role of a proxy of this copy.
+    pub(super) fn of_proxy(&self) -> Self {
+        Self { leader: self.leader.read().clone().into(), ..Self::new(FEATURE_COPY) }
     }
 
     /// Returns whether the store has a required feature.
@@ -71,13 +94,18 @@ impl Store {
     /// Returns whether the store is a copy. A copy can be read, and accepts writes only after its promotion.
     #[must_use]
     pub fn is_copy(&self) -> bool {
-        self.inner.role.follows()
+        let of_copy =
+            |gate: &Gate| gate.try_pass(Entry::Admitted, |it| Ok(it.store.role.follows()))?.ok();
+        self.inner.gate().and_then(of_copy).unwrap_or_else(|| self.inner.role.follows())
     }
 
     /// Returns all epochs of the store. Two copies have the same records up to the epoch in which their histories
     /// differ.
     #[must_use]
     pub fn history(&self) -> History {
+        if let Ok(Some(copy)) = self.inner.current() {
+            return copy.history();
+        }
         self.inner.epoch.lock().history.clone()
     }
 }

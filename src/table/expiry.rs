@@ -5,6 +5,7 @@
 //! goes back (see [`slotcask_shard::Timer`]).
 
 use crate::expiry::Expiry;
+use crate::store::readable;
 use crate::table::Table;
 use slotcask_fixed::SlotMeta;
 use slotcask_format::mutants;
@@ -18,7 +19,7 @@ impl Table {
     pub fn expiry(&self, key: impl AsRef<[u8]>) -> Result<Option<Expiry>> {
         let key = key.as_ref();
         self.check_key(key)?;
-        self.check_readable()?;
+        readable!(self, table => table.expiry(key));
         let route = self.route(key);
         let meta = self.reader(route.shard).contains(route.hash, key);
         let live = meta.filter(|meta| !self.is_over(meta));

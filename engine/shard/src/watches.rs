@@ -16,8 +16,8 @@ use crate::wakeup::Wakeup;
 use parking_lot::Mutex;
 use slotcask_log::Keeping;
 use slotcask_watch::{
-    Ask, CancelReason, Hub, Ident, Pairs, Place, Position, ReadError, Source, WatchError, Watcher,
-    settle,
+    Ask, CancelReason, Hub, Ident, Pairs, Place, Position, ReadError, Source, Standing, WatchError,
+    Watcher, settle,
 };
 use source::Shards;
 use std::sync::Arc;
@@ -75,6 +75,59 @@ impl Watches {
     #[must_use]
     pub const fn new(shards: Vec<Arc<Shard>>, ident: Ident, options: WatchOptions) -> Self {
         Self { shards, ident, options, serving: Mutex::new(State::Idle) }
+    }
+
+    /// The watches of the same store for a handle that has no shards.
+    #[must_use]
+    pub const fn without_shards(&self) -> Self {
+        Self::new(Vec::new(), self.ident, self.options)
+    }
+
+    fn source(&self) -> Result<Shards> {
+        if self.shards.is_empty() {
+            return Err(Error::ReadOnly { what: "use its position" });
+        }
+        Ok(Shards::new(self.shards.clone(), self.ident))
+    }
+
+    /// The position after the last accepted record of each shard.
+    ///
+    /// # Errors
+    /// [`Error::ReadOnly`].
+    pub fn end(&self) -> Result<Position> {
+        let source = self.source()?;
+        let ends = Vec::from_iter(self.shards.iter().map(|shard| shard.lock().last_sequence()));
+        // Read last, so that its history has all these records.
+        let epoch = source.epoch(None);
+        let places = ends.into_iter().map(|sequence| Place { epoch, sequence });
+        Ok(Position::new(self.ident.store, Vec::from_iter(places)))
+    }
+
+    /// Returns whether the store has accepted all records up to `position`. One that `follows` may get them later.
+    ///
+    /// # Errors
+    /// [`Error::Diverged`], [`Error::ReadOnly`]; [`Error::Options`] for a position of another store.
+    pub fn has_reached(&self, position: &Position, follows: bool) -> Result<bool> {
+        let source = self.source()?;
+        let (expected, found) = (self.ident.store, position.store());
+        if expected != found || position.shard_count() != self.shards.len() {
+            let reason = WatchError::ForeignPosition { expected, found }.to_string();
+            return Err(Error::Options { option: "position", reason });
+        }
+        let (mut has_all, mut common) = (true, None::<Position>);
+        for shard in self.shards.iter().map(|shard| shard.number) {
+            let place = position.place(shard);
+            // The copy has not heard of this epoch yet, and may still hold other records under the same sequences.
+            if follows && source.epoch(Some(place.epoch.number)) != place.epoch {
+                return Ok(false);
+            }
+            has_all &= source.accepted(shard) >= place.sequence;
+            if let Standing::Parted(sequence) = source.standing(shard, place) {
+                let place = Place { epoch: source.epoch(None), sequence };
+                common = Some(common.as_ref().unwrap_or(position).with(shard, place));
+            }
+        }
+        common.map_or(Ok(has_all), |common| Err(Error::Diverged { common }))
     }
 
     /// Begins a watch.

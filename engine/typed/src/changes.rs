@@ -1,12 +1,14 @@
 //! Typed watches: the changes of a map, with decoded keys and values.
 
-use crate::bounds::KeyPrefix;
+use crate::bounds::{KeyPrefix, KeyRange, Span, span_of_prefix};
 use crate::byte_table::ReadRows;
+use crate::futures::{AsyncRows, offload};
 use crate::key::{AsKey, Key, Malformed};
 use crate::map::Map;
 use crate::value::Value;
 use std::fmt;
 use std::marker::PhantomData;
+use std::ops::Bound::Included;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -41,6 +43,11 @@ pub enum MapChange<K, V> {
     /// Values expired before the watch began, and the log does not name their keys. Only a watch that starts from an
     /// earlier position gets this.
     Unnamed,
+    /// All changes up to [`Changes::position`] have been reported; see [`MapWatch::progress`].
+    Progress,
+    /// Any row may have changed, because the follower has replaced its copy or was promoted. Discard what you derived
+    /// from the map, and read it again. The watch goes on with the changes after this moment.
+    Reread,
 }
 
 /// The keys that a range delete or a clear has removed.
@@ -83,6 +90,8 @@ impl RowChange {
             Self::Expire { key } => MapChange::Expire { key: K::of_bytes(&key)? },
             Self::Removed(removed) => MapChange::Removed(Removed(removed.0, PhantomData)),
             Self::Unnamed => MapChange::Unnamed,
+            Self::Progress => MapChange::Progress,
+            Self::Reread => MapChange::Reread,
         })
     }
 }
@@ -96,7 +105,36 @@ pub enum Watched {
     Prefix(Vec<u8>),
 }
 
-/// A table of bytes that can be watched.
+impl Watched {
+    /// The keys as a range.
+    #[must_use]
+    pub fn span(&self) -> Span {
+        match self {
+            Self::Key(key) => (Included(key.clone()), Included(key.clone())),
+            Self::Prefix(prefix) => span_of_prefix(prefix.clone()),
+        }
+    }
+}
+
+/// The request for a watch of a table of bytes, with positions `P`.
+#[derive(Debug, Clone)]
+pub struct WatchRequest<P> {
+    /// The watched keys.
+    pub keys: Watched,
+    /// Watches this range instead of `keys`.
+    pub range: Option<Span>,
+    /// Starts after this position instead of now.
+    pub from: Option<P>,
+    /// Interval of [`MapChange::Progress`].
+    pub progress: Option<Duration>,
+    /// Also reads the rows at the start of the watch, and ignores `from`.
+    pub scans: bool,
+}
+
+/// The encoded rows at the start of a watch, in key order, and its watcher `W`.
+pub type Started<W> = (Vec<(Vec<u8>, Vec<u8>)>, W);
+
+/// A table of bytes that can be watched. Implement at least one of the two methods.
 pub trait WatchRows: ReadRows {
     /// A place in the table's changes.
     type Position;
@@ -111,7 +149,26 @@ pub trait WatchRows: ReadRows {
         &self,
         keys: Watched,
         from: Option<Self::Position>,
-    ) -> Result<Self::Watcher, Self::Error>;
+    ) -> Result<Self::Watcher, Self::Error> {
+        Ok(self
+            .start_watch(WatchRequest { keys, range: None, from, progress: None, scans: false })?
+            .1)
+    }
+
+    /// Starts a watch with all options.
+    ///
+    /// # Errors
+    /// Errors of the underlying table.
+    fn start_watch(
+        &self,
+        request: WatchRequest<Self::Position>,
+    ) -> Result<Started<Self::Watcher>, Self::Error> {
+        let WatchRequest { keys, range: None, from, progress: None, scans: false } = request else {
+            let reason = "this table has no watches with a range, a scan or progress".into();
+            return Err(self.malformed(Malformed { expected: "a watch".into(), reason }));
+        };
+        Ok((Vec::new(), self.watch(keys, from)?))
+    }
 }
 
 /// A watch of a table of bytes. An error is its last item.
@@ -141,33 +198,55 @@ pub trait RowWatcher: Send + Unpin + 'static {
 #[must_use = "start begins the watch"]
 pub struct MapWatch<K, V, R: WatchRows> {
     map: Map<K, V, R>,
-    keys: Watched,
-    from: Option<R::Position>,
+    request: WatchRequest<R::Position>,
 }
 
 impl<K, V, R: WatchRows + Clone> Map<K, V, R> {
     /// Prepares a watch, which reports the durable changes of the map in order: `for change in map.watch().start()?`.
     pub fn watch(&self) -> MapWatch<K, V, R> {
-        MapWatch { map: self.clone(), keys: Watched::Prefix(Vec::new()), from: None }
+        let keys = Watched::Prefix(Vec::new());
+        let request = WatchRequest { keys, range: None, from: None, progress: None, scans: false };
+        MapWatch { map: self.clone(), request }
     }
 }
 
+/// The pairs of a map in key order, and its later changes.
+type Scanned<K, V, R> = (Vec<(K, <V as Value>::Item)>, Changes<K, V, R>);
+
 impl<K, V, R: WatchRows> MapWatch<K, V, R> {
     /// Watches a single key.
-    pub fn key<Q: AsKey<K> + ?Sized>(self, key: &Q) -> Self {
-        Self { keys: Watched::Key(key.to_bytes()), ..self }
+    pub fn key<Q: AsKey<K> + ?Sized>(mut self, key: &Q) -> Self {
+        (self.request.keys, self.request.range) = (Watched::Key(key.to_bytes()), None);
+        self
     }
 
     /// Watches the keys that [`Map::prefix`] finds.
-    pub fn prefix<P: KeyPrefix<K> + ?Sized>(self, prefix: &P) -> Self {
+    pub fn prefix<P: KeyPrefix<K> + ?Sized>(mut self, prefix: &P) -> Self {
         let mut bytes = Vec::new();
         prefix.write_prefix(&mut bytes);
-        Self { keys: Watched::Prefix(bytes), ..self }
+        (self.request.keys, self.request.range) = (Watched::Prefix(bytes), None);
+        self
+    }
+
+    /// Watches the keys that [`Map::range`] finds.
+    pub fn range(mut self, range: impl KeyRange<K>) -> Self {
+        self.request.range = Some(range.span());
+        self
     }
 
     /// Continues after a position from [`Changes::position`], also after a restart.
-    pub fn from(self, position: R::Position) -> Self {
-        Self { from: Some(position), ..self }
+    pub fn from(mut self, position: R::Position) -> Self {
+        self.request.from = Some(position);
+        self
+    }
+
+    /// Reports [`MapChange::Progress`] at this interval while no change waits, so that a loop over a quiet map can save
+    /// its position. Default, or zero: never.
+    pub fn progress(mut self, interval: Duration) -> Self {
+        // A longer interval could overflow a clock.
+        let interval = interval.min(Duration::from_secs(u32::MAX.into()));
+        self.request.progress = Some(interval).filter(|interval| !interval.is_zero());
+        self
     }
 
     /// Begins the watch.
@@ -175,7 +254,37 @@ impl<K, V, R: WatchRows> MapWatch<K, V, R> {
     /// # Errors
     /// If the map cannot be read, or the changes after the position are no longer kept.
     pub fn start(self) -> Result<Changes<K, V, R>, R::Error> {
-        Ok(Changes { watcher: self.map.table().watch(self.keys, self.from)?, map: self.map })
+        Ok(Changes { watcher: self.map.table().start_watch(self.request)?.1, map: self.map })
+    }
+}
+
+impl<K: Key, V: Value, R: WatchRows> MapWatch<K, V, R> {
+    /// Returns the watched pairs in key order, and all later changes. No change is missed or reported twice. The pairs
+    /// are held in memory, and a position given to `from` is ignored.
+    ///
+    /// # Errors
+    /// If the map cannot be read, or a row cannot be decoded.
+    pub fn scan(self) -> Result<Scanned<K, V, R>, R::Error> {
+        let Self { map, request } = self;
+        let (rows, watcher) = map.table().start_watch(WatchRequest { scans: true, ..request })?;
+        let pairs =
+            rows.into_iter().map(|(key, value)| Ok((K::of_bytes(&key)?, V::of_value(&value)?)));
+        let pairs: Result<_, Malformed> = pairs.collect();
+        Ok((pairs.map_err(|error| map.table().malformed(error))?, Changes { map, watcher }))
+    }
+
+    /// As [`MapWatch::scan`], but reads on another thread.
+    ///
+    /// # Errors
+    /// As [`MapWatch::scan`].
+    pub async fn scan_async(self) -> Result<Scanned<K, V, R>, R::Error>
+    where
+        K: Send + 'static,
+        V: Value<Item: Send> + 'static,
+        R: AsyncRows + WatchRows<Position: Send>,
+    {
+        let table = self.map.table().clone();
+        offload(|work| table.spawn(work), move || self.scan()).await
     }
 }
 
@@ -241,7 +350,7 @@ impl<K: Key, V: Value, R: WatchRows + Unpin> futures_core::Stream for Changes<K,
 
 impl<K, V, R: WatchRows> fmt::Debug for MapWatch<K, V, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MapWatch").field("keys", &self.keys).finish_non_exhaustive()
+        f.debug_struct("MapWatch").field("keys", &self.request.keys).finish_non_exhaustive()
     }
 }
 

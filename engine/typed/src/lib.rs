@@ -32,7 +32,8 @@ pub use byte_table::{
     put_in_groups,
 };
 pub use changes::{
-    Changes, MapChange, MapWatch, Removed, RowChange, RowWatcher, WatchRows, Watched,
+    Changes, MapChange, MapWatch, Removed, RowChange, RowWatcher, Started, WatchRequest, WatchRows,
+    Watched,
 };
 pub use futures::{AsyncRows, Work, offload};
 pub use key::{AsKey, Key, Malformed, Place};

@@ -42,6 +42,8 @@ const MOMENT: Duration = Duration::from_micros(500);
 pub struct Reading {
     store: Store,
     snapshot: Snapshot,
+    /// Index of the first entry that the snapshot lacks.
+    pub(crate) end: u64,
     time_ms: u64,
     is_settled: bool,
 }
@@ -215,7 +217,13 @@ impl Router {
                 !time_ms.is_some_and(has_expired) || mutants::active("member_reads_expired");
             let time_ms = time_ms.or_else(|| self.evaluator.time_ms()).unwrap_or(0);
             let time_ms = time_ms.max(moment.time_ms);
-            Reading { store: moment.store, snapshot: moment.snapshot, time_ms, is_settled }
+            Reading {
+                store: moment.store,
+                snapshot: moment.snapshot,
+                end: moment.end,
+                time_ms,
+                is_settled,
+            }
         });
         answer(&mut waiters, |_| true, &reading);
     }

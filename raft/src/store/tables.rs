@@ -100,6 +100,8 @@ impl Replayed {
 pub(crate) struct Moment {
     pub store: Store,
     pub snapshot: Snapshot,
+    /// Index of the next entry.
+    pub end: u64,
     /// Time of the last batch.
     pub time_ms: u64,
     /// As [`TableMachine::next_expiry_ms`].
@@ -219,7 +221,13 @@ impl TableMachine {
         let Some(row) = live.row.try_lock_for(within) else { return Ok(None) };
         let (store, snapshot) = (live.store.clone(), live.store.snapshot()?);
         let next_expiry_ms = driven::next_expiry_ms(&store);
-        Ok(Some(Moment { store, snapshot, time_ms: row.numbers[2], next_expiry_ms }))
+        Ok(Some(Moment {
+            store,
+            snapshot,
+            end: end_of(&row.applied),
+            time_ms: row.numbers[2],
+            next_expiry_ms,
+        }))
     }
 
     /// Runs `f` while no entry is being applied. Also returns the index of the next entry.

@@ -96,6 +96,7 @@ impl StoreInner {
         }
         drop(catalogue);
         if !gone.is_empty() {
+            self.role.forget_dropped();
             at.wait_durable(sequence, None)?;
         }
         gone.into_iter().try_for_each(|id| at.forget_table(id))

@@ -300,6 +300,9 @@ fn a_read_leaves_no_snapshot() {
         reads("engine/typed/src/futures.rs collect_async", &|at| {
             Some(at.cut(users.range(..).collect_async(9))?.len() == 1)
         });
+        reads("engine/typed/src/changes.rs scan_async", &|at| {
+            Some(at.cut(users.watch().scan_async())?.0.len() == 1)
+        });
         reads("src/index/lookup.rs get_async", &|at| {
             Some(at.cut(users.by(&EMAIL).get_async("ann"))?.is_some())
         });

@@ -12,6 +12,7 @@ pub mod queues;
 mod roll_backs;
 pub mod users;
 mod waiters;
+mod watches;
 
 use super::{db, open, plain, reopen, snapshots};
 use slotcask_io::{Clock, SystemClock};

@@ -4,6 +4,7 @@ mod backup;
 mod copies_go_on;
 mod copy_takes_place;
 mod kept_history;
+mod leader_addr;
 mod leases_followed;
 mod promotion;
 mod replication;

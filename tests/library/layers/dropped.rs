@@ -18,7 +18,8 @@ const ROWS: [&str; 3] = [
 ];
 
 /// Parts from which the futures of stores and clusters are built. Their users have the rows.
-const PARTS: [&str; 7] = [
+const PARTS: [&str; 8] = [
+    "src/pool/alarms.rs sleep",
     "engine/typed/src/futures.rs offload",
     "src/lock/waiting.rs try_lock",
     "src/lock/waiting.rs wait_for_lock",
@@ -95,6 +96,18 @@ fn a_ticket_leaves_its_write() {
             moment.cut(ticket.clone());
             until("a durable write", || slotcask::Ticket::poll(&ticket).unwrap());
             assert_eq!(map.get(&1).unwrap(), Some(moment.number));
+        });
+    });
+}
+
+#[test]
+fn a_wait_for_a_position_can_be_repeated() {
+    with_store(|store, pool| {
+        each_moment("src/store/position.rs wait_for_async", pool, |moment| {
+            store.map::<u32, u32>("map").unwrap().put(&1, &moment.number).unwrap();
+            let position = store.position().unwrap();
+            moment.cut(store.wait_for_async(&position, super::shared::HOUR));
+            store.wait_for(&position, std::time::Duration::ZERO).unwrap();
         });
     });
 }

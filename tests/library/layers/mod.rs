@@ -21,6 +21,8 @@ mod vocabulary;
 mod wake_ups;
 mod workers;
 
+#[cfg(feature = "replication")]
+pub use shared::futures::run;
 pub use shared::until;
 
 #[cfg(feature = "serde")]

@@ -62,6 +62,19 @@ impl<T, L: Default> Handle<T, L> {
         Self { value: self.value, count: Arc::clone(count) }
     }
 
+    /// Returns whether a result of this handle's [`Handle::local`] on this thread still exists, or a clone of one.
+    pub fn has_local(this: &Self) -> bool {
+        // The list of seats and the new handle hold the count too.
+        Arc::strong_count(&this.local().count) > 2
+    }
+
+    /// As [`Handle::has_local`], for any thread.
+    pub fn has_locals(this: &Self) -> bool {
+        let first = this.count.locals.as_ref().and_then(OnceLock::get);
+        let counts = std::iter::successors(first, |row| row.next.get()).flat_map(|row| &row.counts);
+        counts.filter_map(OnceLock::get).any(|count| Arc::strong_count(count) > 1)
+    }
+
     /// Finds or creates the count of this thread's seat.
     #[inline(never)]
     fn count_of_seat<'a>(&self, mut locals: &'a Locals<T, L>) -> &'a Arc<Count<T, L>> {
@@ -144,8 +157,9 @@ mod tests {
             let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(take)).collect();
             threads.into_iter().map(|thread| thread.join().unwrap()).collect()
         });
-        drop(first);
         locals.truncate(1);
+        assert!(Handle::has_locals(&first));
+        drop(first);
         assert!(Arc::ptr_eq(&locals[0], &alive) && Arc::strong_count(&alive) == 2);
         drop(locals);
         assert_eq!(Arc::strong_count(&alive), 1);

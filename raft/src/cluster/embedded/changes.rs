@@ -2,11 +2,14 @@
 
 use crate::cluster::embedded::ClusterTable;
 use crate::cluster::embedded::link::Link;
+use crate::cluster::embedded::view::Snapshot;
 use crate::cluster::watch::{Event, EventKind, Position, Watch, Watcher};
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use slotcask::backing::Lane;
-use slotcask_typed::{RowChange, RowWatcher, WatchRows, Watched};
+use slotcask_typed::{ReadRows, RowChange, RowWatcher, RowsAt, Started, WatchRequest, WatchRows};
+use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
@@ -16,6 +19,30 @@ use std::time::Duration;
 pub struct ClusterWatcher {
     link: Link,
     shared: Arc<Shared>,
+    progress: Option<Progress>,
+}
+
+/// The time of the next report of progress.
+struct Progress {
+    interval: Duration,
+    due: Duration,
+    /// Completes at `due`.
+    alarm: Pin<Box<dyn Future<Output = slotcask::Result<()>> + Send + Sync>>,
+}
+
+impl Progress {
+    fn new(link: &Link, interval: Duration) -> Self {
+        let member = Arc::clone(&link.member);
+        let due = member.pool.now().saturating_add(interval);
+        let alarm = async move { member.pool.sleep(due.saturating_sub(member.pool.now())).await };
+        Self { interval, due, alarm: Box::pin(alarm) }
+    }
+}
+
+impl fmt::Debug for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Progress").field("due", &self.due).finish_non_exhaustive()
+    }
 }
 
 #[derive(Debug)]
@@ -29,14 +56,20 @@ impl WatchRows for ClusterTable {
     type Position = Position;
     type Watcher = ClusterWatcher;
 
-    fn watch(&self, keys: Watched, from: Option<Position>) -> Result<ClusterWatcher> {
-        let watch = match (Watch::new(Arc::clone(&self.link.member), self.name()), keys) {
-            (watch, Watched::Key(key)) => watch.key(key),
-            (watch, Watched::Prefix(prefix)) => watch.prefix(prefix),
+    fn start_watch(&self, request: WatchRequest<Position>) -> Result<Started<ClusterWatcher>> {
+        let keys = request.range.unwrap_or_else(|| request.keys.span());
+        let watch = Watch::new(Arc::clone(&self.link.member), self.name()).keys(keys.clone());
+        let (rows, watch) = if request.scans {
+            let snapshot = Snapshot::open(&self.link)?;
+            let rows = self.at(&snapshot).scan(keys, false)?;
+            (rows.collect::<Result<_>>()?, watch.at_entry(snapshot.reading.end))
+        } else {
+            (Vec::new(), request.from.into_iter().fold(watch, Watch::from))
         };
-        let watcher = Mutex::new(from.into_iter().fold(watch, Watch::from).start()?);
+        let watcher = Mutex::new(watch.start()?);
         let shared = Arc::new(Shared { watcher, waiting: Mutex::default() });
-        Ok(ClusterWatcher { link: self.link.clone(), shared })
+        let progress = request.progress.map(|interval| Progress::new(&self.link, interval));
+        Ok((rows, ClusterWatcher { link: self.link.clone(), shared, progress }))
     }
 }
 
@@ -56,16 +89,13 @@ fn change_of(event: Event) -> Option<Result<RowChange>> {
     })
 }
 
-impl RowWatcher for ClusterWatcher {
-    type Error = Error;
-    type Position = Position;
-
-    fn recv_timeout(&mut self, timeout: Duration) -> Option<Result<RowChange>> {
+impl ClusterWatcher {
+    fn next_change(&self, timeout: Duration) -> Option<Result<RowChange>> {
         // Only the first event is no change, and it comes at once.
         std::iter::from_fn(|| self.shared.watcher.lock().recv_timeout(timeout)).find_map(change_of)
     }
 
-    fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RowChange>>> {
+    fn poll_change(&self, context: &mut Context<'_>) -> Poll<Option<Result<RowChange>>> {
         if let Some(waker) = &mut *self.shared.waiting.lock() {
             waker.clone_from(context.waker());
             return Poll::Pending;
@@ -97,6 +127,37 @@ impl RowWatcher for ClusterWatcher {
         };
         *self.shared.waiting.lock() = None;
         Poll::Ready(Some(Err(error.into())))
+    }
+
+    fn report_progress(&mut self) -> Option<Result<RowChange>> {
+        self.progress = Some(Progress::new(&self.link, self.progress.as_ref()?.interval));
+        Some(Ok(RowChange::Progress))
+    }
+}
+
+impl RowWatcher for ClusterWatcher {
+    type Error = Error;
+    type Position = Position;
+
+    fn recv_timeout(&mut self, timeout: Duration) -> Option<Result<RowChange>> {
+        let left =
+            self.progress.as_ref().map(|it| it.due.saturating_sub(self.link.member.pool.now()));
+        let left = left.filter(|left| *left <= timeout);
+        match self.next_change(left.unwrap_or(timeout)) {
+            None if left.is_some() && !self.has_ended() => self.report_progress(),
+            next => next,
+        }
+    }
+
+    fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<RowChange>>> {
+        match (self.poll_change(context), &mut self.progress) {
+            (Poll::Pending, Some(progress)) => {
+                let rung = ready!(progress.alarm.as_mut().poll(context));
+                let progress = self.report_progress();
+                Poll::Ready(rung.map_or_else(|error| Some(Err(error.into())), |()| progress))
+            }
+            (next, _) => next,
+        }
     }
 
     fn has_ended(&self) -> bool {

@@ -7,8 +7,11 @@ use crate::ids::Entry;
 use crate::store::{Payload, TableMachine, Write, Writes};
 use slotcask::watch::Previous;
 use slotcask_format::guards::GUARDS_TABLE;
+use slotcask_typed::{Span, Watched};
 use std::collections::VecDeque;
 use std::fmt;
+use std::ops::Bound::Unbounded;
+use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -24,9 +27,7 @@ pub struct Watch {
     member: Arc<Member>,
     /// `None` for all tables.
     table: Option<String>,
-    prefix: Vec<u8>,
-    /// Only the key that equals the prefix is watched.
-    is_exact: bool,
+    keys: Span,
     from: Start,
     has_previous: bool,
 }
@@ -35,6 +36,7 @@ pub struct Watch {
 enum Start {
     Now,
     Oldest,
+    Entry(u64),
     At(Position),
 }
 
@@ -53,8 +55,8 @@ pub struct Watcher {
 
 impl Watch {
     pub(crate) fn new(member: Arc<Member>, table: &str) -> Self {
-        let (table, prefix) = (Some(table.to_owned()), Vec::new());
-        Self { member, table, prefix, is_exact: false, from: Start::Now, has_previous: false }
+        let (table, keys) = (Some(table.to_owned()), (Unbounded, Unbounded));
+        Self { member, table, keys, from: Start::Now, has_previous: false }
     }
 
     /// Watches all tables in place of the named one. Only the server uses this.
@@ -65,12 +67,21 @@ impl Watch {
 
     /// Watches only the keys with this prefix.
     pub fn prefix(self, prefix: impl AsRef<[u8]>) -> Self {
-        Self { prefix: prefix.as_ref().into(), is_exact: false, ..self }
+        self.keys(Watched::Prefix(prefix.as_ref().into()).span())
     }
 
     /// Watches only this key.
     pub fn key(self, key: impl AsRef<[u8]>) -> Self {
-        Self { is_exact: true, ..self.prefix(key) }
+        self.keys(Watched::Key(key.as_ref().into()).span())
+    }
+
+    pub(crate) fn keys(self, keys: Span) -> Self {
+        Self { keys, ..self }
+    }
+
+    /// Begins with the entry at `index`.
+    pub(crate) fn at_entry(self, index: u64) -> Self {
+        Self { from: Start::Entry(index), ..self }
     }
 
     /// Starts at a position obtained from any member. If this member has not reached it yet, the watch waits. By
@@ -107,6 +118,7 @@ impl Watch {
         let at = |index| Position { cluster, index, number: 0 };
         let position = match self.from {
             Start::Now => at(self.machine().progress.0.lock().end),
+            Start::Entry(index) => at(index),
             Start::Oldest => at(self.oldest()),
             Start::At(position) if position.cluster == cluster => position,
             Start::At(_) => {
@@ -132,7 +144,11 @@ impl Watch {
     }
 
     fn has(&self, key: &[u8]) -> bool {
-        key.starts_with(&self.prefix) && !(self.is_exact && key.len() > self.prefix.len())
+        let (from, to) = &self.keys;
+        RangeBounds::<[u8]>::contains(
+            &(from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice)),
+            key,
+        )
     }
 }
 
