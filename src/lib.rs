@@ -1,4 +1,4 @@
-//! An embedded key-value store: tables in memory or on disk, spread over shards, each with its own log.
+//! An embedded key-value store: sorted maps in memory or on disk, spread over shards, each with its own log.
 //!
 //! ```
 //! use slotcask::Store;
@@ -6,31 +6,37 @@
 //! # let directory = tempfile::tempdir().unwrap();
 //! # let path = directory.path().join("accounts");
 //! let store = Store::open(path)?; // a directory, created if missing
-//! let ages = store.map::<String, u32>("ages")?; // a table, created if missing
+//! let ages = store.map::<String, u32>("ages")?; // also created if missing
 //! ages.put("ann", &41)?; // durable when this returns
 //! assert_eq!(ages.get("ann")?, Some(41));
 //! store.close()?;
 //! # Ok::<(), slotcask::Error>(())
 //! ```
 //!
+//! Choose one of four calls. Their maps share the methods of [`Map`], such as `get`, `put`, `update`, `remove`, `range`
+//! and `watch`. The [`guide`] lists them, with the few differences.
+//!
+//! | the keys | without indexes | with indexes, to find rows by their fields |
+//! | --- | --- | --- |
+//! | fit in memory | [`Store::map`] | [`Store::indexed_map`] |
+//! | do not fit | [`Store::large_map`] | [`Store::indexed_large_map`] |
+//!
+//! `map` gives rows fixed slots if key and value have a constant size of at most 64 bytes together. These rows stay in
+//! memory, are read without a lock, and are never compacted. For a struct, use [`Plain`]: add the crate `zerocopy` 0.8
+//! with its feature `derive`, and derive `FromBytes`, `IntoBytes` and `Immutable` on a `#[repr(C)]` type.
+//!
 //! | you want | begin with |
 //! | --- | --- |
-//! | rows of Rust types, in order | [`Store::map`] |
-//! | bytes of one length, in memory | [`Store::table_or_create`] |
-//! | bytes of any length | [`Store::cask`] |
-//! | more rows than memory can list | [`Store::large_map`], [`Store::large`], [`Store::load_map`] |
 //! | atomic writes to several keys | [`Store::transact`], [`Store::batch`] |
-//! | to find rows by their fields | [`Store::indexed_map`] |
 //! | jobs for workers | [`Store::queue`] |
-//! | to change the data once, or import a table | [`Store::migrate`], [`Store::migrate_rows`], [`Store::rename_table`] |
+//! | to change a map's rows, types or kind | [`Store::migrate`], [`Store::migrate_rows`], [`Store::rename_table`] |
 //! | to choose sizes, memory, durability | [`Options`], [`WriteOptions`] |
-//! | notifications of changes | [`watch`] |
+//! | notifications of changes | `map.watch()`, a [`MapWatch`] |
 //! | keys that expire with their owner's lease, locks | [`Leases`], [`Lock`] |
-//! | a live copy on another machine | [`Leader`], [`Follower`] |
+//! | a live copy on another machine | [`Leader`], [`Options::leader_addr`], and the page on [`followers`] |
 //! | a backup, a check, a repair | [`Store::backup`], [`tools`] |
 //! | to restore any second, from a directory or S3 | the module `archive`, behind the feature of that name |
-//!
-//! The [`guide`] explains kinds of tables, keys, time to live, transactions, async, fork and sizes.
+//! | raw bytes, or rows without an order | [`Store::cask`], [`Store::fixed_map`], [`Store::table_or_create`], [`Store::large`] |
 
 // The layers, from the bottom up. A module imports only from its own layer and from lower ones.
 // `tests/library/calls/layer_rule.rs` checks this list, and names the exceptions.
@@ -175,23 +181,31 @@ pub use {
 #[doc = include_str!("../README.md")]
 struct FrontPage;
 
-/// Runs the example of the page about caches as a test.
+/// Runs the examples of the manual as tests. Each page has its own item, so that a failure names its file and line.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/library/CACHE.md")]
-struct CachePage;
-
-/// Runs the example of the page about large tables as a test.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/library/LARGE.md")]
-struct LargePage;
-
-/// Runs the examples of the pages about indexes, queues, migrations and futures as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../docs/library/INDEXES.md")]
-#[doc = include_str!("../docs/library/QUEUES.md")]
-#[doc = include_str!("../docs/library/MIGRATIONS.md")]
-#[doc = include_str!("../docs/library/ASYNC.md")]
-struct LayerPages;
+mod manual {
+    #[doc = include_str!("../docs/library/ASYNC.md")]
+    struct Async;
+    #[doc = include_str!("../docs/library/CACHE.md")]
+    struct Cache;
+    #[doc = include_str!("../docs/library/COORDINATION.md")]
+    struct Coordination;
+    #[doc = include_str!("../docs/library/INDEXES.md")]
+    struct Indexes;
+    #[doc = include_str!("../docs/library/LARGE.md")]
+    struct Large;
+    #[doc = include_str!("../docs/library/LEASES.md")]
+    struct Leases;
+    #[doc = include_str!("../docs/library/MIGRATIONS.md")]
+    struct Migrations;
+    #[doc = include_str!("../docs/library/QUEUES.md")]
+    struct Queues;
+    #[cfg(feature = "serde")]
+    #[doc = include_str!("../docs/library/SERDE.md")]
+    struct Serde;
+    #[doc = include_str!("../docs/library/TABLES.md")]
+    struct Tables;
+}
 
 #[cfg(any(doc, doctest))]
 // Markdown uses the first definition of a link. These definitions replace the links of the page, which are relative to
@@ -201,6 +215,11 @@ struct LayerPages;
 #[doc = "[large]: crate::Store::large_map"]
 #[doc = "[migrations]: crate::Store::migrate"]
 #[doc = "[queues]: crate::Store::queue"]
+#[doc = "[followers]: crate::followers"]
+#[doc = "[leases]: crate::Leases"]
+#[doc = "[serde]: crate::Value"]
+#[doc = "[tables]: crate::CaskTable"]
+#[doc = "[watches]: crate::MapWatch"]
 #[doc = "[backup]: crate::Store::backup"]
 #[doc = "[crash]: crate::Durability"]
 #[doc = "[error]: crate::Error"]

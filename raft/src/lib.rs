@@ -51,6 +51,11 @@ pub use log::{
 
 /// Runs the examples of the manual as doctests.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/library/RAFT.md")]
-#[doc = include_str!("../../docs/library/EMBEDDED_CLUSTER.md")]
-struct Manual;
+mod manual {
+    #[cfg(feature = "openraft")]
+    #[doc = include_str!("../../docs/library/RAFT.md")]
+    struct Raft;
+    #[cfg(feature = "cluster")]
+    #[doc = include_str!("../../docs/library/EMBEDDED_CLUSTER.md")]
+    struct EmbeddedCluster;
+}
