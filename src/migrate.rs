@@ -81,7 +81,7 @@ impl Store {
     /// From the start, `old` refuses all writes with [`Error::Migrated`]. It keeps its rows until you drop it. The rows are
     /// copied in steps, and `f` may get a row more than once. After an error or a crash, the next call resumes. It starts
     /// over if `new` has another name, or lacks the lowest key that was copied. Change neither map until the migration is
-    /// complete: it does not notice other changes. If `new` spans shards or `old` is unordered, a row may be written twice,
+    /// complete: it does not notice other changes. On several shards, or if `old` is unordered, a row may be written twice,
     /// so `f` must give it the same key each time.
     ///
     /// ```
@@ -141,6 +141,15 @@ impl Store {
     /// # Errors
     /// As [`Map::get`](crate::Map).
     pub fn is_migrated(&self, name: &str) -> Result<bool> {
+        if !self.is_listed(name)? {
+            return Ok(false);
+        }
+        // Another thread may still be making the name durable, or renaming its map.
+        drop(self.turn_of(name).lock());
+        Ok(!self.has_interim(name)? && self.is_listed(name)?)
+    }
+
+    fn is_listed(&self, name: &str) -> Result<bool> {
         match self.open_cask(MIGRATIONS) {
             Err(Error::NoSuchTable { .. }) => Ok(false),
             table => table?.contains(name),

@@ -39,7 +39,13 @@ pub(crate) fn step<R: Backing, T>(
         match result {
             Err(error) if error.is_too_large() && limit > 1 => {}
             // A row has expired between its read and the write that takes over its expiry time.
-            Err(error) if options.vanish.is_none() && error.of_store().is_some_and(is_past) => {}
+            Err(error)
+                if options.vanish.is_none()
+                    && error.of_store().is_some_and(is_past)
+                    && waits < LEASE_WAITS.0 =>
+            {
+                waits += 1
+            }
             Err(error)
                 if has_lost_lease(&error)
                     && options.lease_id().is_none()

@@ -4,7 +4,7 @@ use crate::cask::CaskOptions;
 use crate::either::MapTable;
 use crate::map::Map;
 use crate::options::WriteOptions;
-use crate::store::{Store, TYPES};
+use crate::store::{FIXED_TYPES, Store, TYPES};
 use slotcask_format::history::{Epoch, EpochKind};
 use slotcask_format::schema::TableKind;
 use slotcask_shard::Result;
@@ -48,6 +48,10 @@ pub fn begin_epoch_above(store: &Store, number: u32) -> Result<()> {
 /// # Errors
 /// Errors of the store.
 pub fn move_maps_to_casks(store: &Store) -> Result<()> {
+    // A cluster opens no fixed map, and members of 0.2.0 would count this hidden table in their digests.
+    if store.named(FIXED_TYPES).is_ok() {
+        store.inner.drop_alone(FIXED_TYPES)?;
+    }
     for table in store.tables()?.into_iter().filter(|table| table.kind == TableKind::Fixed) {
         let Some((key_type, value_type)) = store.map_types(&table.name)? else { continue };
         // A rename would need a required feature, so the rows wait in memory, where they take less than the fixed table did.

@@ -11,6 +11,7 @@ use crate::options::{Durability, WriteOptions};
 use crate::store::{FIXED_TYPES, Store};
 use crate::table::Table;
 use slotcask_shard::{Error, Result};
+use std::collections::BTreeSet;
 
 /// The results of [`number_type`] for the keys and the values.
 type Types = (Option<String>, Option<String>);
@@ -87,6 +88,16 @@ impl Store {
     fn record_number_types(&self, id: u32, types: &Types) -> Result<()> {
         let records = records(self.cask_or_create(FIXED_TYPES, CaskOptions::new().pinned(0))?);
         let options = WriteOptions::new().durability(Durability::Buffered);
+        // The records of dropped tables go once they outnumber the tables. Tables that come later have higher ids.
+        if records.len() > 2 * self.inner.names.read().len() as u64 {
+            let live = BTreeSet::from_iter(self.inner.names.read().values().map(|table| table.id));
+            for key in records.keys() {
+                let key = key?;
+                if key.1 < id && !live.contains(&key.1) {
+                    records.remove_with(&key, &options)?;
+                }
+            }
+        }
         records.put_if_absent_with(&(self.id().0, id), types, &options)?;
         if self.shard_count() > 1 { self.accepted(0)?.wait() } else { Ok(()) }
     }

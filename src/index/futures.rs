@@ -10,7 +10,7 @@ use slotcask_typed::{AsKey, AsValue, Key, Value, offload};
 use std::fmt::Debug;
 
 impl<K: Key + 'static, V: Value + 'static, R: Backing> IndexedMap<K, V, R> {
-    /// Runs any blocking calls of this map on another thread, as a future for any executor. Once polled, the calls go on
+    /// As `run_async`, but `f` can also use the methods for indexes, such as `by`. Once polled, the calls go on
     /// even if the future is dropped.
     ///
     /// ```
@@ -20,13 +20,13 @@ impl<K: Key + 'static, V: Value + 'static, R: Backing> IndexedMap<K, V, R> {
     ///
     /// async fn in_oslo(users: &IndexedMap<u64, String>) -> Result<usize> {
     ///     users.build_indexes_async().await?;
-    ///     users.run_async(|users| Ok(users.by(&CITY).all("Oslo").count())).await
+    ///     users.run_indexed_async(|users| Ok(users.by(&CITY).all("Oslo").count())).await
     /// }
     /// ```
     ///
     /// # Errors
     /// As [`Store::run_async`](crate::Store::run_async).
-    pub async fn run_async<T: Send + 'static>(
+    pub async fn run_indexed_async<T: Send + 'static>(
         &self,
         f: impl FnOnce(&Self) -> Outcome<T, R> + Send + 'static,
     ) -> Outcome<T, R> {
@@ -37,12 +37,12 @@ impl<K: Key + 'static, V: Value + 'static, R: Backing> IndexedMap<K, V, R> {
     /// As [`IndexedMap::build_indexes`], as a future. Once polled, the build goes on even if the future is dropped.
     ///
     /// # Errors
-    /// As [`IndexedMap::build_indexes`] and [`IndexedMap::run_async`].
+    /// As [`IndexedMap::build_indexes`] and [`IndexedMap::run_indexed_async`].
     pub async fn build_indexes_async(&self) -> Outcome<(), R>
     where
         K: Debug,
     {
-        self.run_async(Self::build_indexes).await
+        self.run_indexed_async(Self::build_indexes).await
     }
 }
 

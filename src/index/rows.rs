@@ -192,7 +192,8 @@ impl<R: Backing> ExpireRows for IndexedTable<R> {
 
 impl<R: Backing> LoadRows for IndexedTable<R> {
     fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Outcome<u64, R> {
-        put_in_groups(self, rows, &WriteOptions::new().durability(Durability::Sync))
+        let options = WriteOptions::new().durability(Durability::Sync);
+        put_in_groups(rows, |group| Rows::put_many(self, group, &options))
     }
 }
 

@@ -3,10 +3,10 @@
 use super::declared::Declarations;
 use super::stored::State;
 use super::table::IndexedTable;
-use crate::backing::{Backing, Outcome};
+use crate::backing::{Backing, Failure, Outcome};
 use crate::either::MapTable;
 use crate::large::LargeTable;
-use slotcask_shard::Result;
+use slotcask_shard::{Error, Result};
 use slotcask_typed::IndexRows;
 use std::collections::BTreeSet;
 
@@ -28,11 +28,17 @@ impl<R: Backing> IndexRows for IndexedTable<R> {
             |index: &_| !self.is_outdated(index) && self.declaration_of(index).is_err();
         let known = self.current()?;
         let mut used = known.list.iter().filter(|index| index.state != State::Retired).peekable();
-        // The usual call writes nothing, so it also works on a follower.
+        // The usual call writes nothing.
         if known.guard.is_none() || used.peek().is_some() && !used.any(is_undeclared) {
             return Ok(Vec::new());
         }
-        self.drop_indexes(is_undeclared)
+        // Only writers need to declare all indexes.
+        let only_reads =
+            |it: &Error| matches!(it, Error::NotLeader { .. } | Error::ReadOnly { .. });
+        match self.drop_indexes(is_undeclared) {
+            Err(error) if error.of_store().is_some_and(only_reads) => Ok(Vec::new()),
+            dropped => dropped,
+        }
     }
 }
 

@@ -130,7 +130,8 @@ impl LoadRows for MapTable {
     fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<u64> {
         match self {
             Self::Fixed(_) => {
-                put_in_groups(self, rows, &WriteOptions::new().durability(Durability::Sync))
+                let options = WriteOptions::new().durability(Durability::Sync);
+                put_in_groups(rows, |group| Rows::put_many(self, group, &options))
             }
             Self::Cask(table) => table.load(rows),
         }

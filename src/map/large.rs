@@ -266,7 +266,8 @@ impl ExpireRows for LargeTable {
 
 impl LoadRows for LargeTable {
     fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<u64> {
-        put_in_groups(self, rows, &WriteOptions::new().durability(Durability::Sync))
+        let options = WriteOptions::new().durability(Durability::Sync);
+        put_in_groups(rows, |group| Rows::put_many(self, group, &options))
     }
 }
 

@@ -2,8 +2,11 @@
 //!
 //! The new map is filled under an interim name, and renamed once the migration is complete.
 
+use super::run::Stored;
 use super::{Own, StoreMap, begun, refusal};
 use crate::backing::{Backing, GuardKind, SOON};
+use crate::either::MapTable;
+use crate::map::Map;
 use crate::store::Store;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::Value;
@@ -61,13 +64,17 @@ impl Store {
     ) -> std::result::Result<bool, E> {
         let (interim, turn) = ([INTERIM, name].concat(), self.turn_of(name));
         let _turn = turn.lock();
-        if self.has_table(&interim)?
-            && self.has_table(map)?
-            && !self.has_table(&GuardKind::Migrated.name_for(map))?
-        {
-            self.discard_cancelled(name, &interim)?;
+        let is_frozen = self.target_of(name, map)?.is_some_and(|target| target == interim);
+        match self.has_table(&interim)? {
+            true if !is_frozen && self.has_table(map)? => self.discard_cancelled(name, &interim)?,
+            false if is_frozen && !self.is_copy() && self.is_listed(name)? => {
+                return Err(refusal(format!(
+                    "{interim:?} was dropped before its rename, so {map:?} has its old rows; run the migration under another name"
+                )).into());
+            }
+            _ => {}
         }
-        if !self.is_migrated(name)? {
+        if !self.is_listed(name)? {
             let (old, new) = (opened(map, open_old)?, opened(&interim, open_new)?);
             self.inner.check_rename(&interim, map)?;
             self.try_migrate_rows(name, &old, &new, f)?;
@@ -77,6 +84,20 @@ impl Store {
             self.rename_table(&interim, map)?;
         }
         Ok(is_due)
+    }
+
+    /// The map into which the migration `name` has copied rows since `map` was frozen.
+    fn target_of(&self, name: &str, map: &str) -> Result<Option<String>> {
+        let guard = match self.open_cask(&GuardKind::Migrated.name_for(map)) {
+            Err(Error::NoSuchTable { .. }) => return Ok(None),
+            guard => Map::<String, Stored>::new(MapTable::Cask(guard?)),
+        };
+        Ok(guard.get(name)?.map(|(target, ..)| target))
+    }
+
+    /// Returns whether a migration in place has yet to rename its map.
+    pub(super) fn has_interim(&self, name: &str) -> Result<bool> {
+        self.has_table(&[INTERIM, name].concat())
     }
 
     /// Drops the copies of a map that is not frozen, because it may have changed since.

@@ -22,7 +22,7 @@ use slotcask_typed::{AsKey, BackendTable, Key, Map, ReadRows};
 const STEPS_MAX: u64 = 256;
 
 /// The value in the guard: the name of the new map, a witness, and the position in the old map.
-type Stored = (String, Option<Witness>, Vec<u8>);
+pub(super) type Stored = (String, Option<Witness>, Vec<u8>);
 
 /// Whether a copied row expires, and its key. The least one shows that the copies still exist: a clear of the new map removes
 /// it first.

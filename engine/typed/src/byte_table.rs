@@ -293,11 +293,10 @@ pub trait LoadRows: Rows {
 ///
 /// # Errors
 /// Errors of the table.
-pub fn put_in_groups<R: Rows>(
-    table: &R,
+pub fn put_in_groups<E>(
     rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
-    options: &R::Options,
-) -> Result<u64, R::Error> {
+    put_many: impl Fn(&[(Vec<u8>, Vec<u8>)]) -> Result<(), E>,
+) -> Result<u64, E> {
     const GROUP_SIZE: usize = 1 << 20;
     let (mut group, mut size, mut count) = (Vec::new(), 0, 0);
     for row in rows {
@@ -305,10 +304,10 @@ pub fn put_in_groups<R: Rows>(
         count += 1;
         group.push(row);
         if size >= GROUP_SIZE {
-            table.put_many(&group, options)?;
+            put_many(&group)?;
             group.clear();
             size = 0;
         }
     }
-    table.put_many(&group, options).map(|()| count)
+    put_many(&group).map(|()| count)
 }

@@ -18,7 +18,7 @@ the command SHUTDOWN stop the server after it has answered all commands that it 
 
 The secret comes from --secret-file or from SLOTCASK_SECRET. Each option can also be set in the environment \
 (SLOTCASK_LISTEN) or in a TOML file (listen = \"127.0.0.1:6379\"). The command line takes precedence over the \
-environment, and the environment over the file. docs/operating/SERVING.md lists the commands.
+environment, and the environment over the file. docs/reference/COMMANDS.md lists the commands.
 
 Examples:
   slotcask serve db

@@ -235,8 +235,10 @@ fn updates_deletes_and_builds_happen_whole_once_they_are_polled() {
             assert_eq!(users.by(&EMAIL).get("ann").unwrap().is_some(), is_there);
             assert_eq!(users.delete(&1).unwrap(), is_there);
         };
-        each_moment("src/index/futures.rs run_async", pool, |moment| {
-            moment.cut(users.run_async(move |own| own.put(&1, &ann()).and(own.verify_indexes())));
+        each_moment("src/index/futures.rs run_indexed_async", pool, |moment| {
+            moment.cut(
+                users.run_indexed_async(move |own| own.put(&1, &ann()).and(own.verify_indexes())),
+            );
             check(moment.is_polled());
         });
         each_moment("engine/typed/src/futures.rs update_async", pool, |moment| {

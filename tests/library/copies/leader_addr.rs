@@ -189,6 +189,9 @@ fn indexes_and_other_handles_outlive_a_copy() {
         assert_eq!(pair.copy.leases().keys(lease).unwrap().len(), 1);
         assert_eq!(pair.copy.stats().unwrap().shards.len(), 4);
     }
+    let plain = pair.copy.map::<u32, u64>("small").unwrap();
+    assert!(plain.drop_undeclared_indexes().unwrap().is_empty());
+    assert_eq!(plain.index_names().unwrap(), ["value"]);
     let mut batch = pair.copy.batch();
     assert_refused(batch.put(&cask, "k", "v").map(drop).and_then(|()| batch.commit()), "follows");
     pair.store.queue::<u64>("jobs", Retry::attempts(1)).unwrap();

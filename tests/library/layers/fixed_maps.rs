@@ -85,9 +85,11 @@ fn transactions_and_maps_use_the_bytes_of_the_fixed_map() -> Result<()> {
     store.create_table("prices", TableOptions::fixed(4, 8).ordered(true))?;
     let prices = store.fixed_map::<i32, u64>("prices")?;
     prices.put_many(&[(1, 10), (2, 20), (3, 30), (256, 40)])?;
-    let in_range = prices.range(256..3)?.collect::<Result<Vec<_>>>()?;
+    // In little-endian bytes, 256 sorts before 3.
+    let (low, high) = (256, 3);
+    let in_range = prices.range(low..high)?.collect::<Result<Vec<_>>>()?;
     store.transact(|tx| {
-        assert_eq!((tx.range(&prices, 256..3, 9)?, 3), (in_range.clone(), in_range.len()));
+        assert_eq!((tx.range(&prices, low..high, 9)?, 3), (in_range.clone(), in_range.len()));
         assert!(tx.expiry(&prices, &1)?.is_some());
         assert_eq!(tx.remove(&prices, &1)?, Some(10));
         assert_eq!(tx.pop_first(&prices)?, Some((256, 40)));
@@ -115,5 +117,18 @@ fn indexes_refuse_an_unordered_table_and_leave_it_writable() -> Result<()> {
     prices.put(&7, &899)?;
     new.load(prices.iter().collect::<Result<Vec<_>>>()?)?;
     assert_eq!(new.get(&7)?, Some(899));
+    Ok(())
+}
+
+#[test]
+fn the_type_records_of_dropped_maps_do_not_pile_up() -> Result<()> {
+    let (store, _disk) = crate::common::store(1, 1);
+    store.fixed_map::<u32, u64>("kept")?.put(&1, &1)?;
+    for _ in 0..20 {
+        store.fixed_map::<u32, u64>("passing")?;
+        store.drop_table("passing")?;
+    }
+    assert!(store.open_cask("\0fixed-types")?.len() < 10);
+    crate::common::assert_says(&store.fixed_map::<u32, f64>("kept").unwrap_err(), &["u64"]);
     Ok(())
 }

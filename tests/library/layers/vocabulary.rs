@@ -196,7 +196,7 @@ macro_rules! with_indexes {
             run(map.write_ticket(&key(1), &1)?)?;
             assert!(matches!(map.write_ticket(&key(2), &1), Err(Error::Duplicate { .. })));
             assert!(matches!(map.load([(key(2), 1)]), Err(Error::Duplicate { .. })));
-            assert_eq!(run(map.run_async(|map| map.by(&VALUE).get(&1)))?, Some((1, 1)));
+            assert_eq!(run(map.run_indexed_async(|map| map.by(&VALUE).get(&1)))?, Some((1, 1)));
         });
 
         #[test]

@@ -249,7 +249,8 @@ impl ExpireRows for ClusterTable {
 
 impl LoadRows for ClusterTable {
     fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<u64> {
-        put_in_groups(self, rows, &WriteOptions::new())
+        // A group may exceed one transaction.
+        put_in_groups(rows, |group| self.via_transactions().put_many(group, &WriteOptions::new()))
     }
 }
 

@@ -68,7 +68,7 @@ fn a_sync_of_one_shard_never_puts_the_progress_ahead_of_the_rows() {
 }
 
 #[test]
-fn the_drop_of_the_old_map_never_survives_without_the_new_rows() {
+fn the_new_rows_are_durable_before_a_program_can_drop_the_old_map() {
     let first = world(1).1;
     Indexed.fill(&open(&first, 4));
     let disk = first.fork();

@@ -27,7 +27,8 @@ fn a_map_becomes_large_wherever_the_power_fails() {
             disk.stop_after(disk.io_count() + calls);
             let is_complete = enlarge(&store).is_ok();
             let store = open(&[crash, SimDisk::after_kill][calls as usize % 2](&disk), shards);
-            assert!(!(enlarge(&store).unwrap() && is_complete) && !enlarge(&store).unwrap());
+            assert!(!(enlarge(&store).unwrap() && is_complete));
+            assert!(!enlarge(&store).unwrap());
             Large.check(&store, "old");
             store.large_map::<u32, u32>("old").unwrap().put(&1, &1).unwrap();
             let names = Vec::from_iter(store.tables().unwrap().into_iter().map(|it| it.name));
@@ -96,6 +97,41 @@ fn a_row_that_was_removed_after_a_cancellation_stays_removed() {
         let new = store.large_map::<u32, u32>("old").unwrap();
         assert_eq!((new.get(&15).unwrap(), new.get(&18).unwrap()), (None, Some(1)));
     }
+}
+
+/// Returns a store whose program has stopped between the last copy and the rename.
+fn before_the_rename() -> Store {
+    let store = open(&world(1).1, 4);
+    Slots.fill(&store);
+    let old = store.map::<u32, u32>("old").unwrap();
+    let interim = store.large_map::<u32, u32>("slotcask.migrating/001").unwrap();
+    store.migrate_rows("001", &old, &interim, convert).unwrap();
+    store
+}
+
+#[test]
+fn a_migration_is_complete_only_after_its_rename() {
+    let store = before_the_rename();
+    assert!(!store.is_migrated("001").unwrap());
+    assert!(enlarge(&store).unwrap() && store.is_migrated("001").unwrap());
+}
+
+#[test]
+fn the_guard_of_another_migration_hides_no_cancellation() {
+    let store = before_the_rename();
+    store.drop_table("slotcask.migrated/old").unwrap();
+    let [old, other] = ["old", "other"].map(|name| store.map::<u32, u32>(name).unwrap());
+    old.put(&6, &0).unwrap();
+    store.migrate_rows("002", &old, &other, convert).unwrap();
+    assert!(enlarge(&store).unwrap());
+    assert_eq!(store.large_map::<u32, u32>("old").unwrap().get(&18).unwrap(), Some(1));
+}
+
+#[test]
+fn a_dropped_interim_map_does_not_count_as_renamed() {
+    let store = before_the_rename();
+    store.drop_table("slotcask.migrating/001").unwrap();
+    assert_says(&enlarge(&store).unwrap_err(), &["before its rename", "another name"]);
 }
 
 #[test]
