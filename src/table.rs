@@ -8,7 +8,7 @@ pub use iter::Iter;
 
 use crate::options::TableOptions;
 use crate::reentry::refuse_in_update;
-use crate::store::{Entry, Store, StoreHandle, readable};
+use crate::store::{Entry, NamedTable, Store, StoreHandle, readable};
 use crate::write::GROUP;
 use slotcask_fixed::{SlotMeta, SlotReader};
 use slotcask_shard::TableHandle;
@@ -157,10 +157,35 @@ impl Table {
         let key = key.as_ref();
         self.check_key(key)?;
         self.check_value(out)?;
-        readable!(self, table => table.get_into(key, out));
+        if self.store.is_unreadable(&self.shared) {
+            return self.get_forwarded(key, out);
+        }
+        Ok(self.get_checked(key, out))
+    }
+
+    /// As [`Table::get_into`], after its checks.
+    #[inline(always)]
+    pub(crate) fn get_checked(&self, key: &[u8], out: &mut [u8]) -> bool {
         let route = self.route(key);
         let found = self.reader(route.shard).get(route.hash, key, out);
-        Ok(found.is_some_and(|(_, meta)| !self.is_over(&meta)))
+        found.is_some_and(|(_, meta)| !self.is_over(&meta))
+    }
+
+    /// The get of a proxy. It reads inside the gate, because handles would cost more than the read.
+    #[cold]
+    #[inline(never)]
+    fn get_forwarded(&self, key: &[u8], out: &mut [u8]) -> Result<bool> {
+        let gate = self.store.gate().ok_or_else(|| self.store.unreadable(&self.shared))?;
+        gate.pass(Entry::Admitted, |copy| {
+            let NamedTable::Fixed(table) = copy.table(&self.shared)? else {
+                return Err(self.shared.gone());
+            };
+            let reader = table.readers[copy.store.route(&table.schema.placement, key)].as_ref();
+            let found =
+                reader.and_then(|it| it.get(index_hash(copy.store.hash_seed, key), key, out));
+            Ok(found
+                .is_some_and(|(_, it)| it.deadline_ms == 0 || it.deadline_ms > copy.store.now_ms()))
+        })
     }
 
     /// Returns the value of `key` once it is durable, so that a crash cannot undo the result. For a missing key, waits

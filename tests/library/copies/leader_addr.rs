@@ -245,6 +245,18 @@ fn a_map_that_is_just_arriving_has_its_types() {
 }
 
 #[test]
+fn a_row_expires_without_the_leader() {
+    let pair = Pair::new();
+    let prices = pair.store.map::<u32, u64>("prices").unwrap();
+    prices.expire_in(&1, 10 * SHORT).and(prices.expire_in(&2, 100 * PATIENCE)).unwrap();
+    pair.catch_up();
+    *pair.leader.lock() = None;
+    let prices = pair.copy.map::<u32, u64>("prices").unwrap();
+    until("the expiry", || prices.get(&1).unwrap().is_none());
+    assert_eq!(prices.get(&2).unwrap(), Some(20));
+}
+
+#[test]
 fn a_snapshot_that_stays_open_does_not_stop_the_follower() {
     let pair = Pair::new().impatient();
     let prices = pair.copy.map::<u32, u64>("prices").unwrap();
