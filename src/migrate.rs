@@ -71,6 +71,9 @@ impl Store {
     /// As [`Store::transact`]; all keys must lie on shard 0. After an error, nothing is written, and the next call runs `f`.
     /// If `f` returns `Ok`, the migration is complete, also after a rollback.
     pub fn migrate(&self, name: &str, f: impl FnMut(&Transaction) -> Result<()>) -> Result<bool> {
+        let turn = self.turn_of(name);
+        let _turn = turn.lock();
+        self.check_name_is_free(name, None)?;
         self.migrations()?.once(name, f)
     }
 
@@ -123,6 +126,7 @@ impl Store {
         let _turn = turn.as_ref().map(|turn| turn.lock());
         let freeze = || {
             self.inner.check_writable("migrate rows")?;
+            self.check_name_is_free(name, Some(new.source().name()))?;
             let [Some(from), Some(to)] = [old.source().placed(), new.source().placed()]
                 .map(|map| map.filter(|map| map.store().is(&self.inner)))
             else {

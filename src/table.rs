@@ -174,7 +174,7 @@ impl Table {
     /// The get of a proxy. It reads inside the gate, because handles would cost more than the read.
     #[cold]
     #[inline(never)]
-    fn get_forwarded(&self, key: &[u8], out: &mut [u8]) -> Result<bool> {
+    pub(crate) fn get_forwarded(&self, key: &[u8], out: &mut [u8]) -> Result<bool> {
         let gate = self.store.gate().ok_or_else(|| self.store.unreadable(&self.shared))?;
         gate.pass(Entry::Admitted, |copy| {
             let NamedTable::Fixed(table) = copy.table(&self.shared)? else {

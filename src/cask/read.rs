@@ -94,9 +94,12 @@ impl CaskTable {
     ) -> Result<Option<T>> {
         let key = key.as_ref();
         self.check_key(key)?;
-        readable!(self, table => table.get_with(key, f));
         with_buffer(|value| {
-            Ok(match self.lend(self.route(key), key, value)? {
+            let lent = match self.store.is_unreadable(&self.shared) {
+                true => self.lend_forwarded(key, value),
+                false => self.lend(self.route(key), key, value),
+            };
+            Ok(match lent? {
                 None => None,
                 Some(Lent::Pinned(record)) => Some(record.read(|bytes| f(value_of(bytes)))),
                 Some(Lent::Copied) => Some(f(value)),
@@ -371,6 +374,13 @@ impl CaskTable {
             return Ok(is_visible.then_some(Lent::Copied));
         }
         Ok(self.find_missed(route, key, at)?.map(|found| Lent::Record(found.record)))
+    }
+
+    /// The read of a proxy. It is not generic, so programs compile `get_with` only once.
+    #[cold]
+    #[inline(never)]
+    fn lend_forwarded(&self, key: &[u8], value: &mut Vec<u8>) -> Result<Option<Lent>> {
+        self.forward(|table| table.lend(table.route(key), key, value))
     }
 
     /// Copies the value of `key`, whose record is or was at `at`. Returns `None` if the record is not in memory, and

@@ -48,8 +48,8 @@ impl ReadRows for MapTable {
         // Keys of 8 bytes are common. With a length that is known at compile time, they are hashed and compared in half
         // the time.
         match (self, <&[u8; 8]>::try_from(key)) {
-            (Self::Fixed(table), Ok(key)) if has_numbers(table) => {
-                Ok(number_of(table, key).map(|value| f(&value)))
+            (Self::Fixed(table), Ok(key)) if table.shared.layout.value_len == 8 => {
+                Ok(number_of(table, key)?.map(|value| f(&value)))
             }
             (Self::Fixed(table), _) => lend(table, key, f),
             (Self::Cask(table), Ok(key)) => table.get_with(key, f),
@@ -241,18 +241,17 @@ impl Rows for MapTable {
     }
 }
 
-/// Returns whether the table can be read directly, and has keys and values of 8 bytes.
-#[inline(always)]
-fn has_numbers(table: &Table) -> bool {
-    let layout = &table.shared.layout;
-    layout.value_len == 8 && layout.key_len == 8 && !table.store.is_unreadable(&table.shared)
-}
-
 /// Returns the value of `key` in a table with keys and values of 8 bytes, both lengths known at compile time.
 #[inline(always)]
-fn number_of(table: &Table, key: &[u8; 8]) -> Option<[u8; 8]> {
+fn number_of(table: &Table, key: &[u8; 8]) -> Result<Option<[u8; 8]>> {
+    table.check_key(key)?;
+    if table.store.is_unreadable(&table.shared) {
+        // These copies let the usual key and value stay in registers.
+        let (key, mut value) = (*key, [0; 8]);
+        return Ok(table.get_forwarded(&key, &mut value)?.then_some(value));
+    }
     let mut value = [0; 8];
-    table.get_checked(key, &mut value).then_some(value)
+    Ok(table.get_checked(key, &mut value).then_some(value))
 }
 
 /// Calls `f` with the value of `key`, which is copied to a stack buffer if it fits. Values of tables created as maps

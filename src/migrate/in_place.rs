@@ -100,6 +100,19 @@ impl Store {
         self.has_table(&[INTERIM, name].concat())
     }
 
+    /// Refuses the name of an unfinished migration in place, unless its interim map is the `target`. That migration would
+    /// count as complete, and replace the old map by a part of its rows.
+    pub(super) fn check_name_is_free(&self, name: &str, target: Option<&str>) -> Result<()> {
+        if target.and_then(|it| it.strip_prefix(INTERIM)) == Some(name)
+            || !self.has_interim(name)?
+        {
+            return Ok(());
+        }
+        Err(refusal(format!(
+            "{name:?} is an unfinished migration in place; give each migration its own name"
+        )))
+    }
+
     /// Drops the copies of a map that is not frozen, because it may have changed since.
     fn discard_cancelled(&self, name: &str, interim: &str) -> Result<()> {
         let list = self.migrations()?.0;

@@ -135,6 +135,21 @@ fn a_dropped_interim_map_does_not_count_as_renamed() {
 }
 
 #[test]
+fn no_other_migration_completes_the_name_of_a_half_copied_map() {
+    let store = open(&world(1).1, 4);
+    Slots.fill(&store);
+    let (small, large) =
+        (|it: &str| store.map::<u32, u32>(it), |it: &str| store.large_map::<u32, u32>(it));
+    let f = |key, value| if key == 550 { Err(failure()) } else { Ok(convert(key, value)) };
+    store.try_migrate_in_place("001", "old", small, large, f).unwrap_err();
+    let (from, to) = (small("from").unwrap(), small("to").unwrap());
+    assert_says(&store.migrate("001", |_| Ok(())).unwrap_err(), &["its own name"]);
+    assert_says(&store.migrate_rows("001", &from, &to, convert).unwrap_err(), &["its own name"]);
+    assert!(enlarge(&store).unwrap());
+    Large.check(&store, "old");
+}
+
+#[test]
 fn one_of_several_threads_migrates_and_none_overwrites_a_later_write() {
     for target in ["old", "new"] {
         let dir = tempfile::tempdir().unwrap();
