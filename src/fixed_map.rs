@@ -131,16 +131,18 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
     // accesses of the next lookup early.
     #[inline(always)]
     pub fn get(&self, key: &K) -> Result<Option<V>> {
-        if self.table.store.is_unreadable(&self.table.shared) {
-            // These copies let the usual key and value stay in registers.
-            let (key, mut value) = (*key, V::new_zeroed());
-            return Ok(self
-                .table
-                .get_forwarded(key.as_bytes(), value.as_mut_bytes())?
-                .then_some(value));
-        }
-        let route = self.table.route(key.as_bytes());
-        Ok(self.get_routed(key, route))
+        // Two returns would make the compiler copy the value once more.
+        Ok(match self.table.store.is_unreadable(&self.table.shared) {
+            true => self.get_forwarded(key)?,
+            false => self.get_routed(key, self.table.route(key.as_bytes())),
+        })
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn get_forwarded(&self, key: &K) -> Result<Option<V>> {
+        let mut value = V::new_zeroed();
+        Ok(self.table.get_forwarded(key.as_bytes(), value.as_mut_bytes())?.then_some(value))
     }
 
     #[inline(always)]

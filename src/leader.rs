@@ -226,7 +226,7 @@ impl Leader {
     }
 
     /// Ends all sessions. Dropping the leader has the same effect. The store stays open, and writes no longer wait for
-    /// followers.
+    /// followers. Followers take this for the end of the writes, so stop all writers first if one will be promoted.
     pub fn stop(&self) {
         self.store.inner.role.replicas.forget();
         self.server.stop();

@@ -104,6 +104,16 @@ impl Stop for Follower {
     fn stop(&self) {
         self.stop();
     }
+
+    fn check_running(&self) -> Result<()> {
+        let FollowerStatus { state: FollowerState::Failed, last_error, .. } = self.status() else {
+            return Ok(());
+        };
+        let cause = last_error.unwrap_or_default();
+        let reason =
+            format!("the follower has failed: {cause}. Remove the cause, and open the store again");
+        Err(Error::Replication { reason })
+    }
 }
 
 impl Store {

@@ -7,6 +7,8 @@ use slotcask_shard::{Error, Result};
 use slotcask_watch::Position;
 use std::time::Duration;
 
+const PAUSE_MAX: Duration = Duration::from_millis(50);
+
 impl Store {
     /// Returns the position after all writes that this store has accepted so far. Pass it to [`Store::wait_for`] on a
     /// follower; `to_string` and `parse` carry it to another process. A watch can start from it too.
@@ -25,6 +27,7 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::TimedOut`]; [`Error::Diverged`] if a crash or a promotion has lost one of these writes;
+    /// [`Error::Replication`] if the follower of a store with `leader_addr` has failed;
     /// [`Error::Options`] for a position of another store; otherwise as [`Store::position`].
     pub fn wait_for(&self, position: &Position, timeout: Duration) -> Result<()> {
         let since = self.inner.pool.now();
@@ -60,8 +63,12 @@ impl StoreInner {
             return Ok(None);
         }
         let waited = self.pool.now().saturating_sub(since);
+        // The status takes many locks, so the usual short wait does without it.
+        if let Some(proxy) = self.proxy.as_ref().filter(|_| waited >= timeout.min(PAUSE_MAX)) {
+            proxy.follower.check_running()?;
+        }
         let left = timeout.checked_sub(waited).ok_or(Error::TimedOut { accepted: false })?;
-        let pause = (waited / 4).clamp(Duration::from_micros(50), Duration::from_millis(50));
+        let pause = (waited / 4).clamp(Duration::from_micros(50), PAUSE_MAX);
         Ok(Some(pause.min(left)))
     }
 

@@ -22,6 +22,9 @@ pub(crate) struct Proxy {
 /// The follower of a proxy. Dropping it stops it too.
 pub(crate) trait Stop: Any + Send + Sync {
     fn stop(&self);
+
+    /// Returns an error if the follower has given up.
+    fn check_running(&self) -> Result<()>;
 }
 
 impl fmt::Debug for Proxy {

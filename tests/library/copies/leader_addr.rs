@@ -329,6 +329,17 @@ fn a_position_of_lost_writes_is_never_reached() {
 }
 
 #[test]
+fn a_wait_ends_when_the_follower_has_failed() {
+    let pair = Pair::new();
+    *pair.leader.lock() = None;
+    pair.store.map::<u32, u64>("prices").unwrap().put(&1, &11).unwrap();
+    let stranger = options().shards(4).open(pair.dir.path().join("stranger")).unwrap();
+    let _leader = Leader::start(&stranger, LeaderOptions::new(pair.address)).unwrap();
+    assert_refused(pair.copy.wait_for(&pair.store.position().unwrap(), PATIENCE), "has failed");
+    assert_eq!(pair.copy.map::<u32, u64>("prices").unwrap().get(&1).unwrap(), Some(10));
+}
+
+#[test]
 fn only_the_first_copy_needs_the_leader() {
     let dir = tempfile::tempdir().unwrap();
     let store = options().open(dir.path().join("leader")).unwrap();
