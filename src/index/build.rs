@@ -100,6 +100,8 @@ impl<R: Backing> IndexedTable<R> {
                 Err((_, Some(Error::TableDropped { .. } | Error::SnapshotOver { .. }))) => {}
                 result => return result.copied().map_err(|(error, _)| error.clone()),
             }
+            // A dropped guard keeps its name until the drop is durable, so wait for the end of that.
+            self.rows().placed().into_iter().for_each(|it| drop(it.store().catalogue.lock()));
         }
         f()
     }
@@ -165,8 +167,10 @@ impl<R: Backing> IndexedTable<R> {
                     return Ok(());
                 };
                 f(&mut list)?;
-                // A builder may have died before it wrote its first list. An empty list then closes its guard.
-                if list == known.list && known.bytes.is_some() || known.closed_guard().is_some() {
+                // A builder may have died before it wrote its first list. An empty list then closes its guard, which
+                // bars only handles without indexes. Other handles leave it to the builder, who may be alive.
+                let closes = known.bytes.is_none() && self.0.declared.indexes.is_empty();
+                if list == known.list && !closes || known.closed_guard().is_some() {
                     return Ok(());
                 }
                 guard.pass_as_guard(backend)?;
