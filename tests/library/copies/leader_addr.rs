@@ -213,9 +213,10 @@ fn busy_readers_and_a_waiting_future_get_no_error() {
         until("the last copy", || {
             for row in &prices {
                 // The iterator holds the copy when the follower wants it back, and the get must still pass.
-                std::thread::sleep(Duration::from_millis(2));
                 let (key, value) = row.unwrap();
-                assert_eq!((prices.get(&key).unwrap(), prices.len()), (Some(value), 2));
+                for _ in 0..1000 {
+                    assert_eq!((prices.get(&key).unwrap(), prices.len()), (Some(value), 2));
+                }
             }
             is_over.load(Ordering::Relaxed)
         });
