@@ -1,6 +1,7 @@
-//! `redis`: imports the keys of Redis or Valkey, and exports a dump that they load.
+//! `redis`: imports the keys of Redis or Valkey, exports a dump that they load, and copies keys back after a restore.
 
 mod append_only;
+mod copy;
 mod hosted;
 mod source;
 
@@ -26,7 +27,8 @@ docs/operating/MIGRATION.md has the steps.
 Examples:
   slotcask redis import dump.rdb db
   slotcask redis import old.example:6379 127.0.0.1:6380 --source-secret-file password --follow
-  slotcask redis export 127.0.0.1:6380 dump.rdb";
+  slotcask redis export 127.0.0.1:6380 dump.rdb
+  slotcask redis copy restored 127.0.0.1:6380 --match 'user:*'";
 
 /// The beginning of the advice for a locked store.
 const OPEN_ELSEWHERE: &str = "another process has the store open";
@@ -67,6 +69,8 @@ enum Action {
         #[arg(long, value_name = "N", default_value = "11", value_parser = parse_version)]
         rdb_version: Version,
     },
+    /// Copy chosen keys from a restored store to a running server or cluster
+    Copy(copy::CopyArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -141,6 +145,7 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
             let (imported, warnings) = imported?;
             report(imported, &warnings, *follow, output)
         }
+        Action::Copy(args) => args.run(output),
         Action::Export { ours, file, rdb_version } => {
             let (place, mut stages) = (ours.place()?, Stages::new());
             let contents = write_new(file, |file| {

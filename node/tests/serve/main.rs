@@ -20,6 +20,7 @@ mod clusters;
 mod cold;
 mod cold_reads;
 mod common;
+mod copying_back;
 mod damaged_records;
 mod databases;
 mod durable;

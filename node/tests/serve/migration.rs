@@ -8,7 +8,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
 
 /// Writes keys of all types in two databases. The large ones need several pieces.
-const FILL: &str = r"
+pub const FILL: &str = r"
 local c = redis.call
 c('set', 'string', string.rep('ab', 300000)); c('set', 'number', -70000); c('pfadd', 'hll', 'a', 'b')
 for _, n in ipairs{3, 2500} do
@@ -29,7 +29,7 @@ c('xgroup', 'create', 'empty', 'group', '$', 'mkstream')
 c('select', 15); c('set', 'string', 'other', 'pxat', 4000000000001)";
 
 /// Returns the names, expiry times and a digest of the contents of all keys.
-const DESCRIBE: &str = r"
+pub const DESCRIBE: &str = r"
 local c, all = redis.call, {}
 local function sorted(list) table.sort(list) return list end
 for db = 0, 15 do
@@ -53,7 +53,7 @@ for db = 0, 15 do
 end
 return all";
 
-fn eval(address: SocketAddr, script: &str) -> String {
+pub fn eval(address: SocketAddr, script: &str) -> String {
     let mut client = Client::to(address);
     client.raw(&encode(&[b"EVAL", script.as_bytes(), b"0"]));
     let answer = client.text();
@@ -94,7 +94,7 @@ fn following(redis: &Redis, server: &Server) -> (Server, impl Iterator<Item = St
     (import, notices)
 }
 
-const PATIENT: [&str; 2] = ["--script-time", "100s"];
+pub const PATIENT: [&str; 2] = ["--script-time", "100s"];
 
 #[test]
 fn a_dump_goes_into_a_directory_and_back_to_redis() {

@@ -82,7 +82,7 @@ pub fn import(
 }
 
 /// Returns a field of `INFO`; 0 if the server lacks it, or refuses the command.
-fn number(server: &mut Connection, section: &str, name: &str) -> Result<u64, Error> {
+pub fn number(server: &mut Connection, section: &str, name: &str) -> Result<u64, Error> {
     let fields = match server.info(section) {
         Err(Error::Refused { .. }) => Vec::new(),
         fields => fields?,
@@ -123,7 +123,7 @@ fn fetch(
 }
 
 /// Refuses other products, so that swapped arguments cannot write to the Redis server.
-fn examine(target: &mut Connection, existing: Existing) -> Result<Limits, Error> {
+pub fn examine(target: &mut Connection, existing: Existing) -> Result<Limits, Error> {
     match target.ask(&[b"COMMAND", b"INFO", b"SLOTCASK.EXTEND"])? {
         Reply::Array(all) if matches!(all[..], [Reply::Array(_)]) => {}
         _ => return Err(Error::Foreign(Side::Target)),

@@ -58,12 +58,25 @@ pub fn load(
     postpones: bool,
     progress: &mut dyn Progress,
 ) -> Result<Loaded, Error> {
+    load_some(file, &[], target, postpones, progress)
+}
+
+/// As [`load`], but skips the keys at whose positions `is_wanted` is false.
+pub fn load_some(
+    file: &File,
+    is_wanted: &[bool],
+    target: &mut Target,
+    postpones: bool,
+    progress: &mut dyn Progress,
+) -> Result<Loaded, Error> {
+    let mut is_wanted = is_wanted.iter();
     let (mut reader, mut loaded) = (check::open(file, Stage::Load, progress)?, Loaded::default());
     while let Some(mut key) = reader.next_key()? {
         if postpones {
             key.expires_at_ms = key.expires_at_ms.map(replay::postponed);
         }
-        if key.expires_at_ms.is_some_and(|at| at <= now_ms()) {
+        let is_skipped = is_wanted.next() == Some(&false);
+        if is_skipped || key.expires_at_ms.is_some_and(|at| at <= now_ms()) {
             let (offset, mut len) = (reader.offset(), 0);
             reader.items(|_| {
                 if len % check::STEP_LEN == 0 {
@@ -73,7 +86,7 @@ pub fn load(
                 len += 1;
                 Ok::<(), Error>(())
             })?;
-            loaded.expired += 1;
+            loaded.expired += u64::from(!is_skipped);
             continue;
         }
         target.select(key.database);
@@ -215,8 +228,9 @@ impl Value<'_> {
         }
         if !self.is_large {
             let payload = self.take_piece();
-            let words = [b"RESTORE", name, time.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];
-            return self.target.write(&words).map(|()| true);
+            let words = [b"RESTORE", name, time.as_bytes(), &payload, b"ABSTTL", b"REPLACE"];
+            let len = words.len() - usize::from(!self.target.replaces);
+            return self.target.write(&words[..len]).map(|()| true);
         }
         self.send_piece()?;
         match expires_at_ms {
@@ -227,7 +241,12 @@ impl Value<'_> {
         }
         // The key must not get its name unless every piece was accepted.
         self.target.wait()?;
-        self.target.write_for(name, &[&b"RENAME"[..], &UNFINISHED[..], name])?;
+        if self.target.replaces {
+            self.target.write_for(name, &[&b"RENAME"[..], &UNFINISHED[..], name])?;
+        } else {
+            self.target.write_for(name, &[&b"RENAMENX"[..], &UNFINISHED[..], name])?;
+            self.target.write_for(name, &[&b"DEL"[..], &UNFINISHED[..]])?;
+        }
         match self.target.wait() {
             Err(Error::Refused { .. }) if expires_at_ms.is_some_and(|at| at <= now_ms()) => {
                 Ok(false)

@@ -1,7 +1,7 @@
 //! Sends writes to the target in a pipeline.
 
 use crate::error::describe;
-use crate::{Connection, Error};
+use crate::{Connection, Error, Reply};
 use std::collections::VecDeque;
 
 /// A batch is sent when it has this many commands or bytes.
@@ -24,6 +24,10 @@ pub struct Target {
     unsent: usize,
     /// Maximum bytes of a large piece.
     pub large_piece_max: usize,
+    /// Values replace the keys that exist.
+    pub replaces: bool,
+    /// Otherwise, the number of values that the server has refused because their keys exist.
+    pub kept: u64,
 }
 
 impl Target {
@@ -35,6 +39,8 @@ impl Target {
             unanswered: VecDeque::new(),
             unsent: 0,
             large_piece_max,
+            replaces: true,
+            kept: 0,
         }
     }
 
@@ -101,6 +107,12 @@ impl Target {
             let Some((database, name, key)) = self.unanswered.pop_front() else { break };
             let what = || format!("{} for {}", name.escape_ascii(), describe(database, &key));
             match self.connection.receive(what) {
+                Ok(Reply::Integer(0)) if !self.replaces && name == b"RENAMENX" => self.kept += 1,
+                Err(Error::Refused { answer, .. })
+                    if !self.replaces && answer.starts_with("BUSYKEY") =>
+                {
+                    self.kept += 1
+                }
                 Ok(_) => {}
                 Err(refusal @ Error::Refused { .. }) => {
                     first_refusal.get_or_insert(refusal);

@@ -4,6 +4,7 @@ use crate::error::CommandError;
 use crate::keyspace::Keyspace;
 use crate::keyspace::owners::part_key;
 use crate::keyspace::tables::{DATABASES, MAPPING_KEY, Mapping, Slot};
+use crate::selection::Selection;
 use crate::types::items::{Any, Opener};
 use slotcask::{CaskTable, Error, TableView};
 use slotcask_collections::{self as collections, Collection, Source};
@@ -78,28 +79,61 @@ impl Export {
     /// # Errors
     /// Errors of `target`. Errors of the store, and unreadable values, have the kind `Other`.
     pub fn write(self, target: &mut dyn Write, version: Version) -> io::Result<()> {
+        self.write_some(target, version, &Selection::default(), |_, _| {})
+    }
+
+    /// As [`Export::write`], with only the chosen keys. Names alone need no scan. `seen` gets the name and the bytes of
+    /// each row of keys that is read.
+    ///
+    /// # Errors
+    /// As [`Export::write`].
+    pub fn write_some(
+        self,
+        target: &mut dyn Write,
+        version: Version,
+        selection: &Selection,
+        mut seen: impl FnMut(&[u8], usize),
+    ) -> io::Result<()> {
         let (mut writer, parts) = (Writer::new(target, version), Rc::new(self.parts));
         for (database, table) in self.databases {
-            let mut records = table.iter();
-            while let Some(record) = records.next_record().map_err(io::Error::other)? {
+            let database = u64::from(database);
+            if !selection.has_database(database) {
+                continue;
+            }
+            let mut write = |name: &[u8], stored: &[u8], deadline_ms: Option<u64>| {
+                seen(name, name.len() + stored.len());
+                if !selection.has(database, name) {
+                    return Ok(());
+                }
                 let unreadable = |error: CommandError| {
-                    let name = record.key()[..record.key().len().min(100)].escape_ascii();
+                    let name = name[..name.len().min(100)].escape_ascii();
                     io::Error::other(format!("key \"{name}\" of database {database}: {error}"))
                 };
-                let value = Any::open(&parts, record.value()).map_err(unreadable)?;
-                let ((kind, len), name) = (value.shape(), record.key().to_vec());
-                let expires_at_ms =
-                    record.deadline_ms().map(|at| at.try_into().unwrap_or(i64::MAX));
-                writer.key(
-                    &Key { database: database.into(), name, kind, expires_at_ms },
-                    len as u64,
-                )?;
+                let value = Any::open(&parts, stored).map_err(unreadable)?;
+                let ((kind, len), name) = (value.shape(), name.to_vec());
+                let expires_at_ms = deadline_ms.map(|at| at.try_into().unwrap_or(i64::MAX));
+                writer.key(&Key { database, name, kind, expires_at_ms }, len as u64)?;
                 let mut written = Ok(());
                 let visited = value.visit(|item| {
                     written = writer.item(item);
                     written.is_ok()
                 });
-                written.and(visited.map_err(unreadable))?;
+                written.and(visited.map_err(unreadable))
+            };
+            if selection.names.is_empty() || !selection.patterns.is_empty() {
+                let mut records = table.iter();
+                while let Some(record) = records.next_record().map_err(io::Error::other)? {
+                    write(record.key(), record.value(), record.deadline_ms())?;
+                }
+                continue;
+            }
+            for name in &selection.names {
+                let row = table.excerpt(name, 0..usize::MAX, true, |row| {
+                    (row.bytes.to_vec(), row.head.deadline_ms())
+                });
+                if let Some((stored, deadline_ms)) = row.map_err(io::Error::other)? {
+                    write(name, &stored, deadline_ms)?;
+                }
             }
         }
         writer.finish().map(drop)

@@ -1,0 +1,144 @@
+//! `redis copy` brings chosen keys of a restored store back to a running server or cluster.
+
+use crate::archives::{options, refusal, text, uploaded};
+use crate::clusters::Trio;
+use crate::common::{Place, Server, json, run, slotcask};
+use crate::migration::{DESCRIBE, FILL, PATIENT, eval};
+use slotcask_import::{Connection, Copied, CopyOptions, Error, Progress, Side, Stage, Wire};
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+#[test]
+fn chosen_keys_return_to_a_server_and_to_a_cluster() {
+    let place = Place::new();
+    let (url, restored) = (text(&place, "archive"), text(&place, "restored"));
+    let server = Server::start(&place.db(), &[&options(&url)[..], &PATIENT].concat());
+    let (to, mut client) = (server.address.to_string(), server.client());
+    eval(server.address, FILL);
+    assert_eq!(client.ask("SWAPDB 15 3"), "OK");
+    uploaded(&server);
+    let expected = eval(server.address, DESCRIBE);
+    run(&["restore", &url, &restored], 0);
+    assert_eq!([client.ask("FLUSHALL"), client.ask("SET list2500 newer")], ["OK"; 2]);
+    let copy =
+        |more: &[&str], code| json(&[&["redis", "copy", &restored, &to], more].concat(), code);
+    let counts = |more: &[&str]| {
+        let copied = copy(more, 0);
+        ["keys", "replaced", "kept"].map(|name| copied[name].as_u64().unwrap())
+    };
+
+    assert_eq!(counts(&["--match", "*", "--dry-run"]), [17, 0, 1]);
+    assert_eq!(copy(&["--match", "list*", "--dry-run"], 0)["sample"][0]["key"], "list3");
+    assert_eq!(client.ask("DBSIZE"), ":1");
+    assert_eq!(counts(&["string", "--database", "3"]), [1, 0, 0]);
+    assert_eq!(client.ask("DBSIZE"), ":1");
+    assert_eq!(copy(&["hash2500", "typo"], 1)["missing"], serde_json::json!(["typo"]));
+    assert_eq!(copy(&["--match", "typo*"], 1)["keys"], 0);
+    assert_eq!(counts(&["number", "--match", "list*"]), [2, 0, 1]);
+    assert_eq!(client.ask("GET list2500"), "'newer'");
+    assert_eq!(counts(&["list2500", "--replace"]), [1, 1, 0]);
+    assert_eq!(counts(&["--database", "0,3"]), [13, 0, 5]);
+    assert_eq!(eval(server.address, DESCRIBE), expected);
+
+    for (arguments, words) in [
+        (&[&*restored, &to][..], "no keys are chosen"),
+        (&[&to, &restored, "k"], "name the directory first"),
+        (&[&url, &to, "k"], "slotcask restore"),
+    ] {
+        assert!(refusal(slotcask(&["redis", "copy"]).args(arguments), 2).contains(words));
+    }
+
+    let mut trio = Trio::unstarted();
+    trio.options = PATIENT.map(str::to_owned).into();
+    trio.start_all();
+    let follower = trio.servers[(trio.leader(0) + 1) % 3].address;
+    run(&["redis", "copy", &restored, &follower.to_string(), "--match", "*"], 0);
+    assert_eq!(eval(follower, DESCRIBE), expected);
+}
+
+/// A connection that breaks after a number of bytes, like that of a killed process.
+struct Breaking(TcpStream, usize);
+
+impl Read for Breaking {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.0.read(bytes)
+    }
+}
+
+impl Write for Breaking {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.1 == 0 {
+            // The server runs all complete commands before it closes its side.
+            self.0.shutdown(std::net::Shutdown::Write)?;
+            io::copy(&mut self.0, &mut io::sink())?;
+        }
+        self.0.write(&bytes[..bytes.len().min(self.1)]).inspect(|len| self.1 -= len)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Wire for Breaking {
+    fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.0.set_read_timeout(Some(timeout))
+    }
+}
+
+/// A client that sends its command after the copy has looked for existing keys.
+struct Rival<'a>(&'a Server, &'a str);
+
+impl Progress for Rival<'_> {
+    fn begin(&mut self, stage: Stage, _: Option<u64>) {
+        if stage == Stage::Load {
+            assert_eq!(self.0.client().ask(self.1), "OK");
+        }
+    }
+
+    fn advance(&mut self, _: u64) {}
+
+    fn notice(&mut self, _: &str) {}
+
+    fn is_interrupted(&self) -> bool {
+        false
+    }
+}
+
+#[test]
+fn neither_a_late_writer_nor_a_broken_copy_loses_a_value() {
+    let place = Place::new();
+    let (server, dump) = (Server::start(&place.db(), &PATIENT), text(&place, "dump.rdb"));
+    let mut client = server.client();
+    eval(server.address, "for i = 1, 5000 do redis.call('rpush', 'long', 'item' .. i) end");
+    assert_eq!(client.ask("SET short old"), "OK");
+    run(&["redis", "export", &server.address.to_string(), &dump], 0);
+    let file = std::fs::File::open(dump).unwrap();
+    let copy = |replaces, limit| -> Result<Copied, Error> {
+        let wire = Breaking(TcpStream::connect(server.address).unwrap(), limit);
+        let mut options = CopyOptions::default();
+        options.replaces = replaces;
+        let target = Connection::new(Side::Target, Box::new(wire))?;
+        slotcask_import::copy(
+            &file,
+            target,
+            options,
+            &mut Rival(&server, "MSET long new short new"),
+        )
+    };
+
+    assert_eq!(client.ask("FLUSHALL"), "OK");
+    let copied = copy(false, usize::MAX).unwrap();
+    assert_eq!((copied.keys, copied.kept), (0, 2));
+    assert_eq!(
+        ["GET long", "GET short", "DBSIZE"].map(|it| client.ask(it)),
+        ["'new'", "'new'", ":2"]
+    );
+
+    let half = file.metadata().unwrap().len() as usize / 2;
+    assert!(copy(true, half).unwrap_err().to_string().contains("connection"));
+    assert_eq!(["GET long", "DBSIZE"].map(|it| client.ask(it)), ["'new'", ":3"]);
+    assert_eq!(copy(true, usize::MAX).unwrap().replaced, 2);
+    assert_eq!(["LLEN long", "PTTL long"].map(|it| client.ask(it)), [":5000", ":-1"]);
+}

@@ -1,0 +1,114 @@
+//! Adds the keys of a dump to a server that is in use.
+//!
+//! A first pass asks which keys exist. That is the whole dry run, and it saves sending the values of kept keys. The writes
+//! check again, so a key that a client creates meanwhile is kept too.
+
+use crate::import::{examine, number};
+use crate::progress::step;
+use crate::target::Target;
+use crate::{Connection, Error, Existing, Progress, Reply, Stage, check, load};
+use slotcask_rdb::Key;
+use std::fs::File;
+
+/// Number of `EXISTS` commands in one pipeline.
+const BATCH_LEN: usize = 1000;
+
+/// Number of keys that the result names.
+const SAMPLE_LEN: usize = 20;
+
+/// Options of [`copy`].
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct CopyOptions {
+    /// Replace the keys that exist, instead of keeping them.
+    pub replaces: bool,
+    /// Only count the keys.
+    pub is_dry: bool,
+}
+
+/// The outcome of [`copy`].
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Copied {
+    /// Number of keys that were written.
+    pub keys: u64,
+    /// Number of those that existed when the copy began.
+    pub replaced: u64,
+    /// Number of keys that were left out because the target has them.
+    pub kept: u64,
+    /// Number of keys that expired before their turn.
+    pub expired: u64,
+    /// The first keys to write.
+    pub sample: Vec<Key>,
+}
+
+/// Writes the keys of a dump to `target`. Each key appears whole, or not at all.
+///
+/// # Errors
+/// See [`Error`]. The target is unchanged unless [`Stage::Load`] has begun.
+pub fn copy(
+    file: &File,
+    mut target: Connection,
+    options: CopyOptions,
+    progress: &mut dyn Progress,
+) -> Result<Copied, Error> {
+    let limits = examine(&mut target, Existing::Merge)?;
+    target.keep_alive_during(|| check::check(file, &limits, progress))?;
+    let (mut copied, mut is_wanted) = (Copied::default(), Vec::new());
+    look_up(file, &mut target, progress, |key, exists| {
+        let writes = options.replaces || !exists;
+        is_wanted.push(writes);
+        copied.keys += u64::from(writes);
+        copied.kept += u64::from(!writes);
+        copied.replaced += u64::from(writes && exists);
+        if writes && copied.sample.len() < SAMPLE_LEN {
+            copied.sample.push(key);
+        }
+    })?;
+    if options.is_dry {
+        return Ok(copied);
+    }
+    let evicted_before = number(&mut target, "stats", "evicted_keys")?;
+    let mut target = Target::new(target, limits.large_piece_max());
+    target.replaces = options.replaces;
+    let loaded = load::load_some(file, &is_wanted, &mut target, false, progress)?;
+    copied.expired = copied.keys - loaded.keys;
+    (copied.keys, copied.kept) = (loaded.keys - target.kept, copied.kept + target.kept);
+    if number(target.connection()?, "stats", "evicted_keys")? > evicted_before {
+        progress.notice("warning: the target has evicted keys during the copy: to keep all, raise its maxmemory, and copy again");
+    }
+    Ok(copied)
+}
+
+/// Passes on each key of the dump, and whether the target has it.
+fn look_up(
+    file: &File,
+    target: &mut Connection,
+    progress: &mut dyn Progress,
+    mut visit: impl FnMut(Key, bool),
+) -> Result<(), Error> {
+    let mut reader = check::open(file, Stage::Check, progress)?;
+    let mut next = reader.next_key()?;
+    while let Some(database) = next.as_ref().map(|key| key.database) {
+        let mut batch = Vec::new();
+        target.keep_alive_during(|| {
+            while let Some(key) =
+                next.take_if(|it| it.database == database && batch.len() < BATCH_LEN)
+            {
+                batch.push(key);
+                next = reader.next_key()?;
+            }
+            step(progress, reader.offset())
+        })?;
+        target.ask(&[b"SELECT", database.to_string().as_bytes()])?;
+        batch.iter().for_each(|key| target.queue(&[&b"EXISTS"[..], &key.name]));
+        target.flush()?;
+        for key in batch {
+            match target.receive(|| "EXISTS".to_owned())? {
+                Reply::Integer(count) => visit(key, count > 0),
+                _ => return Err(target.foreign()),
+            }
+        }
+    }
+    Ok(())
+}
