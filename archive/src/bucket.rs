@@ -12,6 +12,9 @@ use std::time::Duration;
 /// The longest pause between two attempts of a reader.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
+/// How long a denied request is repeated. Its cause is nearly always a missing permission.
+const DENIAL_PATIENCE: Duration = Duration::from_millis(500);
+
 /// Objects to request at once, and their bytes.
 const BATCH_COUNT: usize = 32;
 const BATCH_SIZE: u64 = 32 << 20;
@@ -28,6 +31,7 @@ pub struct Bucket {
     pub(crate) place: u64,
     lists_twice: bool,
     skips_unreadable: bool,
+    outlasts_denials: bool,
 }
 
 /// An object that is ready for its put.
@@ -49,6 +53,7 @@ impl Bucket {
             place: 0,
             lists_twice: false,
             skips_unreadable: false,
+            outlasts_denials: false,
         }
     }
 
@@ -68,6 +73,12 @@ impl Bucket {
     /// Returns a bucket that does not wait for an object that it can list but not read, and reports it as damaged.
     pub(crate) fn skipping_unreadable(&self) -> Self {
         Self { skips_unreadable: true, ..self.clone() }
+    }
+
+    /// Returns a bucket that repeats denied requests like other failed ones, so that a change of permissions does not end
+    /// a long restore.
+    pub(crate) fn outlasting_denials(&self) -> Self {
+        Self { outlasts_denials: true, ..self.clone() }
     }
 
     /// Returns a bucket that repeats failed reads and listings, until its pauses add up to `patience`.
@@ -144,6 +155,11 @@ impl Bucket {
             let waited =
                 |paused: Duration| paused.max(self.env.clock.monotonic().saturating_sub(began));
             match request() {
+                Err(error)
+                    if error.is_denial() && !self.outlasts_denials && paused >= DENIAL_PATIENCE =>
+                {
+                    return Err(error);
+                }
                 Err(error @ Error::Unavailable { .. }) if waited(paused) < self.patience => {
                     if pause == PAUSE_MAX {
                         tracing::warn!(%error, "a request to the archive is repeated");
@@ -193,7 +209,7 @@ impl Bucket {
         })
     }
 
-    fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
+    pub(crate) fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
         self.backend.get(&[name]).remove(0)
     }
 

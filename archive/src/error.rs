@@ -178,6 +178,20 @@ impl Error {
         matches!(self, Self::KeyNeeded { .. } | Self::WrongKey { .. } | Self::NotEncrypted { .. })
     }
 
+    /// Returns whether the service or the file system has refused a request for lack of a permission.
+    pub(crate) fn is_denial(&self) -> bool {
+        const ANSWERS: [&str; 5] = [
+            "accessdenied",
+            "invalidaccesskeyid",
+            "signaturedoesnotmatch",
+            "403 forbidden",
+            "permission denied",
+        ];
+        let Self::Unavailable { reason, .. } = self else { return false };
+        let reason = reason.to_ascii_lowercase();
+        ANSWERS.iter().any(|answer| reason.contains(answer))
+    }
+
     /// Returns whether one object is lost, while others may be whole.
     #[must_use]
     pub const fn is_loss(&self) -> bool {

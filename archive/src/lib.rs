@@ -9,6 +9,7 @@
 //! | [`backend`], `bucket` | requests for bytes, and for decoded objects |
 //! | `lines`, `survey`, `eras`, `losses` | the content of an archive, its restorable and doubtful times, and its lost bases |
 //! | `plan`, `verify`, `retention` | the objects of a restore; checking all objects; removing old ones |
+//! | `prune`, `keys` | retention by hand; the keys that an archive needs |
 //! | [`writer`] | the steps of an archiver |
 
 #![forbid(unsafe_code)]
@@ -20,11 +21,13 @@ mod eras;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;
+mod keys;
 mod lines;
 mod losses;
 mod names;
 mod objects;
 mod plan;
+mod prune;
 mod retention;
 mod survey;
 mod time;
@@ -33,9 +36,11 @@ pub mod writer;
 
 pub use bucket::Bucket;
 pub use error::{Error, Result};
+pub use keys::{KeyNeed, KeyUse};
 pub use names::{LineId, NodeId};
 pub use objects::{Base, Description, Kind, Line, Piece, PieceKind, Pieces};
 pub use plan::Plan;
+pub use prune::{PruneOptions, Pruned};
 pub use survey::{BaseInfo, LineInfo, Listing, Span, Survey};
 pub use time::{InvalidTime, Time};
 pub use verify::Verification;

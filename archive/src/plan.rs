@@ -202,7 +202,7 @@ impl Survey {
             chunks => chunks?,
         };
         let (bucket, time, base_name) =
-            (self.bucket.clone(), Time::from_ms(at_ms), line.done(number));
+            (self.bucket.outlasting_denials(), Time::from_ms(at_ms), line.done(number));
         Ok(Plan {
             bucket,
             time,

@@ -25,6 +25,10 @@ const BASES_MIN: usize = 2;
 /// The fewest pauses between lines that make up a grace period.
 const PAUSES_MIN: u64 = 4;
 
+pub(crate) fn ms(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// The state of retention between its passes.
 #[derive(Debug, Default)]
 pub(crate) struct Retention {
@@ -43,9 +47,20 @@ impl Retention {
         settings: &Settings,
         goes_on: &dyn Fn() -> bool,
     ) -> Result<()> {
-        let (bucket, now) = (&survey.bucket, survey.bucket.env.clock.monotonic());
-        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let wanted = survey.floor_for(now_ms.saturating_sub(ms(settings.keep)), now_ms);
+        self.pass_to(wanted, survey, now_ms, settings, goes_on)
+    }
+
+    /// As [`Retention::pass`], with a floor that the caller has chosen.
+    pub(crate) fn pass_to(
+        &mut self,
+        wanted: Option<Floor>,
+        survey: &Survey,
+        now_ms: u64,
+        settings: &Settings,
+        goes_on: &dyn Fn() -> bool,
+    ) -> Result<()> {
+        let (bucket, now) = (&survey.bucket, survey.bucket.env.clock.monotonic());
         let Some(floor) = survey.lowest_floor_from(wanted)? else { return Ok(()) };
         let (marks, void): (Vec<_>, Vec<_>) =
             survey.floors.iter().copied().partition(|(time_ms, marked)| {
@@ -82,7 +97,7 @@ impl Retention {
 }
 
 impl Survey {
-    fn floor_at(&self, (line, base, _): (LineId, u64, u64)) -> Floor {
+    pub(crate) fn floor_at(&self, (line, base, _): (LineId, u64, u64)) -> Floor {
         Floor { line, base, chunk: self.base(line, base).first }
     }
 
@@ -109,13 +124,13 @@ impl Survey {
     }
 
     /// The bases of all chains, in the order in which they were archived.
-    fn bases(&self) -> impl Iterator<Item = (LineId, u64, u64)> {
+    pub(crate) fn bases(&self) -> impl Iterator<Item = (LineId, u64, u64)> {
         self.chains.iter().rev().flat_map(|chain| chain.bases.iter().copied())
     }
 
     /// Returns the floor that keeps all times from `from_ms` to `now_ms`. Without an older base there is none: a base
     /// that cannot be read now may still serve those times. After a wrong clock, the times of bases are not in order.
-    fn floor_for(&self, from_ms: u64, now_ms: u64) -> Option<Floor> {
+    pub(crate) fn floor_for(&self, from_ms: u64, now_ms: u64) -> Option<Floor> {
         let first_era = self.era_of(self.chains.last()?);
         let (mut is_needed, mut is_old) = (Vec::new(), Vec::new());
         for chain in self.chains.iter().rev() {
@@ -211,7 +226,7 @@ impl Survey {
     }
 
     /// Deletes all objects before `floor`. Returns false if it ended early.
-    fn sweep(&self, floor: Floor, goes_on: &dyn Fn() -> bool) -> Result<bool> {
+    pub(crate) fn sweep(&self, floor: Floor, goes_on: &dyn Fn() -> bool) -> Result<bool> {
         // A base that a cut listing hides would outlast its log.
         let bucket = &self.bucket.listing_twice();
         let old =

@@ -73,7 +73,11 @@ impl From<Error> for Failure {
                 return Self::new(Exit::Full, error.to_string(), "make room, and run it again");
             }
             Error::Store(error) => return error.into(),
-            Error::KeyNeeded { .. } | Error::WrongKey { .. } => {
+            Error::WrongKey { .. } => (
+                Exit::Usage,
+                "give its key with --key-file or --archive-key-file; after a change of the key, add the old one as a later line of that file",
+            ),
+            Error::KeyNeeded { .. } => {
                 (Exit::Usage, "give its key with --key-file or --archive-key-file")
             }
             Error::NotEncrypted { .. } => (

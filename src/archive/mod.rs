@@ -52,8 +52,8 @@ pub use restore::RestoreReport;
 pub use slotcask_archive::writer::{Phase, Status};
 #[doc(inline)]
 pub use slotcask_archive::{
-    BaseInfo, Error, InvalidTime, Kind, LineId, LineInfo, Listing, NodeId, Result, Span, Time,
-    Verification,
+    BaseInfo, Error, InvalidTime, KeyNeed, KeyUse, Kind, LineId, LineInfo, Listing, NodeId,
+    PruneOptions, Pruned, Result, Span, Time, Verification,
 };
 
 /// The parts for clusters and for simulations.

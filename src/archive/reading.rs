@@ -8,7 +8,8 @@ use crate::options::Options;
 use crate::store::Store;
 use slotcask_archive::writer::take_over;
 use slotcask_archive::{
-    Bucket, Error, Kind, LineId, Listing, NodeId, Plan, Result, Survey, Verification,
+    Bucket, Error, KeyUse, Kind, LineId, Listing, NodeId, Plan, PruneOptions, Pruned, Result,
+    Survey, Verification,
 };
 use slotcask_io::Env;
 use std::fmt::Debug;
@@ -24,6 +25,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 /// Reads an archive. It needs no store, and may be used while an archiver writes. The [module](super) has an example.
 ///
 /// Each method looks at the archive anew. Once the archive has answered, a failed request is repeated for 5 minutes.
+/// A denied one is repeated for that long only while records are read.
 #[derive(Debug, Clone)]
 pub struct Archive {
     pub(super) bucket: Bucket,
@@ -121,6 +123,25 @@ impl Archive {
     /// [`Error::Empty`]; errors of keys, and of the back end. Lost objects are findings, not errors.
     pub fn verify(&self, progress: &mut dyn FnMut(u64) -> bool) -> Result<Verification> {
         self.survey()?.verify(progress)
+    }
+
+    /// Returns which of the given keys the archive needs, and for which times. A last entry without a number stands for
+    /// keys that were not given. Empty for a plain archive. Reads only the small objects of lines and bases.
+    ///
+    /// # Errors
+    /// [`Error::Empty`]; errors of the back end; if no key fits the newest line, or the object of a line is lost.
+    pub fn keys(&self) -> Result<Vec<KeyUse>> {
+        self.reached()?.key_uses()
+    }
+
+    /// Retires and deletes old objects by the rules of an archiver, which may be running. The newest time and two bases
+    /// always stay. `progress` gets the deleted bytes, and returns whether to go on. After a crash, call this again.
+    ///
+    /// # Errors
+    /// [`Error::Empty`], [`Error::Interrupted`]; errors of keys, and of the back end. Changes nothing if the newest time
+    /// lacks an object, or lies ahead of the clock.
+    pub fn prune(&self, options: &PruneOptions, progress: &dyn Fn(u64) -> bool) -> Result<Pruned> {
+        self.reached()?.prune(options, progress)
     }
 
     /// Gives the archive to `node`, which an [`Error::Taken`] has named. The former writer stops within a minute. All

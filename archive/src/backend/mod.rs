@@ -1,12 +1,14 @@
 //! Where the objects of an archive lie.
 
 mod directory;
+mod ledger;
 mod paths;
 #[cfg(feature = "s3")]
 mod s3;
 mod spelling;
 
 pub use directory::Directory;
+pub(crate) use ledger::Ledger;
 pub use paths::lies_inside;
 // For its fuzz target.
 #[cfg(feature = "s3")]

@@ -55,6 +55,11 @@ impl EncryptionKeys {
         Self(Arc::new(Zeroizing::new([self.all(), older.all()].concat())))
     }
 
+    /// Returns each key as a list of its own, in order.
+    pub fn each(&self) -> impl Iterator<Item = Self> {
+        self.all().chunks(1).map(|key| Self(Arc::new(Zeroizing::new(key.to_vec()))))
+    }
+
     /// Reads the content of a key file: one key of 64 hex digits in each line. Skips empty lines, and lines that begin
     /// with `#`. A key may be in quotes. The text is UTF-8 or UTF-16, with or without a byte order mark.
     ///

@@ -1,6 +1,9 @@
-//! `archive`: lists, verifies and takes over a continuous archive, and prints its changes.
+//! `archive`: lists, verifies, prunes and takes over a continuous archive, and prints its changes.
 
 mod changes;
+mod keys;
+mod prune;
+mod recent;
 pub mod restore;
 
 use crate::archive::{ArchiveKeyArgs, now};
@@ -10,7 +13,7 @@ use crate::progress::Bytes;
 use crate::status::seconds;
 use crate::text::{count, display_size, printable};
 use serde_json::{Value, json};
-use slotcask::archive::{Archive, Error, Kind, LineInfo, Listing, NodeId, Time};
+use slotcask::archive::{Archive, Error, Kind, LineInfo, Listing, NodeId, Span, Time};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
@@ -22,6 +25,8 @@ Examples:
   slotcask archive list s3://bucket/db
   slotcask archive changes /mnt/archive --from '10 minutes ago' --removals
   slotcask archive verify s3://bucket/db --key-file db.key
+  slotcask archive keys s3://bucket/db --key-file db.key
+  slotcask archive prune s3://bucket/db --keep 2d --dry-run
   slotcask archive take-over s3://bucket/db 5f0c6a1d2b7e4c3f9a8b7c6d5e4f3a2b3a92";
 
 /// Arguments of `archive`.
@@ -48,6 +53,10 @@ enum Verb {
     },
     /// Print the changes between two times, to find the moment before a mistake
     Changes(changes::ChangesArgs),
+    /// Delete the objects of old times
+    Prune(prune::PruneArgs),
+    /// Show which keys of the key file the archive still needs, and for which times
+    Keys(Place),
 }
 
 /// An archive and its key.
@@ -90,6 +99,8 @@ pub fn run(args: &ArchiveArgs, output: &mut Output) -> Result<Exit, Failure> {
             Ok(Exit::Done)
         }
         Verb::Changes(args) => changes::run(args, output),
+        Verb::Prune(args) => prune::run(args, output),
+        Verb::Keys(place) => keys::run(&place.open()?, output),
     }
 }
 
@@ -129,6 +140,14 @@ fn line_text(line: &LineInfo, lines: &mut Vec<String>) {
     );
 }
 
+fn span_text(span: &Span) -> String {
+    format!("from {} to {}", span.from, span.to)
+}
+
+fn spans_json(spans: &[Span]) -> Value {
+    spans.iter().map(|it| json!({ "from": it.from.to_string(), "to": it.to.to_string() })).collect()
+}
+
 fn age_seconds(time: Time) -> f64 {
     now().ms().saturating_sub(time.ms()) as f64 / 1000.0
 }
@@ -142,13 +161,13 @@ fn list(archive: &Archive, output: &mut Output) -> Result<Exit, Failure> {
     let mut text = Vec::new();
     lines.iter().for_each(|line| line_text(line, &mut text));
     text.extend(troubles.iter().map(|trouble| printable(&trouble.to_string())));
-    text.extend(spans.iter().map(|span| format!("restorable from {} to {}", span.from, span.to)));
+    text.extend(spans.iter().map(|span| format!("restorable {}", span_text(span))));
     text.push(newest.map_or(
         "no time can be restored, because no base is complete and readable".to_owned(),
         |newest| format!("the newest time is {} old", seconds(age_seconds(newest))),
     ));
     let object = json!({
-        "spans": Vec::from_iter(spans.iter().map(|it| json!({ "from": it.from.to_string(), "to": it.to.to_string() }))),
+        "spans": spans_json(&spans),
         "age_seconds": newest.map(age_seconds),
         "lines": Vec::from_iter(lines.iter().map(line_json)),
         "troubles": Vec::from_iter(troubles.iter().map(Error::to_string)),

@@ -5,6 +5,7 @@ mod addresses;
 #[path = "../../../tests/common/alone.rs"]
 mod alone;
 mod answer_memory;
+mod archive_by_hand;
 mod archive_starts;
 mod archives;
 mod backup_status;

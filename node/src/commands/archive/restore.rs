@@ -1,6 +1,6 @@
 //! `restore` from an archive.
 
-use crate::archive::{ArchiveKeyArgs, now, parse_time};
+use crate::archive::{ArchiveKeyArgs, parse_time};
 use crate::counts::RowCount;
 use crate::errors::{Exit, Failure};
 use crate::keys;
@@ -10,13 +10,10 @@ use crate::progress::Bytes;
 use crate::signals::Interrupt;
 use crate::text::{printable, shell_word};
 use serde_json::json;
-use slotcask::archive::{Error, LineId, RestoreOptions, Time};
+use slotcask::archive::{LineId, RestoreOptions, Time};
 use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
-
-/// A restore waits for the upload of a time that is younger than this, in milliseconds.
-const UPLOAD_MS: u64 = 3000;
 
 /// Time for an interrupted restore to remove its files.
 const CLEAN_UP_TIME: Duration = Duration::from_secs(3);
@@ -57,16 +54,7 @@ impl FromArchive {
             bar.set(done);
             !interrupt.is_requested()
         });
-        let report = loop {
-            match archive.restore(dir, &options) {
-                Err(Error::OutOfRange { at, after: None, .. })
-                    if (at.ms()..at.ms() + UPLOAD_MS).contains(&now().ms()) =>
-                {
-                    std::thread::sleep(Duration::from_millis(200));
-                }
-                report => break report?,
-            }
-        };
+        let report = super::recent::once_uploaded(|| archive.restore(dir, &options))?;
         drop(options);
         let (name, time) = (dir.display().to_string(), report.time.to_string());
         let text = format!(

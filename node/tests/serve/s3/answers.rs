@@ -112,3 +112,14 @@ fn puts_have_a_checksum_only_where_the_service_requires_one() {
         assert!(service.seen().iter().all(|head| has_sum(head) == is_locked));
     }
 }
+
+#[test]
+fn a_denied_read_soon_ends_a_listing() {
+    let service = Service::answering(|head, number| match head.contains("list-type=2") {
+        true => response(200, &listing("lines/00000001-0000000000000001", "")),
+        false if number < 14 => refusal(403, "AccessDenied", "Access Denied"),
+        false => usual(head),
+    });
+    let message = crate::archives::refusal(&mut service.command(&["archive", "list", URL]), 6);
+    assert!(message.contains("AccessDenied") && message.contains("credentials"), "{message}");
+}
