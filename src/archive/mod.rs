@@ -41,6 +41,7 @@ mod replay;
 mod restore;
 mod source;
 mod standing;
+mod succession;
 mod watched;
 
 pub use archiver::Archiver;
@@ -63,5 +64,6 @@ pub mod parts {
     pub use super::reading::Entries;
     pub use super::restore::{Replay, STAGED};
     pub use super::source::writer_of;
+    pub use super::succession::{Report, Successor};
     pub use slotcask_archive::*;
 }

@@ -176,6 +176,7 @@ pub struct RestoreOptions {
     pub(super) at: Option<Time>,
     pub(super) line: Option<LineId>,
     pub(super) extends_expiry: bool,
+    pub(super) takes_over: bool,
     pub(super) store: Option<Options>,
     pub(super) progress: Option<Progress>,
 }
@@ -206,6 +207,14 @@ impl RestoreOptions {
     #[must_use]
     pub const fn extend_expiry(mut self, yes: bool) -> Self {
         self.extends_expiry = yes;
+        self
+    }
+
+    /// Gives the archive to the new store, or to the cluster that it founds. Stop the former writer first: a restore of
+    /// the newest time fails if the archive grows meanwhile, but does not wait for an idle writer.
+    #[must_use]
+    pub const fn take_over(mut self, yes: bool) -> Self {
+        self.takes_over = yes;
         self
     }
 

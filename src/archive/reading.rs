@@ -30,7 +30,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 pub struct Archive {
     pub(super) bucket: Bucket,
     pub(super) keys: Option<EncryptionKeys>,
-    entries: Option<Arc<dyn Entries>>,
+    pub(super) entries: Option<Arc<dyn Entries>>,
 }
 
 /// Understands the Raft entries in the archive of a cluster.

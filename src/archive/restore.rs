@@ -4,6 +4,7 @@ use crate::TableKind;
 use crate::archive::options::RestoreOptions;
 use crate::archive::reading::Archive;
 use crate::archive::replay::Copy;
+use crate::archive::succession::node_of;
 use crate::driven;
 use crate::options::Options;
 use slotcask_archive::{Error, Plan, Result, Survey, Time};
@@ -115,8 +116,28 @@ impl Archive {
             return Err(Error::Interrupted);
         }
         let report = self.build_from_any_base(env, target.dir(), (&survey, plan), options)?;
+        if options.takes_over {
+            if options.at.is_none() && options.line.is_none() {
+                self.check_newest(report.time)?;
+            }
+            self.take_over(node_of(env, target.dir())?)?;
+        }
         target.publish().map_err(refusal)?;
         Ok(report)
+    }
+
+    /// Refuses a take-over that would drop writes from after the restored time.
+    fn check_newest(&self, time: Time) -> Result<()> {
+        if Survey::for_restore(&self.reached()?, None, None)?.1.time == time {
+            return Ok(());
+        }
+        Err(Error::Options {
+            reason: format!(
+                "{} has grown during the restore, so its writer still runs",
+                self.url()
+            ),
+            advice: "stop that server, and restore again",
+        })
     }
 
     fn store_options(&self, options: &RestoreOptions) -> Options {
@@ -125,7 +146,7 @@ impl Archive {
     }
 
     /// Builds the store in `dir`. If the plan's base is lost, tries the earlier ones.
-    fn build_from_any_base(
+    pub(super) fn build_from_any_base(
         &self,
         env: &Env,
         dir: &Path,

@@ -20,15 +20,23 @@ const DEPTH_MAX: usize = 32;
 
 /// The newest lines of an archive that decide who may write.
 #[derive(Debug, Default)]
-struct Newest {
+pub(super) struct Newest {
     /// The node and the time of a take-over that is newer than all data.
-    heir: Option<(NodeId, u64)>,
+    pub heir: Option<(NodeId, u64)>,
     /// The newest line with data. Without one, the newest line.
-    last: Option<(LineId, Line, End)>,
+    pub last: Option<(LineId, Line, End)>,
     /// A newer line that has no data yet. Its writer may be about to upload.
     claimant: Option<(LineId, Line, End)>,
     /// A line cannot be read, so its writer is unknown.
     is_damaged: bool,
+}
+
+impl Newest {
+    /// The node to which the archive belongs, if that is known.
+    pub(super) fn owner(&self) -> Option<NodeId> {
+        let writer = self.claimant.as_ref().or(self.last.as_ref()).map(|(_, line, _)| line.node);
+        self.heir.map(|(node, _)| node).or(writer)
+    }
 }
 
 /// The result of a claim.
@@ -44,7 +52,7 @@ pub(super) enum Claim {
 }
 
 impl Bucket {
-    fn newest(&self, ids: &[LineId]) -> Result<Newest> {
+    pub(super) fn newest(&self, ids: &[LineId]) -> Result<Newest> {
         let mut newest = Newest::default();
         for id in ids.iter().rev() {
             let line = match self.line(*id) {
@@ -133,6 +141,33 @@ impl Bucket {
         // Readers skip a line without data, so it may stay.
         drop(self.delete(&[id.object()]));
         Ok(None)
+    }
+
+    /// As [`Bucket::put_line`], for a line that gives the archive to `node`.
+    pub(super) fn put_take_over(&self, ids: &[LineId], node: NodeId) -> Result<Option<LineId>> {
+        let (time_ms, history) = (self.env.clock.wall_ms(), Vec::new());
+        let line = Line {
+            kind: Kind::TakeOver,
+            store: [0; 16],
+            node,
+            epoch: 0,
+            time_ms,
+            taken_ms: 0,
+            parent: None,
+            first: 0,
+            history,
+        };
+        self.put_line(ids, &line, false)
+    }
+
+    /// The error for a take-over that has lost its race.
+    pub(super) fn contested(&self) -> Error {
+        Error::Unavailable {
+            action: "take over",
+            url: self.url().to_owned(),
+            reason: "other writers keep beginning lines".to_owned(),
+            advice: "stop them, and run this again",
+        }
     }
 
     /// Returns whether the line exists, and no other one has the same or a higher number.
@@ -239,6 +274,7 @@ impl Writer {
             }
         };
         if let Some(reason) = refusal {
+            self.state.lock().is_replaced = newest.owner().is_some_and(|it| it != line.node);
             // Restores may ignore the last times of a replaced writer.
             self.state.lock().restorable_ms = None;
             self.source.release();
@@ -316,26 +352,9 @@ pub fn take_over(bucket: &Bucket, node: NodeId) -> Result<LineId> {
         if !bucket.has_writer()? {
             return Err(Error::Empty { url: bucket.url().to_owned() });
         }
-        let (time_ms, history) = (bucket.env.clock.wall_ms(), Vec::new());
-        let line = Line {
-            kind: Kind::TakeOver,
-            store: [0; 16],
-            node,
-            epoch: 0,
-            time_ms,
-            taken_ms: 0,
-            parent: None,
-            first: 0,
-            history,
-        };
-        if let Some(id) = bucket.put_line(&ids, &line, false)? {
+        if let Some(id) = bucket.put_take_over(&ids, node)? {
             return Ok(id);
         }
     }
-    Err(Error::Unavailable {
-        action: "take over",
-        url: bucket.url().to_owned(),
-        reason: "other writers keep beginning lines".to_owned(),
-        advice: "stop them, and run this again",
-    })
+    Err(bucket.contested())
 }

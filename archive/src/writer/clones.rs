@@ -28,7 +28,7 @@ pub(super) enum Sign {
 
 impl Settings {
     /// Time for a running writer to repeat a failed put.
-    fn margin(&self) -> Duration {
+    pub(super) fn margin(&self) -> Duration {
         self.idle_interval / 4
     }
 

@@ -15,6 +15,7 @@ mod pace;
 mod source;
 mod standby;
 mod status;
+mod succession;
 mod upkeep;
 mod upload;
 
@@ -25,6 +26,7 @@ pub use log::LogWriter;
 pub use source::{BaseReader, LogReader, Moment, Source, Standing};
 pub use standby::Standby;
 pub use status::{Phase, Status};
+pub use succession::{Build, pass_on, succeed};
 
 use crate::bucket::Bucket;
 use crate::eras::SKEW_MS_MAX;
@@ -109,6 +111,8 @@ struct State {
     has_gap: bool,
     /// This archiver has written to the archive before.
     had_line: bool,
+    /// At the last claim, the archive belonged to another node.
+    is_replaced: bool,
     /// The source leads, as far as the last step knew.
     leads: bool,
     is_stopped: bool,

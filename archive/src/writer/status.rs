@@ -50,6 +50,8 @@ pub struct Status {
     pub url: String,
     /// The state of the archiver.
     pub phase: Phase,
+    /// The archiver is refused because the archive belongs to another store, copy or cluster.
+    pub is_replaced: bool,
     /// The line that it writes.
     pub line: Option<LineId>,
     /// The newest time that the archive is known to restore.
@@ -106,6 +108,7 @@ impl Writer {
         Status {
             url: self.bucket.url().to_owned(),
             phase,
+            is_replaced: state.is_replaced && matches!(error, Some(Error::Taken { .. })),
             line: state.run.as_ref().map(|run| run.line),
             restorable: restorable_ms.map(Time::from_ms),
             age: leads.then(|| Duration::from_millis(age_ms)),

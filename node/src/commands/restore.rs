@@ -29,6 +29,7 @@ From an archive, restores any time: the store has every write that was durable b
 
 Examples:
   slotcask restore s3://bucket/db db-restored --at '10 minutes ago'
+  slotcask restore s3://bucket/db db --take-over
   slotcask restore /mnt/archive db-restored --at 2026-12-19T14:01:00Z
   slotcask restore /mnt/backups/db-monday db-restored
   slotcask serve db-restored";
@@ -68,7 +69,7 @@ pub fn run(args: &RestoreArgs, output: &mut Output) -> Result<Exit, Failure> {
             format!("{} is a store or a backup, which has only one time", args.backup.display());
         return Err(Failure::usage(
             what,
-            "leave out --at, --line and --extend-expiry, or name the server's --archive",
+            "leave out --at, --line, --extend-expiry and --take-over, or name the server's --archive",
         ));
     }
     let store = into_place(&args.dir, |to| {

@@ -1,25 +1,35 @@
 //! The server's archiver: its options, its start in each role, and its status and metrics.
 
 use crate::archive::ArchiveKeyArgs;
-use crate::errors::Failure;
+use crate::errors::{Exit, Failure};
 use crate::serve::member::Member;
 use crate::serve::metrics::Restarting;
+use crate::serve::startup::Startup;
 use crate::status::Archive;
 use crate::text::{parse_duration, parse_size};
 use metrics::gauge;
 use parking_lot::Mutex;
 use slotcask::Store;
+use slotcask::archive::parts::Report;
 use slotcask::archive::{ArchiveOptions, Archiver, Error, Phase, Status, Time};
+use slotcask_raft::cluster::{Cluster, ClusterOptions, restore_if_empty};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long the start of a server waits for the archive to accept or refuse its store.
 const VERDICT_WITHIN: Duration = Duration::from_secs(2);
 
 /// The same wait before a server creates a store, which may be one that has lost its disk.
 const NEW_VERDICT_WITHIN: Duration = Duration::from_secs(10);
+
+/// The same wait with `--restore-if-empty`, beyond the intervals of a watch for a clone, and the time between two looks.
+const ACCEPTED_WITHIN: Duration = Duration::from_secs(300);
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+/// Interval of log lines about the progress of a restore.
+const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Maximum wait for the last upload before a change of role, or a stop that should not wait.
 pub const BRIEFLY: Duration = Duration::from_millis(500);
@@ -40,6 +50,9 @@ pub struct ArchiveArgs {
     /// Disk space for log that waits for its upload. Beyond it, the archive gets a gap and a new base
     #[arg(long, env = "SLOTCASK_ARCHIVE_BACKLOG", value_name = "SIZE", default_value = "4G", value_parser = parse_size)]
     pub archive_backlog: u64,
+    /// Restore an empty directory from the archive once its last writer has ended, and serve only as its writer
+    #[arg(long, env = "SLOTCASK_RESTORE_IF_EMPTY")]
+    pub restore_if_empty: bool,
     /// The key of the archive
     #[command(flatten)]
     pub key: ArchiveKeyArgs,
@@ -51,6 +64,12 @@ impl ArchiveArgs {
     /// # Errors
     /// If the URL, the variables of S3 or the key file cannot be used.
     pub fn options(&self) -> Result<Option<ArchiveOptions>, Failure> {
+        if self.restore_if_empty && self.archive.is_none() {
+            return Err(Failure::usage(
+                "--restore-if-empty has no archive to restore",
+                "give --archive URL",
+            ));
+        }
         let Some(url) = &self.archive else { return Ok(None) };
         let options = self.key.options(url)?.interval(self.archive_interval);
         let options = options.keep(self.archive_keep).backlog(self.archive_backlog);
@@ -62,8 +81,12 @@ impl ArchiveArgs {
 /// The archiver of the server, across its roles.
 #[derive(Debug, Default)]
 pub struct Archiving {
-    /// The options for a server that is no member. A member starts its archiver itself.
     options: Option<ArchiveOptions>,
+    /// `--restore-if-empty`: another server may replace this one, which therefore serves only as the archive's writer.
+    restores: bool,
+    interval: Duration,
+    step: Arc<Mutex<Option<String>>>,
+    /// A member starts its archiver itself.
     member: Option<Arc<Member>>,
     current: Mutex<Option<Arc<Archiver>>>,
     has_started: AtomicBool,
@@ -74,15 +97,75 @@ pub struct Archiving {
 
 impl Archiving {
     /// Prepares the archiver. `member` has got the same options.
-    pub fn new(options: Option<ArchiveOptions>, member: Option<Arc<Member>>) -> Arc<Self> {
-        Arc::new(Self { options: options.filter(|_| member.is_none()), member, ..Self::default() })
+    pub fn new(
+        args: &ArchiveArgs,
+        options: Option<ArchiveOptions>,
+        member: Option<Arc<Member>>,
+    ) -> Arc<Self> {
+        let (restores, interval) = (args.restore_if_empty, args.archive_interval);
+        Arc::new(Self { options, restores, interval, member, ..Self::default() })
+    }
+
+    /// The step of `--restore-if-empty` that keeps the server from serving, with its progress.
+    pub fn restoring(&self) -> Option<String> {
+        self.step.lock().clone()
+    }
+
+    /// Returns a function that sets [`Archiving::restoring`], and logs it at intervals.
+    pub fn report(&self) -> Report {
+        let (shown, logged) = (Arc::clone(&self.step), Mutex::new(Instant::now()));
+        Arc::new(move |step| {
+            *shown.lock() = Some(step.to_owned());
+            let mut logged = logged.lock();
+            if logged.elapsed() >= LOG_EVERY {
+                *logged = Instant::now();
+                tracing::info!("{step}");
+            }
+            true
+        })
+    }
+
+    /// Clears [`Archiving::restoring`].
+    pub fn end_report(&self) {
+        *self.step.lock() = None;
+    }
+
+    /// Restores or checks the directory of a server that will lead, if it has no store.
+    ///
+    /// # Errors
+    /// If the restore fails, or the server would begin empty beside the archive of another store.
+    pub fn prepare(&self, dir: &Path) -> Result<(), Failure> {
+        let Some(options) = self.options.as_ref().filter(|_| self.restores) else {
+            return self.check_new(dir);
+        };
+        restore_if_empty(options, dir, &crate::keys::options(), &self.report())?;
+        self.end_report();
+        Ok(())
+    }
+
+    /// As [`Archiving::prepare`], for a member that would found an empty cluster. Returns whether it has restored a store.
+    ///
+    /// # Errors
+    /// As [`Archiving::prepare`].
+    pub fn found(
+        &self,
+        cluster: &Cluster,
+        options: &ClusterOptions,
+        dir: &Path,
+    ) -> Result<bool, Failure> {
+        if self.restores {
+            return Ok(cluster.restore(options, self.report())?);
+        }
+        self.check_new(dir)?;
+        cluster.found_empty();
+        Ok(false)
     }
 
     /// Asks the archive before a leader creates a store in `dir`, so that a refusal leaves `dir` ready for a restore.
     ///
     /// # Errors
     /// If `dir` has no store, and the archive has a writer.
-    pub fn check_new(&self, dir: &Path) -> Result<(), Failure> {
+    fn check_new(&self, dir: &Path) -> Result<(), Failure> {
         let is_new = !dir.join(slotcask_format::file_name::SUPERBLOCK).exists();
         let Some(options) = self.options.as_ref().filter(|_| is_new) else { return Ok(()) };
         self.is_on_trial.store(true, Ordering::Relaxed);
@@ -98,7 +181,7 @@ impl Archiving {
                         "{} has no store, and {url} is the archive of another store or cluster",
                         dir.display()
                     ),
-                    "after a lost disk, run `slotcask restore URL DIR` first. Give a new store another URL, or create it with `slotcask create`: its start then prints the command for a take-over",
+                    "after a lost disk, add --restore-if-empty, or run `slotcask restore URL DIR --take-over` on an empty directory. Give a new store another URL, or create it with `slotcask create`: its start then prints the command for a take-over",
                 ));
             }
             Ok(Err(error)) if error.is_refusal() => return Err(error.into()),
@@ -110,8 +193,16 @@ impl Archiving {
         Ok(())
     }
 
-    /// Returns the archive's first verdict on a new store, if that is a refusal that came too late for the start.
+    /// Returns the archive's first verdict on a new store, if that is a refusal that came too late for the start. With
+    /// `--restore-if-empty`, returns the refusal of a server that another one has replaced.
     pub fn late_refusal(&self) -> Option<&Error> {
+        let replaced = self.restores.then(|| self.status()).flatten().filter(|it| it.is_replaced);
+        if let Some(refusal) = replaced.and_then(|status| status.error) {
+            self.late_refusal.get_or_init(|| {
+                tracing::error!("another server has the archive, so this one ends. Its directory may have writes that the other one lacks: keep it");
+                refusal
+            });
+        }
         if let Some(status) =
             self.is_on_trial.load(Ordering::Relaxed).then(|| self.status()).flatten()
         {
@@ -129,8 +220,8 @@ impl Archiving {
     /// # Errors
     /// If the archive refuses the store at the start of the server. Later refusals only show in the status, because a
     /// promoted server must go on serving.
-    pub fn play(&self, store: &Store) -> Result<(), Failure> {
-        let Some(options) = &self.options else { return Ok(()) };
+    pub fn play(&self, store: &Store, startup: &mut Startup<'_>) -> Result<(), Failure> {
+        let (Some(options), None) = (&self.options, &self.member) else { return Ok(()) };
         let archiver = match Archiver::start(store, options) {
             // The follower has replaced its copy meanwhile.
             Err(Error::Store(slotcask::Error::Closed)) => return Ok(()),
@@ -139,7 +230,35 @@ impl Archiving {
         *self.current.lock() = Some(Arc::clone(&archiver));
         match self.has_started.swap(true, Ordering::Relaxed) {
             true => Ok(()),
+            false if self.restores => startup.open(|| self.await_line(&archiver)),
             false => Ok(archiver.wait_started(VERDICT_WITHIN)?),
+        }
+    }
+
+    /// Waits until the archive has accepted the store. Nothing else shows that no other server has replaced this one.
+    fn await_line(&self, archiver: &Archiver) -> Result<(), Failure> {
+        let (began, report) = (Instant::now(), self.report());
+        loop {
+            let status = archiver.status();
+            if status.line.is_some() || status.phase == Phase::Standby {
+                self.end_report();
+                return Ok(());
+            }
+            let cause = match status.error {
+                Some(refusal) if status.phase == Phase::Refused => return Err(refusal.into()),
+                error => error.map(|error| format!(": {error}")).unwrap_or_default(),
+            };
+            if began.elapsed() >= ACCEPTED_WITHIN + 2 * self.interval {
+                return Err(Failure::new(
+                    Exit::Io,
+                    format!("the archive has not accepted this store{cause}"),
+                    "if no other server has replaced this one, start it without --restore-if-empty",
+                ));
+            }
+            report(&format!(
+                "waiting until the archive accepts this store (--restore-if-empty){cause}"
+            ));
+            std::thread::sleep(LOOK_EVERY);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::errors::{Failure, raft_failure};
 use crate::serve::admin::cluster_info;
+use crate::serve::archiving::Archiving;
 use crate::serve::args::ServeArgs;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::restored::advance_counters;
@@ -34,6 +35,8 @@ pub struct Member {
     commands: Arc<Evaluator>,
     /// Set when the first role of the server begins.
     cluster: OnceLock<Arc<Cluster>>,
+    /// Replaces an empty member that has restored the archive.
+    restored: OnceLock<Arc<Cluster>>,
 }
 
 impl Member {
@@ -110,14 +113,16 @@ impl Member {
         }
         let options = options.connections_max(descriptors::connections_max(Port::Members));
         let options = options.on_restore(advance_counters);
-        let options = archive.cloned().into_iter().fold(options, ClusterOptions::archive);
+        let options = archive.into_iter().fold(options, |options, archive| {
+            options.archive(archive.clone()).hold_founding(args.archive.restore_if_empty)
+        });
         let options = secrets.fold(options, ClusterOptions::other_secret);
         let (commands, cluster) = (Arc::<Evaluator>::default(), OnceLock::new());
         let hearing = Arc::clone(&commands);
         let scripts = args.script_time.saturating_mul(SCRIPTS_AHEAD);
         let options = options.request_timeout(BUSY_WITHIN.saturating_add(scripts));
         let options = options.on_broadcast(move |messages| hearing.hear(messages));
-        Ok(Some(Arc::new(Self { options, commands, cluster })))
+        Ok(Some(Arc::new(Self { options, commands, cluster, restored: OnceLock::new() })))
     }
 
     /// Returns whether `dir` has a member, a store, or a store that is becoming a member.
@@ -130,8 +135,13 @@ impl Member {
     ///
     /// # Errors
     /// If the member cannot take part.
-    pub fn begin(&self, args: &ServeArgs, wait: Duration) -> Result<Role, Failure> {
-        let cluster = match self.cluster.get() {
+    pub fn begin(
+        &self,
+        args: &ServeArgs,
+        archiving: &Archiving,
+        wait: Duration,
+    ) -> Result<Role, Failure> {
+        let mut cluster = match self.cluster() {
             Some(cluster) => cluster,
             // Only one thread starts the member.
             None => {
@@ -140,8 +150,15 @@ impl Member {
             }
         };
         loop {
+            if cluster.is_founding_due() && archiving.found(cluster, &self.options, &args.dir)? {
+                archiving.report()("making the restored store the first state of the cluster");
+                let started = cluster.stop().and_then(|()| self.start(args, wait));
+                let started = started.map_err(|error| raft_failure(&error))?;
+                cluster = self.restored.get_or_init(|| started);
+            }
+            archiving.end_report();
             let was_member = cluster.is_member();
-            match cluster.wait_ready(LEADER_WITHIN) {
+            match cluster.wait_ready(if was_member { LEADER_WITHIN } else { AGAIN_AFTER }) {
                 Err(Error::NotReady { .. }) if !was_member => {}
                 // Without a majority, the member still reports its status and answers local reads.
                 Ok(()) | Err(Error::NotReady { .. }) => break,
@@ -178,7 +195,7 @@ impl Member {
 
     /// The member, once it was started.
     pub fn cluster(&self) -> Option<&Arc<Cluster>> {
-        self.cluster.get()
+        self.restored.get().or(self.cluster.get())
     }
 
     /// Registers the running server, which evaluates the commands of all members while this member leads.
@@ -191,7 +208,7 @@ impl Member {
     /// # Errors
     /// If the files cannot be closed, or the member had already stopped because of an error.
     pub fn stop(&self) -> Result<(), Failure> {
-        let Some(cluster) = self.cluster.get() else { return Ok(()) };
+        let Some(cluster) = self.cluster() else { return Ok(()) };
         let trouble = cluster.wait_ready(Duration::ZERO).err().filter(|_| self.trouble().is_some());
         cluster.stop().map_err(|error| raft_failure(&error))?;
         trouble.map_or(Ok(()), |error| Err(raft_failure(&error)))
@@ -199,7 +216,7 @@ impl Member {
 
     /// State of the cluster; `None` before the member has started.
     pub fn status(&self) -> Option<ClusterStatus> {
-        self.cluster.get().map(|cluster| cluster.status())
+        self.cluster().map(|cluster| cluster.status())
     }
 
     /// Returns whether the member has lost its leader, and has not found a new leader within [`LEADER_WITHIN`].
@@ -210,7 +227,7 @@ impl Member {
 
     /// Returns whether `store` is still the member's current store.
     pub fn has(&self, store: &Store) -> bool {
-        self.cluster.get().is_some_and(|cluster| cluster.store().path() == store.path())
+        self.cluster().is_some_and(|cluster| cluster.store().path() == store.path())
     }
 
     /// Returns whether `role` serves the member's current store.
@@ -220,12 +237,12 @@ impl Member {
 
     /// Reason why the member does not take part any more.
     pub fn trouble(&self) -> Option<String> {
-        self.cluster.get()?.status().trouble
+        self.cluster()?.status().trouble
     }
 }
 
 impl fmt::Debug for Member {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Member").field("cluster", &self.cluster).finish_non_exhaustive()
+        formatter.debug_struct("Member").field("cluster", &self.cluster()).finish_non_exhaustive()
     }
 }

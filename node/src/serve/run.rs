@@ -66,7 +66,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     descriptors::plan(args);
     let archive = args.archive.options()?;
     let member = Member::of(args, archive.as_ref())?;
-    let archiving = Archiving::new(archive, member.clone());
+    let archiving = Archiving::new(&args.archive, archive, member.clone());
     if args.sync_replicas > 0 && args.replicate.is_none() {
         return Err(Failure::usage(
             "--sync-replicas waits for followers, and none can connect",
@@ -113,7 +113,13 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     // leader.
     let leader = args.leader_addr.clone().or(member.as_ref().map(|_| "?:0".to_owned()));
     let has_etcd = args.etcd.is_on();
-    let host = Starting { member: member.clone(), has_etcd, leader, ..Starting::default() };
+    let host = Starting {
+        member: member.clone(),
+        has_etcd,
+        leader,
+        archiving: Arc::clone(&archiving),
+        ..Starting::default()
+    };
     let mut startup = Startup {
         runtime,
         listener: &listeners,
@@ -122,10 +128,10 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         signals: &mut signals,
     };
     let begin = || match &member {
-        Some(member) => member.begin(args, wait),
+        Some(member) => member.begin(args, &archiving, wait),
         None => {
             if args.leader_addr.is_none() {
-                archiving.check_new(&args.dir)?;
+                archiving.prepare(&args.dir)?;
             }
             Role::begin(args, args.leader_addr.as_deref(), secret.as_deref(), wait)
         }
@@ -168,7 +174,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                         _ => return Err(error),
                     }
                 }
-                if let Err(refusal) = archiving.play(&store) {
+                if let Err(refusal) = archiving.play(&store, &mut startup) {
                     break Err(refusal);
                 }
                 if args.replicate.is_none() {
@@ -231,7 +237,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
             _ => {}
         }
         role = startup.open(|| match &member {
-            Some(member) => member.begin(args, wait),
+            Some(member) => member.begin(args, &archiving, wait),
             None => role.change(&next_role, args, secret.as_deref(), wait),
         })?;
     };

@@ -38,10 +38,10 @@ impl Startup<'_> {
     ///
     /// # Errors
     /// Errors of `open`.
-    pub fn open(
+    pub fn open<T: Send>(
         &mut self,
-        open: impl FnOnce() -> Result<Role, Failure> + Send,
-    ) -> Result<Role, Failure> {
+        open: impl FnOnce() -> Result<T, Failure> + Send,
+    ) -> Result<T, Failure> {
         let loading = self.loading(None);
         let Self { runtime, listener, host, signals, .. } = self;
         std::thread::scope(|scope| {

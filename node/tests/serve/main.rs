@@ -74,6 +74,7 @@ mod sandbox;
 mod scanning;
 mod scripts;
 mod secrets;
+mod self_restores;
 mod settings;
 mod several_shards;
 mod shutdown;

@@ -11,9 +11,10 @@
 use crate::cluster::change::Change;
 use crate::cluster::identity::Identity;
 use crate::cluster::member::Member;
+use crate::cluster::options::ClusterOptions;
 use crate::cluster::peers::ANSWER_TIME;
-use crate::cluster::stores::ORIGINAL;
-use crate::cluster::wire::message::{Answer, Hello, Message};
+use crate::cluster::stores::{ORIGINAL, RESTORED};
+use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message};
 use crate::consensus::Members;
 use crate::error::{Error, Result};
 use futures_util::future::join_all;
@@ -27,18 +28,36 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 
 const CLAIMED: &str = "a cluster has a member at this address, and its leader will replace that member with this one. To found a new cluster instead, stop the members of the old one, and empty this directory again";
 
+/// Whether a member may found an empty cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Permit {
+    /// It may, with this id or a random one.
+    Free(Option<ClusterId>),
+    /// The application must ask the archive first.
+    Held,
+    /// As `Held`, and all other conditions are met.
+    Due,
+}
+
 impl Member {
     /// Waits until the member belongs to a cluster.
     ///
     /// # Errors
     /// [`Error::Founding`] if members were started with different lists, or another cluster owns this address.
-    pub(crate) async fn join(self: &Arc<Self>) -> Result<()> {
+    pub(crate) async fn join(self: &Arc<Self>, options: &ClusterOptions) -> Result<()> {
         // Time since which all listed members have been answering as empty.
         let (began, mut complete_at) = (Instant::now(), None);
         loop {
             let identity = self.identity.lock().clone();
             if identity.cluster.is_some() {
-                return self.enter(identity).await;
+                let (has_store, address) = (identity.has_store, identity.address.clone());
+                self.enter(identity).await?;
+                if has_store {
+                    self.inherit_archive(options, self.gather()).await?;
+                    self.warnings.lock().remove(&address);
+                }
+                self.remove_restored();
+                return Ok(());
             }
             if let Some(error) = self.trouble.borrow().clone() {
                 return Err(error);
@@ -52,6 +71,9 @@ impl Member {
                     self.dir.join(ORIGINAL).display()
                 );
                 return Err(Error::Founding { reason });
+            }
+            if hellos.iter().any(|(_, hello)| hello.has_store || hello.cluster.is_some()) {
+                self.hold(Permit::Held);
             }
             if is_claimed || !members.is_empty() {
                 if members.is_empty() {
@@ -84,9 +106,12 @@ impl Member {
                     self.compare(&identity, &hellos)?;
                     if identity.has_store {
                         self.listen_for_claims(Duration::ZERO).await?;
+                        self.found(&hellos, None)?;
+                        continue;
+                    } else if let Permit::Free(id) = self.hold(Permit::Due) {
+                        self.found(&hellos, id)?;
+                        continue;
                     }
-                    self.found(&hellos)?;
-                    continue;
                 }
             }
             sleep(ASK_EVERY).await;
@@ -115,7 +140,28 @@ impl Member {
                 "the list of this member names no other one: add them (--cluster), or an empty directory here could found a second cluster while they are down"
             );
         }
-        if identity.has_store { self.gather().await } else { Ok(()) }
+        Ok(())
+    }
+
+    #[cfg(not(feature = "archive"))]
+    async fn inherit_archive<T>(&self, _: &ClusterOptions, gather: impl Future<Output = T>) -> T {
+        gather.await
+    }
+
+    /// Removes the store that this member has restored, which its cluster no longer needs.
+    pub(super) fn remove_restored(&self) {
+        if let Err(error) = self.env.disk.remove_dir_all(&self.dir.join(RESTORED)) {
+            tracing::warn!(%error, "the restored store stays until the next start");
+        }
+    }
+
+    /// Changes the permit unless it is free. Returns the result.
+    fn hold(&self, next: Permit) -> Permit {
+        let mut permit = self.permit.lock();
+        if !matches!(*permit, Permit::Free(_)) {
+            *permit = next;
+        }
+        *permit
     }
 
     /// Greets the other listed members. Returns their answers, and whether all have answered.
@@ -213,13 +259,14 @@ impl Member {
 
     /// Chooses the cluster id and the first members, and stores them durably. `join` then initializes the cluster.
     /// No-op if a cluster has claimed or added this member meanwhile.
-    fn found(&self, hellos: &[(&String, Hello)]) -> Result<()> {
+    fn found(&self, hellos: &[(&String, Hello)], id: Option<ClusterId>) -> Result<()> {
         let mut identity = self.identity.lock();
         if identity.cluster.is_some() || self.claims.lock().is_unconfirmed {
             return Ok(());
         }
         let mut cluster = [0; 16];
         self.env.entropy.fill(&mut cluster);
+        let cluster = id.unwrap_or(cluster);
         let mut founded = vec![(identity.id, identity.address.clone())];
         founded.extend(hellos.iter().map(|(address, hello)| (hello.id, (*address).clone())));
         // An existing store already lists its member as the only voter.

@@ -5,6 +5,7 @@ use crate::cluster::broadcast::{Listener, Outbox};
 use crate::cluster::change::NO_MAJORITY;
 use crate::cluster::claims::Claims;
 use crate::cluster::clocks::Clocks;
+use crate::cluster::founding::Permit;
 use crate::cluster::gate::{Gate, Place, Standing};
 use crate::cluster::identity::Identity;
 use crate::cluster::leader::evaluator::Evaluator;
@@ -69,6 +70,7 @@ pub(crate) struct Member {
     pub replacing: Mutex<BTreeSet<u64>>,
     /// See [`crate::ClusterOptions::founding_delay`].
     pub founding_delay: Duration,
+    pub permit: Mutex<Permit>,
     /// Time within which a majority normally replaces a lost leader.
     pub failover_time: Duration,
     /// The member's address was a host name that did not lead to this machine at the start.

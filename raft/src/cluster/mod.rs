@@ -59,6 +59,8 @@ mod router;
 mod start;
 mod status;
 mod stores;
+#[cfg(feature = "archive")]
+mod succession;
 mod timers;
 pub mod upkeep;
 pub mod watch;
@@ -79,6 +81,8 @@ pub use reads::Reading;
 pub use restoring::open_archive;
 pub use status::{ClusterStatus, MemberStatus};
 pub use stores::{is_store_of_member, leave, leave_in, reset, reset_in, reset_with};
+#[cfg(feature = "archive")]
+pub use succession::restore_if_empty;
 
 use crate::cluster::embedded::link::Link;
 use crate::cluster::leader::job;

@@ -1,6 +1,7 @@
 //! Options of a member.
 
 use crate::cluster::broadcast::Listener;
+use crate::cluster::founding::Permit;
 use crate::cluster::leader::application::Route;
 use crate::cluster::stores::OnRestore;
 use crate::consensus::NodeConfig;
@@ -55,6 +56,9 @@ pub struct ClusterOptions {
     pub(crate) connections_max: usize,
     pub(crate) on_restore: OnRestore,
     pub(crate) route: Option<Route>,
+    pub(crate) permit: Permit,
+    #[cfg(feature = "archive")]
+    pub(crate) needs_archive: bool,
     #[cfg(feature = "encryption")]
     keys: Option<slotcask::EncryptionKeys>,
     #[cfg(feature = "archive")]
@@ -81,6 +85,9 @@ impl ClusterOptions {
             disk_reserve: 128 << 20,
             clock: None,
             route: None,
+            permit: Permit::Free(None),
+            #[cfg(feature = "archive")]
+            needs_archive: false,
             #[cfg(feature = "encryption")]
             keys: None,
             #[cfg(feature = "archive")]

@@ -79,6 +79,7 @@ fn open(env: &Env, dir: &Path, options: &ClusterOptions) -> Result<(RaftLog, Ide
         }
         stores::convert(env, dir, address, options.on_restore)?;
     }
+    stores::convert_restored(env, dir, options.on_restore)?;
     stores::finish_conversion(env, dir)?;
     // Refuses a wrong key before a missing log is created with it.
     if Identity::read(env, dir)?.is_none() {
@@ -165,6 +166,7 @@ pub(crate) fn start(
         election: Mutex::default(),
         replacing: Mutex::default(),
         founding_delay: options.founding_delay,
+        permit: Mutex::new(options.permit),
         failover_time: options.node.election * 10,
         has_unresolved_name: is_unresolved,
         claims,
@@ -187,9 +189,9 @@ pub(crate) fn start(
     let listener = tokio::net::TcpListener::from_std(listener);
     let listener = listener.map_err(|error| failed("listen", error))?;
     tokio::spawn(member.node.guarded(Arc::clone(&member).accept(listener)));
-    let joining = Arc::clone(&member);
+    let (joining, given) = (Arc::clone(&member), options.clone());
     tokio::spawn(member.node.guarded(async move {
-        if let Err(error) = joining.join().await {
+        if let Err(error) = joining.join(&given).await {
             joining.trouble.send_replace(Some(error));
         }
     }));

@@ -6,7 +6,7 @@
 //! The source may lack the last terms of its cluster, whose fencing tokens are still in use. So the copy continues with
 //! a term or epoch of at least the seconds since 1970, which no cluster outruns with its elections.
 
-use crate::cluster::claims::mark_unconfirmed;
+use crate::cluster::claims::{Claims, mark_unconfirmed};
 use crate::cluster::embedded::adoption;
 use crate::cluster::identity::{self, Identity};
 use crate::cluster::leader::lessor;
@@ -30,6 +30,8 @@ use std::path::{Path, PathBuf};
 pub(crate) const ORIGINAL: &str = "before-cluster";
 /// Subdirectory of a plain store in which the member's files are prepared.
 const STAGED: &str = "member.new";
+/// Subdirectory of an empty member with the store that it has restored from its archive.
+pub(crate) const RESTORED: &str = "member.restored";
 /// Directories of a member.
 const PARTS: [&str; 2] = ["data", "log"];
 /// Size limit for opening the log of a member whose options are unknown.
@@ -304,7 +306,7 @@ pub(crate) fn is_plain(env: &Env, dir: &Path) -> Result<bool> {
 /// Makes a founding member from the plain store in `dir`. The store stays usable until the last step, which moves its
 /// superblock; [`finish_conversion`] moves the rest.
 pub(crate) fn convert(env: &Env, dir: &Path, address: &str, on_restore: OnRestore) -> Result<()> {
-    let (original, staged) = (dir.join(ORIGINAL), dir.join(STAGED));
+    let original = dir.join(ORIGINAL);
     let is_own =
         |name: &str| PARTS.contains(&name) || [identity::FILE, "snapshots"].contains(&name);
     let found =
@@ -317,22 +319,50 @@ pub(crate) fn convert(env: &Env, dir: &Path, address: &str, on_restore: OnRestor
             path.display()
         )));
     }
+    stage(env, (dir, dir), address, on_restore)?;
+    let _alone = env.disk.lock(&dir.join(LOCK))?;
+    create_dir(env, &original)?;
+    env.disk.rename(&dir.join(SUPERBLOCK), &original.join(SUPERBLOCK))?;
+    env.disk.sync_dir(&original)?;
+    Ok(env.disk.sync_dir(dir)?)
+}
+
+/// Prepares the files of a founder in `dir`, from the plain store in `from`.
+fn stage(
+    env: &Env,
+    (from, dir): (&Path, &Path),
+    address: &str,
+    on_restore: OnRestore,
+) -> Result<()> {
+    let staged = dir.join(STAGED);
     // Refuses a store that is in use, also by another conversion.
-    let source = Source::of(env, dir, adoption::check)?;
+    let source = Source::of(env, from, adoption::check)?;
     // The store may have changed since an earlier conversion completed its copy.
     if let Err(slotcask::Error::NotAStore { .. }) = Target::check(env, &staged) {
         env.disk.remove_dir_all(&staged)?;
     }
     tracing::info!(dir = %dir.display(), "copying the store, which becomes the first state of the cluster");
     let target = Target::begin(env, &staged).map_err(of_target)?;
-    let (identity, _) = create(env, (dir, source), target.dir(), address, on_restore)?;
+    let (identity, _) = create(env, (from, source), target.dir(), address, on_restore)?;
     Identity { has_store: true, ..identity }.save(env, target.dir())?;
-    target.publish().map_err(of_target)?;
-    let _alone = env.disk.lock(&dir.join(LOCK))?;
-    create_dir(env, &original)?;
-    env.disk.rename(&dir.join(SUPERBLOCK), &original.join(SUPERBLOCK))?;
-    env.disk.sync_dir(&original)?;
-    Ok(env.disk.sync_dir(dir)?)
+    target.publish().map_err(of_target)
+}
+
+/// Prepares a founder in place of an empty member that has restored a store. No-op for other directories.
+pub(crate) fn convert_restored(env: &Env, dir: &Path, on_restore: OnRestore) -> Result<()> {
+    let restored = dir.join(RESTORED);
+    if !matches!(is_plain(env, &restored), Ok(true))
+        || env.disk.stat(&dir.join(STAGED).join(identity::FILE))?.is_some()
+        || Claims::read(env, dir)?.is_unconfirmed
+    {
+        return Ok(());
+    }
+    let empty = Identity::read(env, dir)?.filter(|it| it.cluster.is_none() && !it.has_store);
+    let Some(empty) = empty else { return Ok(()) };
+    // The lock of the log refuses a member that still runs.
+    let log = log_of(env, dir)?;
+    stage(env, (&restored, dir), &empty.address, on_restore)?;
+    log.map_or(Ok(()), |log| log.close())
 }
 
 /// Moves the files of a converted store to [`ORIGINAL`], and then moves the member's staged files into `dir`. No-op for
@@ -349,12 +379,19 @@ pub(crate) fn finish_conversion(env: &Env, dir: &Path) -> Result<()> {
         env.disk.sync_dir(to)?;
         Ok(env.disk.sync_dir(from)?)
     };
-    move_all(dir, &original, &|name| {
-        [HISTORY, LOCK].contains(&name) || parse_shard_dir(name).is_some()
-    })?;
+    if is_plain(env, &dir.join(RESTORED))? {
+        // The staged parts replace those of the empty member.
+        for part in env.disk.list(&staged)?.iter().filter(|it| PARTS.contains(&&*it.name)) {
+            env.disk.remove_dir_all(&dir.join(&part.name))?;
+        }
+    } else {
+        move_all(dir, &original, &|name| {
+            [HISTORY, LOCK].contains(&name) || parse_shard_dir(name).is_some()
+        })?;
+        tracing::info!(dir = %original.display(), "the plain store has moved here; remove it when the cluster runs");
+    }
     move_all(&staged, dir, &|name| PARTS.contains(&name))?;
     move_all(&staged, dir, &|name| name == identity::FILE)?;
-    tracing::info!(dir = %original.display(), "the plain store has moved here; remove it when the cluster runs");
     Ok(env.disk.remove_dir_all(&staged)?)
 }
 

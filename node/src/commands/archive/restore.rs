@@ -30,6 +30,9 @@ pub struct FromArchive {
     /// Give each key the time to live that it had left at the restored time
     #[arg(long)]
     extend_expiry: bool,
+    /// Give the archive to the new store, or to the cluster that it founds. Stop the old server first
+    #[arg(long)]
+    take_over: bool,
     #[command(flatten)]
     key: ArchiveKeyArgs,
 }
@@ -37,7 +40,7 @@ pub struct FromArchive {
 impl FromArchive {
     /// Returns whether an option is given that a backup in a directory cannot serve.
     pub const fn is_given(&self) -> bool {
-        self.at.is_some() || self.line.is_some() || self.extend_expiry
+        self.at.is_some() || self.line.is_some() || self.extend_expiry || self.take_over
     }
 
     /// Restores the archive at `url` into `dir`.
@@ -45,6 +48,7 @@ impl FromArchive {
         let archive = self.key.open(url)?;
         let mut options =
             RestoreOptions::new().extend_expiry(self.extend_expiry).store(keys::options());
+        options = options.take_over(self.take_over);
         options = self.at.into_iter().fold(options, RestoreOptions::at);
         options = self.line.into_iter().fold(options, RestoreOptions::line);
         let (shown, place) = (OnceLock::new(), dir.display().to_string());
@@ -57,15 +61,20 @@ impl FromArchive {
         let report = super::recent::once_uploaded(|| archive.restore(dir, &options))?;
         drop(options);
         let (name, time) = (dir.display().to_string(), report.time.to_string());
+        let mut more = String::new();
+        if self.take_over {
+            more = format!(" --archive {}", shell_word(archive.url()));
+            more += self.key.archive_key_file.as_ref().map_or("", |_| " --archive-key-file FILE");
+        }
         let text = format!(
-            "{} in {}, as of {time}\nto serve it: slotcask serve {}{}",
+            "{} in {}, as of {time}\nto serve it: slotcask serve {}{}{more}",
             RowCount { rows: report.rows, is_estimate: report.rows_estimated },
             printable(&name),
             shell_word(&name),
             keys::given().map_or("", |_| " --key-file FILE")
         );
         let object = json!({
-            "dir": name, "bytes": report.bytes, "rows": report.rows, "epoch": report.epoch,
+            "dir": name, "bytes": report.bytes, "rows": report.rows, "epoch": report.epoch, "taken_over": self.take_over,
             "time": time, "base": report.base.to_string(), "rows_estimated": report.rows_estimated,
         });
         output.result(&object, &text)?;
