@@ -8,7 +8,7 @@ use crate::commands::{
 use crate::output::Global;
 use crate::serve::args::ServeArgs;
 use crate::text::shell_word;
-use crate::{bench, load};
+use crate::{bench, help, load};
 use clap::builder::{BoolishValueParser, Resettable};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -37,6 +37,8 @@ Examples:
   slotcask get db users alice --pad --unpad
   slotcask load db users rows.tsv --pad
   slotcask check db
+  slotcask serve db --listen 6379 --metrics 9121
+  slotcask status 127.0.0.1:6379
 
 The environment variable RUST_LOG filters log lines on standard error, as in RUST_LOG=debug (default: warn; serve: info).";
 
@@ -87,9 +89,28 @@ pub fn parse(
     let mut definition = definition();
     let arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
     let matches = definition.try_get_matches_from_mut(&arguments);
-    let mut matches = matches.map_err(|error| name_foreign_option(error, &arguments))?;
+    let mut matches = matches.map_err(|error| match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            arranged_help(&arguments).unwrap_or(error)
+        }
+        _ => name_foreign_option(error, &arguments),
+    })?;
     refuse_urls(&matches)?;
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut definition))
+}
+
+/// Returns the help that `arguments` ask for. Other runs do not pay for its layout.
+fn arranged_help(arguments: &[OsString]) -> Option<clap::Error> {
+    let flag = arguments.iter().find(|word| *word == "-h" || *word == "--help");
+    let is_short = flag.is_some_and(|flag| flag == "-h");
+    help::arrange(definition(), is_short).try_get_matches_from(arguments).err()
+}
+
+/// Returns the verb in `arguments`, such as `etcd restore`.
+pub fn verb(arguments: &[OsString]) -> String {
+    let matches = definition().try_get_matches_from(arguments).unwrap_or_default();
+    let words = std::iter::successors(matches.subcommand(), |(_, below)| below.subcommand());
+    words.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
 }
 
 fn refusal(kind: ErrorKind, what: &str, tip: &str) -> clap::Error {
@@ -218,7 +239,7 @@ pub enum Command {
     Etcd(etcd::EtcdVerbArgs),
     /// Print the changes of a table
     Watch(watch::WatchArgs),
-    /// Serve a store to clients of the Redis protocol
+    /// Serve a store to clients of Redis and etcd
     Serve(Box<ServeArgs>),
     /// Measure throughput and latency of this machine and directory
     Bench(bench::BenchArgs),

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod activity;
 mod archive;
 mod args;
 mod backup;
@@ -15,6 +16,7 @@ mod counts;
 mod errors;
 mod events;
 mod formats;
+mod help;
 mod keys;
 mod load;
 mod logging;

@@ -1,5 +1,6 @@
 //! Log lines on standard error, as text or as JSON.
 
+use crate::activity;
 use crate::text::printable;
 use std::io::{self, Write};
 use std::sync::OnceLock;
@@ -11,7 +12,7 @@ const FAILURE: &str = "failure";
 /// Format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
-    /// Level, message and fields as text
+    /// Time, level, message and fields as text; no time under journald
     Text,
     /// One JSON object per line, with timestamp, level, message and fields
     Json,
@@ -24,13 +25,19 @@ pub fn start(format: LogFormat, filter: &str) {
     let builder = EnvFilter::builder();
     let lines = tracing_subscriber::fmt();
     match format {
-        LogFormat::Text => lines
-            .with_env_filter(builder.parse_lossy(filter))
-            .with_writer(|| Printable)
-            .with_ansi(false)
-            .without_time()
-            .with_target(false)
-            .init(),
+        LogFormat::Text => {
+            let lines = lines
+                .with_env_filter(builder.parse_lossy(filter))
+                .with_writer(|| Printable)
+                .with_ansi(false)
+                .with_target(false);
+            // journald adds its own time to each line.
+            if is_journal() {
+                lines.without_time().init();
+            } else {
+                lines.init();
+            }
+        }
         LogFormat::Json => {
             let shown = format!("{FAILURE}=error").parse().expect("it is a directive");
             lines
@@ -54,6 +61,15 @@ pub fn start(format: LogFormat, filter: &str) {
             eprintln!("{}; {help}", printable(&what));
         }
     }
+}
+
+/// Returns whether standard error leads to journald. The variable alone does not prove that, because a process with a
+/// redirected standard error inherits it too.
+fn is_journal() -> bool {
+    std::env::var("JOURNAL_STREAM").is_ok_and(|stream| {
+        rustix::fs::fstat(io::stderr())
+            .is_ok_and(|it| stream == format!("{}:{}", it.st_dev, it.st_ino))
+    })
 }
 
 /// Returns a word that looks like a misspelled level. The filter would take it for the name of a module.
@@ -94,7 +110,7 @@ impl Write for Printable {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(event);
         let line = printable(text.strip_suffix('\n').unwrap_or(&text));
-        io::stderr().lock().write_all(format!("{line}\n").as_bytes())?;
+        activity::hidden(|| io::stderr().write_all(format!("{line}\n").as_bytes()))?;
         Ok(event.len())
     }
 
@@ -113,12 +129,12 @@ pub fn complain(what: &str, help: &str) {
     if log_failure(&one_line(what), &one_line(help)) {
         return;
     }
-    let mut stderr = std::io::stderr().lock();
-    // A failure of standard error cannot be reported anywhere.
-    let _ = writeln!(stderr, "slotcask: {}", printable(&one_line(what)));
+    let mut text = format!("slotcask: {}\n", printable(&one_line(what)));
     if !help.is_empty() {
-        let _ = writeln!(stderr, "  help: {}", printable(&one_line(help)));
+        text += &format!("  help: {}\n", printable(&one_line(help)));
     }
+    // A failure of standard error cannot be reported anywhere.
+    let _ = activity::hidden(|| io::stderr().write_all(text.as_bytes()));
 }
 
 #[cfg(test)]

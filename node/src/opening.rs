@@ -418,9 +418,9 @@ impl AnyTable {
         }
     }
 
-    /// Iterates over all rows. Those of a large table end at the first error.
+    /// Iterates over all rows. Those of a large table end at the first error. A terminal shows their number as progress.
     pub fn rows(&self) -> Rows {
-        match self {
+        let rows: Rows = match self {
             Self::Fixed(table) => {
                 let mut pairs = table.iter();
                 Box::new(std::iter::from_fn(move || {
@@ -442,7 +442,8 @@ impl AnyTable {
                 Ok(range) => large_rows(range),
                 Err(error) => Box::new(std::iter::once(Err(error))),
             },
-        }
+        };
+        crate::activity::counted(rows, || self.info().len)
     }
 }
 

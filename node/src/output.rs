@@ -1,9 +1,10 @@
 //! Standard output: text, or one JSON value.
 
+use crate::activity::Stdout;
 use crate::errors::Failure;
 use crate::text::{Style, printable, to_json};
 use serde_json::{Value, json};
-use std::io::{BufWriter, Stdout, Write};
+use std::io::{BufWriter, Write};
 use std::time::Duration;
 
 /// Options of all commands.
@@ -47,7 +48,7 @@ pub struct Output {
 impl Output {
     /// Creates the output with the common options.
     pub fn new(global: Global) -> Self {
-        let stdout = Some(BufWriter::with_capacity(1 << 16, std::io::stdout()));
+        let stdout = Some(BufWriter::with_capacity(1 << 16, Stdout));
         Self { stdout, global, started: false }
     }
 

@@ -1,4 +1,4 @@
-//! Progress on a terminal. Shows nothing elsewhere.
+//! Progress bars on a terminal. They show nothing elsewhere. `activity` covers the work that has no bar.
 
 use crate::logging::complain;
 use crate::signals::Interrupt;
@@ -14,6 +14,7 @@ impl Bytes {
     /// Creates a bar with the label `what` and an estimated `total` in bytes.
     pub fn new(what: &str, total: u64) -> Self {
         let bar = ProgressBar::new(total);
+        crate::activity::yield_to(&bar);
         let template =
             "{msg} {bytes} of about {total_bytes} {wide_bar} {bytes_per_sec}, {eta} left";
         if let Ok(style) = ProgressStyle::with_template(template) {
@@ -83,10 +84,7 @@ impl Progress for Stages {
 
     fn notice(&mut self, text: &str) {
         self.warnings.extend(text.strip_prefix("warning: ").map(str::to_owned));
-        match &self.bar {
-            Some(bar) => bar.0.suspend(|| complain(text, "")),
-            None => complain(text, ""),
-        }
+        complain(text, "");
     }
 
     fn is_interrupted(&self) -> bool {

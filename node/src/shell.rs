@@ -4,7 +4,7 @@ use crate::args::{self, Command};
 use crate::errors::{Exit, Failure};
 use crate::logging::{self, LogFormat, complain, one_line};
 use crate::output::{Global, Output};
-use crate::{bench, commands, keys, load, signals};
+use crate::{activity, bench, commands, keys, load, signals};
 use clap::error::ErrorKind;
 use std::ffi::OsString;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,6 +26,11 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         crate::variables::check(false);
     }
     signals::survive_file_size_limit();
+    // These two run until they are stopped, so they have no progress to show.
+    if !matches!(cli.command, Command::Serve(_) | Command::Watch(_)) {
+        let arguments = arguments.clone();
+        activity::begin(move || args::verb(&arguments));
+    }
 
     let mut output = Output::new(cli.global);
     let command = AssertUnwindSafe(|| {
@@ -38,6 +43,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     });
     // The panic hook has reported the panic.
     let result: Result<Exit, Failure> = catch_unwind(command).unwrap_or(Ok(Exit::Io));
+    activity::end();
     match result {
         Ok(exit) => exit.into(),
         Err(failure) => {

@@ -47,8 +47,8 @@ impl Drop for Directory {
         if let Err(error) = removed
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            eprintln!("slotcask: {} could not be removed: {error}", self.path.display());
-            eprintln!("  help: remove it by hand");
+            let what = format!("{} could not be removed: {error}", self.path.display());
+            crate::logging::complain(&what, "remove it by hand");
         }
         if let Some(parent) = &self.made_parent {
             // `parent` is kept if another process has created files in it.

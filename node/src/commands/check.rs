@@ -31,6 +31,7 @@ pub struct CheckArgs {
 /// Verifies the store.
 pub fn run(args: &CheckArgs, output: &mut Output) -> Result<Exit, Failure> {
     let bar = ProgressBar::new(0);
+    crate::activity::yield_to(&bar);
     if let Ok(style) =
         ProgressStyle::with_template("check {bytes} of {total_bytes} {wide_bar} {eta}")
     {

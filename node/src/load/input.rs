@@ -57,7 +57,13 @@ impl Input {
         }
         let opened = match path {
             Some(path) => File::open(path),
-            None => std::io::stdin().as_fd().try_clone_to_owned().map(File::from),
+            None => {
+                // The line would overwrite the rows that the user types.
+                if std::io::IsTerminal::is_terminal(&std::io::stdin()) {
+                    crate::activity::end();
+                }
+                std::io::stdin().as_fd().try_clone_to_owned().map(File::from)
+            }
         };
         let opened = opened.and_then(|file| {
             let data = file.metadata()?;

@@ -188,6 +188,7 @@ fn progress(input: &Input) -> ProgressBar {
         }
         None => (ProgressBar::new_spinner(), "load {bytes} {msg} {elapsed}"),
     };
+    crate::activity::yield_to(&bar);
     match ProgressStyle::with_template(template) {
         Ok(style) => bar.with_style(style),
         Err(_) => bar,

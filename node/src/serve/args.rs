@@ -81,7 +81,7 @@ pub struct ServeArgs {
     /// TOML file with these options, by their names
     #[arg(long, env = "SLOTCASK_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Address and port for /metrics (Prometheus), /healthz and /readyz; no secret protects them
+    /// Address and port for the status page, /metrics (Prometheus), /healthz and /readyz; no secret protects them
     #[arg(long, env = "SLOTCASK_METRICS", value_name = "ADDRESS", value_parser = parse_address)]
     pub metrics: Option<SocketAddr>,
     /// Address and port for followers. Addresses other than loopback need a secret, which followers must have too

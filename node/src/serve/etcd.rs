@@ -46,7 +46,6 @@ const LOG_EVERY: Duration = Duration::from_secs(1);
 
 /// Options of `serve` for etcd's API.
 #[derive(Debug, Clone, clap::Args)]
-#[command(next_help_heading = "Options for etcd's API (docs/operating/ETCD.md)")]
 pub struct EtcdArgs {
     /// Addresses for clients of etcd's API, such as 127.0.0.1:2379, or URLs with http://, https://, unix:// or unixs://.
     /// Addresses other than loopback need --etcd-trusted-ca-file, --etcd-require-auth or --etcd-no-auth

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 /// Options of `serve` for etcd's users.
 #[derive(Debug, Clone, clap::Args)]
-#[command(next_help_heading = "Options for etcd's users (docs/operating/ETCD_USERS.md)")]
 pub struct EtcdAuthArgs {
     /// Accept clients from other machines only while authentication is enabled (`etcdctl auth enable`)
     #[arg(long, env = "SLOTCASK_ETCD_REQUIRE_AUTH")]

@@ -1,7 +1,7 @@
 //! Each command's `--help` shows examples, and the top-level `--help` shows the exit codes. A usage error has two
 //! lines.
 
-use crate::common::slotcask;
+use crate::common::{Run, command, slotcask};
 
 const VERBS: [&str; 25] = [
     "create",
@@ -61,4 +61,43 @@ fn wrong_usage_is_2_in_two_lines() {
     slotcask(&["scan", "db", "t", "--limit", "-1"]).fails(2).says("invalid value '-1'");
     slotcask(&["stat", "db", "--wait", "-1"]).fails(2).says("from 0 to 86400");
     slotcask(&[]).exits(2).says("Usage:");
+}
+
+fn at_80_columns(arguments: &[&str]) -> String {
+    let output = command(arguments).env("COLUMNS", "80").output().unwrap();
+    Run::from_output(output).exits(0).stdout
+}
+
+/// Returns the heading above the line that begins with `name`.
+fn heading_of<'a>(help: &'a str, name: &str) -> &'a str {
+    let (above, _) = help.split_once(&format!("\n{name} ")).expect(name);
+    above.lines().rfind(|line| line.starts_with(char::is_alphabetic)).unwrap()
+}
+
+#[test]
+fn verbs_and_options_stand_in_groups() {
+    for asked in ["-h", "--help", "help"] {
+        let help = at_80_columns(&[asked]);
+        assert_eq!(heading_of(&help, "  status"), "Commands for servers:");
+        assert_eq!(heading_of(&help, "  stat"), "Commands for stores and tables:");
+        assert_eq!(heading_of(&help, "  slotcask serve"), "Examples:");
+    }
+    slotcask(&[]).exits(2).says("Commands for servers:");
+    for asked in [["serve", "--help"], ["help", "serve"]] {
+        let help = at_80_columns(&asked);
+        assert_eq!(heading_of(&help, "      --advertise"), "Cluster:");
+        assert_eq!(heading_of(&help, "      --archive-key-file"), "Archive and backups:");
+    }
+}
+
+#[test]
+fn the_short_help_of_serve_fits_60_lines() {
+    let help = at_80_columns(&["serve", "-h"]);
+    assert!(help.lines().count() <= 60 && help.lines().all(|line| line.len() <= 80), "{help}");
+    assert!(help.contains("`slotcask serve --help`"), "{help}");
+    assert_eq!(heading_of(&help, "      --archive"), "Archive and backups:");
+    assert_eq!(at_80_columns(&["serve", "db", "--port", "1", "--json", "-h"]), help);
+    // Completions also have the options that it leaves out.
+    assert!(!help.contains("--drain-timeout"));
+    slotcask(&["completions", "bash"]).exits(0).prints("--drain-timeout");
 }

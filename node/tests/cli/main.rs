@@ -39,6 +39,7 @@ mod line_ends;
 mod named_fields;
 mod ordered;
 mod owners;
+mod progress;
 mod raft_logs;
 mod read_only_directory;
 mod resharded;

@@ -3,7 +3,9 @@
 use crate::common::{Place, Server, json, run, serve, wait_for};
 use crate::replicated::{await_answer, lead};
 use serde_json::Value;
+use slotcask::archive::Time;
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::process::{Command, Stdio};
 
 /// Runs a server until `end`, and returns its log.
@@ -27,8 +29,24 @@ fn start_and_end_are_logged() {
     });
     let version = env!("CARGO_PKG_VERSION");
     let start = format!(" INFO the server starts version=\"{version}\" dir={}", place.db());
+    let (time, log) = log.split_once(' ').unwrap();
+    // `restore --at` has this parser.
+    assert!(Time::parse(time, Time::from_ms(0)).is_ok(), "{time}");
     assert!(log.starts_with(&start) && log.contains("listen=127.0.0.1:"), "{log}");
     assert!(log.contains(" INFO the server ends cause=\"SIGTERM\"\n"), "{log}");
+}
+
+#[test]
+fn only_lines_for_journald_have_no_time() {
+    let place = Place::new();
+    for is_journal in [true, false] {
+        let file = std::fs::File::create(place.path("log")).unwrap();
+        let found = file.metadata().unwrap();
+        let stream = format!("{}:{}", found.dev(), found.ino() + u64::from(!is_journal));
+        drop(Server::of(serve(&place.db(), &[]).env("JOURNAL_STREAM", stream).stderr(file)));
+        let log = std::fs::read_to_string(place.path("log")).unwrap();
+        assert!(log.starts_with(if is_journal { " INFO " } else { "2" }), "{log}");
+    }
 }
 
 #[test]

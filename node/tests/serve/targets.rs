@@ -94,8 +94,12 @@ const OTHERS: &[&str] = &[
 /// The verbs below `above`, according to the help.
 fn verbs(above: &[&str]) -> Vec<String> {
     let help = run(&[above, &["--help"]].concat(), 0);
-    let Some((_, list)) = help.split_once("\nCommands:\n") else { return vec![above.join(" ")] };
-    let names = list.lines().map_while(|line| line.strip_prefix("  ")?.split(' ').next());
+    if !help.contains("<COMMAND>") {
+        return vec![above.join(" ")];
+    }
+    let lists = help.split("\nCommands").skip(1).map(|list| list.lines().skip(1));
+    let names =
+        lists.flat_map(|list| list.map_while(|line| line.strip_prefix("  ")?.split(' ').next()));
     let names = names.filter(|name| !["", "help"].contains(name));
     names.flat_map(|name| verbs(&[above, &[name]].concat())).collect()
 }

@@ -58,7 +58,7 @@ fn settings_of(verb: &[&str]) -> Vec<Setting> {
         let (indent, mut words) = (line.len() - line.trim_start().len(), line.split_whitespace());
         if indent == 0 {
             heading = line;
-        } else if heading == "Commands:" {
+        } else if heading.starts_with("Commands") && heading.ends_with(':') {
             let name = words.next().filter(|name| indent == 2 && *name != "help");
             below.extend(name.into_iter().flat_map(|name| settings_of(&[verb, &[name]].concat())));
         } else if heading != "Common options:" || verb.is_empty() {
