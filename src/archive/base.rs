@@ -204,7 +204,7 @@ impl BaseReader for StoreBase {
 
     fn held_bytes(&self) -> u64 {
         let shards = self.store.inner.shards.iter().zip(&self.shards);
-        shards.map(|(shard, part)| held_bytes(shard, part.last)).sum()
+        shards.map(|(shard, part)| held_bytes(&self.store.inner.env, shard, part.last)).sum()
     }
 }
 

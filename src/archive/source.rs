@@ -10,10 +10,13 @@ use parking_lot::Mutex;
 use slotcask_archive::writer::{BaseReader, LogReader, Moment, Source, Standing, Writer};
 use slotcask_archive::{Error, Kind, Line, NodeId, Result};
 use slotcask_directory::look;
+use slotcask_format::file_name::ShardFile;
 use slotcask_format::history::{EpochKind, History};
+use slotcask_io::Env;
 use slotcask_log::{Cursor, Keeping, LogError, Run};
 use slotcask_shard::Shard;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Bytes of records in one piece.
@@ -37,8 +40,9 @@ pub fn writer_of(store: &Store, options: &ArchiveOptions) -> Result<Arc<Writer>>
             advice: "give the archive to ClusterOptions::archive",
         });
     }
+    let read = inner.shards.iter().map(|_| AtomicU64::new(0)).collect();
     let source =
-        StoreSource { store: store.clone(), dating: Arc::default(), held: Mutex::default() };
+        StoreSource { store: store.clone(), dating: Arc::default(), held: Mutex::default(), read };
     options.writer(Box::new(source), &inner.env, &inner.root, inner.options.keys.as_ref())
 }
 
@@ -47,6 +51,8 @@ struct StoreSource {
     dating: Arc<Dating>,
     /// For each shard, the last sequence that is not kept, and the guard of the later ones. Empty after a release.
     held: Mutex<Vec<(u64, Keeping)>>,
+    /// For each shard, the last sequence that was read for a chunk.
+    read: Arc<[AtomicU64]>,
 }
 
 impl StoreInner {
@@ -74,7 +80,7 @@ impl StoreInner {
 }
 
 /// Returns the bytes of the segments that a shard keeps only as history, and that have records after `after`.
-pub(super) fn held_bytes(shard: &Shard, after: u64) -> u64 {
+pub(super) fn held_bytes(env: &Env, shard: &Shard, after: u64) -> u64 {
     if shard.log.status().history_bytes == 0 {
         return 0;
     }
@@ -88,7 +94,11 @@ pub(super) fn held_bytes(shard: &Shard, after: u64) -> u64 {
         .iter()
         .zip(ends)
         .filter(|(kept, end)| *end > after + 1 && !is_data(kept.generation));
-    held.count() as u64 * shard.log.config().segment_size
+    // A segment that was closed early, as on a full disk, is shorter than the others.
+    let paths = held
+        .map(|(kept, _)| shard.log.ident().dir.join(ShardFile::Segment(kept.generation).name()));
+    let whole = shard.log.config().segment_size;
+    paths.map(|path| env.disk.stat(&path).map_or(whole, |it| it.map_or(0, |it| it.len))).sum()
 }
 
 /// Reads the next records of a shard, which must be durable. Creates the cursor if it is missing or elsewhere.
@@ -201,6 +211,7 @@ impl Source for StoreSource {
         Box::new(Cursors(
             self.store.inner.shards.iter().map(|shard| (Arc::clone(shard), None)).collect(),
             Arc::clone(&self.dating),
+            Arc::clone(&self.read),
         ))
     }
 
@@ -222,14 +233,21 @@ impl Source for StoreSource {
     }
 
     fn held_bytes(&self) -> u64 {
-        let after: Vec<u64> = self.held.lock().iter().map(|(after, _)| *after).collect();
-        self.store
-            .inner
+        let (inner, held) = (&self.store.inner, self.held.lock());
+        let after = Vec::from_iter(held.iter().map(|(after, _)| *after));
+        // A full disk takes kept segments. The lock keeps an upload from releasing them during this check.
+        let has_lost =
+            inner.shards.iter().zip(&after).zip(&*self.read).any(|((shard, after), read)| {
+                let (oldest, done) = (shard.log.oldest(), read.load(Ordering::Relaxed).max(*after));
+                *after > 0 && oldest > done + 1
+            });
+        drop(held);
+        let sizes = inner
             .shards
             .iter()
             .zip(after)
-            .map(|(shard, after)| held_bytes(shard, after))
-            .sum()
+            .map(|(shard, after)| held_bytes(&inner.env, shard, after));
+        if has_lost { u64::MAX } else { sizes.sum() }
     }
 
     fn base(&self) -> Result<Box<dyn BaseReader>> {
@@ -239,12 +257,13 @@ impl Source for StoreSource {
     }
 }
 
-struct Cursors(Vec<(Arc<Shard>, Option<Cursor>)>, Arc<Dating>);
+struct Cursors(Vec<(Arc<Shard>, Option<Cursor>)>, Arc<Dating>, Arc<[AtomicU64]>);
 
 impl LogReader for Cursors {
     fn read(&mut self, stream: usize, after: u64, out: &mut Vec<u8>) -> Result<(u64, u64)> {
         let (shard, cursor) = &mut self.0[stream];
         read_log(shard, (cursor, true), after, out)
+            .inspect(|run| self.2[stream].store(run.last, Ordering::Relaxed))
             .map(|run| (run.last, run.time_floor_ms.saturating_add_signed(self.1.offset_ms())))
     }
 }

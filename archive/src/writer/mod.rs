@@ -307,7 +307,7 @@ impl Writer {
             state.note_gap();
             tracing::error!(
                 url = self.bucket.url(),
-                "the log that waits for the archive has exceeded the backlog, and is released: the times until the next base cannot be restored. Restore the connection, or raise the backlog; in a cluster, the size of its log"
+                "the log that waits for the archive has exceeded the backlog or the disk, and is released: the times until the next base cannot be restored. Restore the connection, or raise the backlog; in a cluster, the size of its log"
             );
         }
         drop(state);

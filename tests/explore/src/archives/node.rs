@@ -179,7 +179,11 @@ impl Site {
         self.open(disk)
     }
 
-    pub(super) fn serve(&self, disk: SimDisk, store: Store) -> Verdict<Node> {
+    /// Begins the archiver of an open store.
+    ///
+    /// # Errors
+    /// Errors of the options.
+    pub fn serve(&self, disk: SimDisk, store: Store) -> Verdict<Node> {
         let writer = writer_of(&store, &self.archive_options())?;
         let (log, bases) = (LogWriter::new(writer.clone()), BaseWriter::new(writer.clone()));
         Ok(Node { disk, store, writer, log, bases })

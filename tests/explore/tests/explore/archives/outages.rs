@@ -5,6 +5,7 @@ use slotcask::archive::parts::StoreBase;
 use slotcask::archive::parts::writer::{BaseReader, Settings};
 use slotcask::archive::{Error, Phase, RestoreOptions, Time};
 use slotcask_explore::archives::{Node, Site};
+use slotcask_io::{SimDisk, SimOptions};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -66,6 +67,43 @@ fn outage_spares_the_disk() {
         refusal(&mut site, Some(lost)),
         Error::OutOfRange { before: Some(_), after: Some(_), .. }
     ));
+}
+
+#[test]
+fn a_full_disk_shows_its_gap_during_the_outage() {
+    let mut site = Site::new(1, 1);
+    let disk = SimDisk::new(SimOptions { capacity_bytes: Some(1 << 20), ..SimOptions::default() });
+    let mut node = site.open(disk).unwrap();
+    put(&node, "k", "first");
+    site.flush(&mut node).unwrap();
+    site.memory.state().is_down = true;
+    for _ in 0..40 {
+        churn(&node, 10);
+        while node.store.poll().unwrap() {}
+        site.pass(500, &mut [&mut node]);
+    }
+    assert_eq!((node.status().gaps, node.status().backlog_bytes), (1, 0));
+    site.memory.state().is_down = false;
+    put(&node, "k", "second");
+    site.flush(&mut node).unwrap();
+    assert_eq!((&*value_at(&mut site, None).unwrap(), node.status().gaps), ("second", 1));
+}
+
+#[test]
+fn short_segments_count_with_their_own_size() {
+    let mut site = Site::new(1, 1);
+    let (disk, options) = (site.disk(), site.options().segment_size(4 << 20).log_size(32 << 20));
+    let store = options.open_in(site.env(&disk), "/store").unwrap();
+    let mut node = site.serve(disk, store).unwrap();
+    site.flush(&mut node).unwrap();
+    site.memory.state().is_down = true;
+    for _ in 0..10 {
+        churn(&node, 10);
+        node.store.merge().unwrap();
+        site.pass(500, &mut [&mut node]);
+    }
+    let (backlog, used) = (node.status().backlog_bytes, disk_bytes(&node));
+    assert!((1..used).contains(&backlog), "{backlog} of {used}");
 }
 
 /// A value of 500 bytes.
