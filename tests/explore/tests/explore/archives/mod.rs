@@ -1,5 +1,6 @@
 //! Failures that users of other archivers have met, each in a simulation of its own.
 
+mod by_hand;
 mod losses;
 mod mishaps;
 mod outages;
