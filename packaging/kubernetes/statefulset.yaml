@@ -1,4 +1,4 @@
-# A cluster of three members. docs/operating/CONTAINERS.md has the commands that create its two Secrets.
+# A cluster of three members. docs/operating/CONTAINERS.md has the commands that create its Secrets.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -66,6 +66,10 @@ spec:
             - --buffers-max=256M
             - --answers-max=256M
             - --log-format=json
+          # With this Secret, the cluster writes an archive, and restores itself after the loss of all volumes. It has
+          # SLOTCASK_ARCHIVE=s3://bucket/db, SLOTCASK_RESTORE_IF_EMPTY=true, and the AWS_* variables.
+          envFrom:
+            - secretRef: {name: slotcask-archive, optional: true}
           env:
             - name: POD
               valueFrom:
@@ -82,7 +86,7 @@ spec:
             - {name: redis, containerPort: 6379}
             - {name: members, containerPort: 7070}
             - {name: metrics, containerPort: 9121}
-          # /livez passes during recovery and without a majority, where a restart would not help. Use /readyz for readiness alone.
+          # /livez passes during a recovery or a restore, and without a majority, where a restart would not help. Use /readyz for readiness alone.
           startupProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2

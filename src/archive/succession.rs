@@ -6,7 +6,7 @@ use crate::EncryptionKeys;
 use crate::archive::options::{ArchiveOptions, RestoreOptions};
 use crate::archive::reading::{Archive, Entries};
 use crate::options::Options;
-use slotcask_archive::writer::{Settings, pass_on, succeed};
+use slotcask_archive::writer::{Settings, check_owner, pass_on, succeed};
 use slotcask_archive::{Error, NodeId, Result};
 use slotcask_directory::{Target, look};
 use slotcask_io::Env;
@@ -100,6 +100,14 @@ impl Successor {
             _ => {}
         }
         taken.map(|()| has_store)
+    }
+
+    /// Checks that the archive is empty, or belongs to `cluster`. Does not wait for the end of an outage.
+    ///
+    /// # Errors
+    /// As [`Successor::pass_on`].
+    pub fn check_owner(&self, cluster: NodeId) -> Result<()> {
+        check_owner(&self.archive.bucket, cluster)
     }
 
     /// Passes the take-over of the store in `dir`, if it has one, on to the cluster that it has founded.

@@ -26,7 +26,7 @@ pub use log::LogWriter;
 pub use source::{BaseReader, LogReader, Moment, Source, Standing};
 pub use standby::Standby;
 pub use status::{Phase, Status};
-pub use succession::{Build, pass_on, succeed};
+pub use succession::{Build, check_owner, pass_on, succeed};
 
 use crate::bucket::Bucket;
 use crate::eras::SKEW_MS_MAX;

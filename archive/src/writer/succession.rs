@@ -17,6 +17,9 @@ use std::time::Duration;
 /// How long a successor waits for the end of an outage.
 const OUTAGE_MAX: Duration = Duration::from_secs(300);
 
+/// How often outages, or slow requests, may prolong the watch.
+const ATTEMPTS_MAX: usize = 10;
+
 /// More changes than the late puts of a dead writer and a few rivals can cause.
 const CHANGES_MAX: usize = 32;
 
@@ -57,6 +60,7 @@ struct Succession<'a> {
     /// The time of the last look, and the earliest time of the take-over after a pause between two looks.
     looked: Duration,
     not_before: Duration,
+    delays: usize,
 }
 
 struct Watched {
@@ -86,6 +90,7 @@ pub fn succeed(
         built: None,
         looked: now(),
         not_before: Duration::ZERO,
+        delays: 0,
     };
     bucket.check_mounted()?;
     succession.tell("reading the archive")?;
@@ -100,7 +105,7 @@ pub fn succeed(
                     tracing::warn!(%error, "waiting for the archive");
                     failures += 1;
                 }
-                if now() >= *outage.get_or_insert(began) + OUTAGE_MAX || failures > CHANGES_MAX {
+                if now() >= *outage.get_or_insert(began) + OUTAGE_MAX || failures > ATTEMPTS_MAX {
                     return Err(error);
                 }
                 // The outage may have silenced the writer too.
@@ -129,8 +134,9 @@ impl Succession<'_> {
         let mark = self.bucket.mark()?;
         let (now, margin) = (self.bucket.env.clock.monotonic(), self.settings.margin());
         // A slow request or a long restore may hide an outage, after which a writer needs time to upload again.
-        if now > std::mem::replace(&mut self.looked, now) + margin && !mark.ids.is_empty() {
-            self.not_before = now + margin;
+        let was_blind = now > std::mem::replace(&mut self.looked, now) + margin;
+        if was_blind && !mark.ids.is_empty() && self.delays < ATTEMPTS_MAX {
+            (self.not_before, self.delays) = (now + margin, self.delays + 1);
         }
         let (since, needed) = self.watch(&mark, now)?;
         let left = (since + needed).max(self.not_before).saturating_sub(now);
@@ -317,12 +323,21 @@ pub fn pass_on(bucket: &Bucket, from: Option<NodeId>, to: NodeId) -> Result<()> 
                 |id: &&LineId| bucket.line(**id).is_ok_and(|it| it.kind == Kind::TakeOver);
             bucket.delete(ids.last().filter(is_replaced).map(|id| id.object()).as_slice())
         }
-        Some(owner) if owner != to => Err(Error::Taken {
-            url: bucket.url().to_owned(),
-            reason: format!("belongs to the node {owner}"),
-            node: to,
-            is_encrypted: bucket.keys.is_some(),
-        }),
-        _ => Ok(()),
+        owner => refuse_other(bucket, owner, to),
     }
+}
+
+/// Checks that the archive is empty, or belongs to `node`.
+///
+/// # Errors
+/// As [`pass_on`].
+pub fn check_owner(bucket: &Bucket, node: NodeId) -> Result<()> {
+    let bucket = &bucket.listing_twice();
+    refuse_other(bucket, bucket.newest(&bucket.line_ids()?)?.owner(), node)
+}
+
+fn refuse_other(bucket: &Bucket, owner: Option<NodeId>, node: NodeId) -> Result<()> {
+    let Some(owner) = owner.filter(|owner| *owner != node) else { return Ok(()) };
+    let (url, reason) = (bucket.url().to_owned(), format!("belongs to the node {owner}"));
+    Err(Error::Taken { url, reason, node, is_encrypted: bucket.keys.is_some() })
 }

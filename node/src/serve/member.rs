@@ -141,6 +141,7 @@ impl Member {
         archiving: &Archiving,
         wait: Duration,
     ) -> Result<Role, Failure> {
+        let may_be_replaced = args.archive.restore_if_empty && self.cluster().is_none();
         let mut cluster = match self.cluster() {
             Some(cluster) => cluster,
             // Only one thread starts the member.
@@ -164,6 +165,10 @@ impl Member {
                 Ok(()) | Err(Error::NotReady { .. }) => break,
                 Err(error) => return Err(raft_failure(&error)),
             }
+        }
+        if may_be_replaced && let Some(refusal) = cluster.replacement(&self.options) {
+            cluster.stop().map_err(|error| raft_failure(&error))?;
+            return Err(refusal.into());
         }
         let (store, trouble) = (cluster.store(), Arc::default());
         Ok(Role::Leads { store, leader: None, former: None, trouble })

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// Maximum wait for the archive of a founder that may serve without it.
+/// Maximum wait for the archive of a member that may serve without it.
 const VERDICT_WITHIN: Duration = Duration::from_secs(10);
 /// Pause after a failed request.
 const AGAIN_AFTER: Duration = Duration::from_secs(2);
@@ -62,6 +62,19 @@ impl Cluster {
     #[doc(hidden)]
     pub fn found_empty(&self) {
         *self.link.member.permit.lock() = Permit::Free(None);
+    }
+
+    /// Returns the refusal of a cluster whose archive is known to belong to another writer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replacement(&self, options: &ClusterOptions) -> Option<archive::Error> {
+        let cluster = NodeId(*self.link.member.peers.cluster.get()?);
+        let successor = self.link.member.successor(options).ok()?;
+        let (sender, answer) = std::sync::mpsc::channel();
+        let check = move || drop(sender.send(successor.check_owner(cluster)));
+        std::thread::Builder::new().spawn(check).ok()?;
+        let error = answer.recv_timeout(VERDICT_WITHIN).ok()?.err();
+        error.filter(|error| matches!(error, archive::Error::Taken { .. }))
     }
 
     /// Restores and takes over the archive, while the founding is due. Returns true if the member must be stopped and

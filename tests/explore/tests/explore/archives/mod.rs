@@ -4,6 +4,7 @@ mod by_hand;
 mod losses;
 mod mishaps;
 mod outages;
+mod successors;
 mod writers;
 
 use slotcask_explore::archives::steps::{
