@@ -7,6 +7,7 @@
 pub mod aside;
 mod circle;
 mod dir;
+mod health;
 mod loss;
 mod meter;
 mod open;

@@ -34,6 +34,7 @@
 //! | notifications of changes | `map.watch()`, a [`MapWatch`] |
 //! | keys that expire with their owner's lease, locks | [`Leases`], [`Lock`] |
 //! | a live copy on another machine | [`Leader`], [`Options::leader_addr`], and the page on [`followers`] |
+//! | to know whether the store needs attention | [`Store::health`] |
 //! | a backup, a check, a repair | [`Store::backup`], [`tools`] |
 //! | to restore any second, from a directory or S3 | the module `archive`, behind the feature of that name |
 //! | raw bytes, or rows without an order | [`Store::cask`], [`Store::fixed_map`], [`Store::table_or_create`], [`Store::large`] |
@@ -41,7 +42,7 @@
 // The layers, from the bottom up. A module imports only from its own layer and from lower ones.
 // `tests/library/calls/layer_rule.rs` checks this list, and names the exceptions.
 //
-// 1. Settings and checks: `options`, `expiry`, `stats`, `error_fuse`, `reentry`, `guard`, `pool`.
+// 1. Settings and checks: `options`, `expiry`, `stats`, `health`, `error_fuse`, `reentry`, `guard`, `pool`.
 // 2. The open store: `store`, `encryption`, `ticket`, `snapshot`, and the writes of all tables, `write` and `conditional`.
 // 3. Tables of bytes: `table`, `cask`, `large`, `either`, `view`, `reads`, `ordered`, `live`, `watch`, `observe`, and their common methods, `api`.
 // 4. Atomic writes: `batch`, `transact`.
@@ -72,6 +73,7 @@ mod fixed_map;
 #[cfg(feature = "replication")]
 mod follower;
 mod guard;
+mod health;
 mod index;
 mod large;
 #[cfg(feature = "replication")]
@@ -111,6 +113,7 @@ pub use follower::{
     CopyProgress, Follower, FollowerOptions, FollowerShard, FollowerState, FollowerStatus,
     LeaderAnswer, PromotionLoss, aside,
 };
+pub use health::{Health, Problem, Verdict};
 pub use index::{AnyIndex, By, Found, Index, IndexedMap, IndexedTable};
 pub use large::{LargeOptions, LargeRange, LargeStats, LargeTable, LargeView, Loader};
 #[cfg(feature = "replication")]

@@ -8,6 +8,7 @@ mod close;
 mod epoch;
 mod gate;
 mod handle;
+mod health;
 mod names;
 mod open;
 mod position;

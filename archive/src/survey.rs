@@ -303,20 +303,34 @@ impl Survey {
         &found.expect("chains name only bases of the survey").1
     }
 
-    /// Describes the archive. Lists all chunks and parts.
-    ///
-    /// # Errors
-    /// Errors of the back end.
-    pub fn listing(&self) -> Result<Listing> {
+    /// Returns the spans of all chains, and joins those that touch.
+    fn joined(&self, of: impl Fn(&Chain) -> Result<Vec<Span>>) -> Result<Vec<Span>> {
         let mut spans: Vec<Span> = Vec::new();
         for chain in self.chains.iter().rev() {
-            for span in self.spans_of(chain, Time::from_ms(0))? {
+            for span in of(chain)? {
                 match spans.last_mut().filter(|last| last.to.ms() + 1 == span.from.ms()) {
                     Some(last) => last.to = span.to,
                     None => spans.push(span),
                 }
             }
         }
+        Ok(spans)
+    }
+
+    /// Returns the times that can be restored if no chunk or part is lost. Makes no request.
+    #[must_use]
+    pub fn outline(&self) -> Vec<Span> {
+        let whole =
+            |it: &Chain| Span { from: Time::from_ms(it.oldest_ms()), to: Time::from_ms(it.to_ms) };
+        self.joined(|chain| Ok(chain.certain_parts(whole(chain)))).unwrap_or_default()
+    }
+
+    /// Describes the archive. Lists all chunks and parts.
+    ///
+    /// # Errors
+    /// Errors of the back end.
+    pub fn listing(&self) -> Result<Listing> {
+        let spans = self.joined(|chain| self.spans_of(chain, Time::from_ms(0)))?;
         let info = |(id, found): (&LineId, &Found)| LineInfo {
             id: *id,
             kind: found.line.kind,

@@ -2,8 +2,8 @@
 
 use crate::commands::{
     archive, aside, backup, check, clear, cluster, completions, copy, create, del, demo, drop,
-    dump, etcd, export, get, merge, promote, put, raft_check, raft_dump, redis, rekey, repair,
-    reshard, restore, salvage, scan, stat, status, switchover, ttl, watch,
+    dump, etcd, export, get, health, merge, promote, put, raft_check, raft_dump, redis, rekey,
+    repair, reshard, restore, salvage, scan, stat, status, switchover, ttl, watch,
 };
 use crate::output::Global;
 use crate::serve::args::ServeArgs;
@@ -227,6 +227,8 @@ pub enum Command {
     Rekey(rekey::RekeyArgs),
     /// Show role, lag and followers of a store
     Status(status::StatusArgs),
+    /// Say whether a server or cluster is healthy, and what to do
+    Health(health::HealthArgs),
     /// Make a follower's copy writable
     Promote(promote::PromoteArgs),
     /// Make a follower the leader, without losing a write

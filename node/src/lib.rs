@@ -16,6 +16,7 @@ mod counts;
 mod errors;
 mod events;
 mod formats;
+mod health;
 mod help;
 mod keys;
 mod load;

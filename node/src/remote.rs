@@ -335,6 +335,10 @@ impl Remote {
                 format!("{} is no member of a cluster", self.address),
                 format!("`slotcask status {}` shows its role", self.address),
             ),
+            _ if text.starts_with("unknown subcommand 'HEALTH'") => Failure::usage(
+                format!("{} runs an earlier release, which has no verdict", self.address),
+                format!("upgrade it, or run `slotcask status {}`", self.address),
+            ),
             _ if text.starts_with("unknown command") => Failure::usage(
                 format!(
                     "{} is not `slotcask serve`, or an older one: it may be a Redis server",

@@ -73,6 +73,7 @@ pub fn dispatch(command: &Command, output: &mut Output) -> Result<Exit, Failure>
         Command::Archive(args) => commands::archive::run(args, output),
         Command::Restore(args) => commands::restore::run(args, output),
         Command::Rekey(args) => commands::rekey::run(args, output),
+        Command::Health(args) => commands::health::run(args, output),
         Command::Status(args) => commands::status::run(args, output),
         Command::Promote(args) => commands::promote::run(args, output),
         Command::Switchover(args) => commands::switchover::run(args, output),

@@ -2,6 +2,15 @@
 groups:
   - name: slotcask
     rules:
+      - alert: SlotcaskNotHealthy
+        expr: slotcask_health > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is not healthy"
+          description: slotcask health and the status page name each problem with its next step.
+
       - alert: SlotcaskDiskSpaceLow
         expr: slotcask_disk_free_bytes / slotcask_disk_size_bytes < 0.15
         for: 5m

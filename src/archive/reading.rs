@@ -116,6 +116,12 @@ impl Archive {
         self.survey()?.listing()
     }
 
+    /// The spans of [`Archive::list`], with a few requests for each line. Does not notice lost chunks.
+    #[doc(hidden)]
+    pub fn outline(&self) -> Result<Vec<slotcask_archive::Span>> {
+        Ok(self.survey()?.outline())
+    }
+
     /// Reads all objects of those times, and checks their checksums and that none is missing. `progress` gets the bytes
     /// so far, and returns whether to go on.
     ///

@@ -105,6 +105,10 @@ impl Stop for Follower {
         self.stop();
     }
 
+    fn health(&self) -> crate::health::Health {
+        self.health()
+    }
+
     fn check_running(&self) -> Result<()> {
         let FollowerStatus { state: FollowerState::Failed, last_error, .. } = self.status() else {
             return Ok(());

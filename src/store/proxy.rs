@@ -23,6 +23,8 @@ pub(crate) struct Proxy {
 pub(crate) trait Stop: Any + Send + Sync {
     fn stop(&self);
 
+    fn health(&self) -> crate::health::Health;
+
     /// Returns an error if the follower has given up.
     fn check_running(&self) -> Result<()>;
 }

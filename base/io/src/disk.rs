@@ -169,6 +169,11 @@ pub trait Disk: Send + Sync + Debug {
         self.lock(path)
     }
 
+    /// Returns the size of the file system of `dir` in bytes, if known.
+    fn size_bytes(&self, _dir: &Path) -> Option<u64> {
+        None
+    }
+
     /// Returns the free bytes on the file system of `dir`, if known.
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
         None

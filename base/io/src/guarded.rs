@@ -122,6 +122,10 @@ impl Disk for GuardedDisk {
         self.disk.absolute(path)
     }
 
+    fn size_bytes(&self, dir: &Path) -> Option<u64> {
+        self.disk.size_bytes(dir)
+    }
+
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
         self.disk.free_bytes(dir)
     }

@@ -353,6 +353,7 @@ impl Shard {
             "a data file cannot be read and is left out of merges until the next opening"
         );
         self.lock().state().usage.set_unreadable(file.generation);
+        self.figures.lock().unreadable_files += 1;
         true
     }
 

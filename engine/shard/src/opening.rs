@@ -118,6 +118,7 @@ pub fn serve_shard(
         options,
         upkeep: Mutex::new(Upkeep { found_bytes, backlog, ..Upkeep::default() }),
         figures: Mutex::default(),
+        failure: Mutex::default(),
         removals: Mutex::default(),
         loading: parking_lot::RwLock::default(),
         batch_mark: BatchMark::default(),

@@ -61,6 +61,8 @@ pub struct Shard {
     pub upkeep: Mutex<Upkeep>,
     /// Statistics of the upkeep, readable without its lock.
     pub(crate) figures: Mutex<UpkeepStats>,
+    /// The last error of the shard's thread, with its time on the monotonic clock.
+    pub(crate) failure: Mutex<Option<(Duration, String)>>,
     /// Merged files that could not be deleted yet.
     pub(crate) removals: Mutex<Removals>,
     /// Held for reading while a bulk load, or a merge of a large table, writes or removes a file. Closing waits for it.
@@ -182,6 +184,7 @@ pub struct UpkeepStats {
     pub merge_bytes_read: u64,
     pub merge_bytes_written: u64,
     pub tombstones_dropped: u64,
+    pub unreadable_files: u64,
     /// The last due merge had no space.
     pub merge_refused: bool,
 }

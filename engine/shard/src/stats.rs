@@ -43,6 +43,8 @@ pub struct ShardStats {
     pub scrub_damaged: u64,
     /// Number of damaged records that reads, backups and copies have found.
     pub damaged_records: u64,
+    /// Number of data files that merges could not read, and leave out.
+    pub unreadable_files: u64,
     /// Number of complete passes of the scrub.
     pub scrub_passes: u64,
     /// Number of puts.
@@ -160,6 +162,7 @@ impl Shard {
             scrub_pages: upkeep.scrub_pages,
             scrub_damaged: upkeep.scrub_damaged,
             damaged_records: self.shelf.damage.count() + large.damaged_records,
+            unreadable_files: upkeep.unreadable_files,
             scrub_passes: upkeep.scrub_passes,
             puts: counters.puts,
             deletes: counters.deletes,

@@ -30,6 +30,12 @@ pub(crate) struct UpkeepResult {
 }
 
 impl Shard {
+    /// Returns the last error of the shard's thread, until a further attempt would have failed too.
+    pub fn upkeep_failure(&self) -> Option<String> {
+        let (at, error) = self.failure.lock().clone()?;
+        (self.env.clock.monotonic() < at + 2 * RETRY_MAX).then_some(error)
+    }
+
     /// Prepares segments, up to the limit of the log.
     pub(crate) fn prepare(&self) -> std::result::Result<bool, LogError> {
         let mut made = false;

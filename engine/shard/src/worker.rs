@@ -144,8 +144,9 @@ fn run(shard: &Shard) {
             if idle && !done { shard.scrub_slowly(interval) } else { Ok(()) }
         });
         if let Err(error) = round {
-            // Writers get the error from the shard itself, so it only needs to be logged here.
+            // Writers get the error from the shard itself, so it only needs to be reported here.
             tracing::warn!(shard = shard.number, %error, "upkeep of a shard failed");
+            *shard.failure.lock() = Some((shard.env.clock.monotonic(), error.to_string()));
         }
     }
 }

@@ -334,7 +334,9 @@ pub fn describe(status: &Value) -> String {
     for member in status["members"].as_array().into_iter().flatten() {
         let is = |field: &str| member[field] == Value::Bool(true);
         let role = match (is("leads"), is("votes")) {
+            _ if member["reachable"] == false => "does not answer",
             (true, _) => "leads",
+            (false, true) if status["leader"].is_null() => "waits for a leader",
             (false, true) => "follows",
             (false, false) => "learns",
         };
@@ -344,8 +346,7 @@ pub fn describe(status: &Value) -> String {
         };
         let clients =
             member["clients"].as_str().map_or(String::new(), |at| format!(", clients at {at}"));
-        let silent = if member["reachable"] == false { ", does not answer" } else { "" };
-        lines.push(format!("{} {role}{entry}{clients}{silent}", text(&member["address"])));
+        lines.push(format!("{} {role}{entry}{clients}", text(&member["address"])));
     }
     for warning in status["warnings"].as_array().into_iter().flatten() {
         lines.push(format!("warning: {}", printable(&text(warning))));

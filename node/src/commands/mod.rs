@@ -16,6 +16,7 @@ pub mod dump;
 pub mod etcd;
 pub mod export;
 pub mod get;
+pub mod health;
 pub mod merge;
 pub mod promote;
 pub mod put;

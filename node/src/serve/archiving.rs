@@ -81,7 +81,7 @@ impl ArchiveArgs {
 /// The archiver of the server, across its roles.
 #[derive(Debug, Default)]
 pub struct Archiving {
-    options: Option<ArchiveOptions>,
+    pub options: Option<ArchiveOptions>,
     /// `--restore-if-empty`: another server may replace this one, which therefore serves only as the archive's writer.
     restores: bool,
     interval: Duration,

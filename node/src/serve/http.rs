@@ -1,16 +1,15 @@
-//! HTTP pages for monitoring: `/metrics` for Prometheus, `/healthz` and `/readyz`. With `--etcd`, also etcd's probes
+//! HTTP pages for monitoring: the status page, `/metrics` for Prometheus, `/healthz` and `/readyz`. With `--etcd`, also etcd's probes
 //! and metrics, because clients without a certificate cannot reach them on its own port.
 
 use crate::errors::Failure;
-use crate::serve::args::ServeArgs;
 use crate::serve::backups::Backups;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::etcd::Port as EtcdPort;
-use crate::serve::member::Member;
 use crate::serve::metrics::{self as names, Restarting};
+use crate::serve::monitor::{Monitor, Scene};
+use crate::serve::page::{HEADERS, StatusPage};
 use crate::serve::process::{Memory, Space};
 use crate::serve::replication;
-use crate::serve::role::Role;
 use crate::serve::serving::Serving;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -21,14 +20,11 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;
-use parking_lot::RwLock;
 use slotcask_etcd::{Etcd, Page as Answer};
-use slotcask_net::tls::Tls;
 use slotcask_raft::cluster::gate::Standing;
 use slotcask_redis::{Class, Counters, Refusal, Server};
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -51,26 +47,17 @@ const SECONDS: [f64; 12] =
 const BYTES: [f64; 7] =
     [4096.0, 16384.0, 65536.0, 262_144.0, 1_048_576.0, 4_194_304.0, 16_777_216.0];
 
-type Running = (Arc<Server>, Arc<Serving>);
-
-/// State of the HTTP endpoints, with the current server once it runs.
+/// State of the HTTP endpoints.
 #[derive(Debug, Clone)]
 pub struct Page {
     /// Address of the pages.
     pub address: SocketAddr,
     handle: PrometheusHandle,
-    /// Directory of the store.
-    dir: PathBuf,
-    /// Whether `--backups` is set.
-    has_backups: bool,
-    tls: Option<Arc<Tls>>,
+    monitor: Arc<Monitor>,
+    status: Arc<StatusPage>,
     /// Set with `--etcd`. It has the server once there is a store.
     etcd: Option<watch::Receiver<Option<Etcd>>>,
-    etcd_tls: Option<Arc<Tls>>,
-    member: Option<Arc<Member>>,
     counters: Arc<Restarting>,
-    server: Arc<RwLock<Option<Running>>>,
-    role: Arc<RwLock<Option<Role>>>,
 }
 
 impl Page {
@@ -80,9 +67,8 @@ impl Page {
     /// If the socket has no address.
     pub fn new(
         listener: &TcpListener,
-        args: &ServeArgs,
-        tls: Option<Arc<Tls>>,
-        member: Option<Arc<Member>>,
+        monitor: Arc<Monitor>,
+        etcd: Option<&EtcdPort<'_>>,
     ) -> Result<Self, Failure> {
         let address =
             listener.local_addr().map_err(|error| Failure::stream("--metrics", &error))?;
@@ -101,44 +87,27 @@ impl Page {
         Ok(Self {
             address,
             handle,
-            dir: args.dir.clone(),
-            has_backups: args.backups.is_some(),
-            tls,
-            etcd: None,
-            etcd_tls: None,
-            member,
+            monitor,
+            status: Arc::default(),
+            etcd: etcd.map(EtcdPort::server),
             counters: Arc::default(),
-            server: Arc::default(),
-            role: Arc::default(),
         })
-    }
-
-    /// Adds the probes and the metrics of etcd's API.
-    pub fn with_etcd(self, port: Option<&EtcdPort<'_>>) -> Self {
-        Self {
-            etcd: port.map(EtcdPort::server),
-            etcd_tls: port.and_then(|it| it.tls.clone()),
-            ..self
-        }
-    }
-
-    /// Sets the current role. A follower has metrics before it has a copy.
-    pub fn play(&self, role: &Role) {
-        *self.role.write() = Some(role.clone());
-    }
-
-    /// Sets the running server.
-    pub fn show(&self, server: &Arc<Server>, host: &Arc<Serving>) {
-        *self.server.write() = Some((Arc::clone(server), Arc::clone(host)));
     }
 
     async fn respond(&self, request: Request<Incoming>) -> Answer {
         let (method, path) = (request.method(), request.uri().path());
+        if method != Method::GET && method != Method::HEAD {
+            return Answer::text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".to_owned());
+        }
+        let etcd = self.etcd.as_ref().map(|etcd| etcd.borrow().clone());
+        let page =
+            || self.status.answer(path, &self.monitor, etcd.as_ref().and_then(Option::as_ref));
+        if let Some(answer) = tokio::task::block_in_place(page) {
+            return answer;
+        }
         // Reading the store's statistics takes locks.
-        let (status, mut text) = tokio::task::block_in_place(|| self.answer(method, path));
-        let Some(etcd) = self.etcd.as_ref().map(|etcd| etcd.borrow().clone()) else {
-            return Answer::text(status, text);
-        };
+        let (status, mut text) = tokio::task::block_in_place(|| self.answer(path));
+        let Some(etcd) = etcd else { return Answer::text(status, text) };
         let query = request.uri().query().unwrap_or_default();
         match (status, path) {
             (StatusCode::OK, "/metrics") => {
@@ -157,61 +126,60 @@ impl Page {
         Answer::text(status, text)
     }
 
-    fn answer(&self, method: &Method, path: &str) -> (StatusCode, String) {
-        if method != Method::GET && method != Method::HEAD {
-            return (StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".to_owned());
-        }
+    fn answer(&self, path: &str) -> (StatusCode, String) {
+        let scene = self.monitor.scene();
         match path {
             "/healthz" | "/livez" => (StatusCode::OK, "ok\n".to_owned()),
-            "/readyz" => match self.obstacle() {
+            "/readyz" => match self.obstacle(&scene) {
                 Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
                 None => (StatusCode::OK, "ready\n".to_owned()),
             },
             "/metrics" => {
                 self.gather_process();
                 let mut latencies = String::new();
-                if let Some((server, host)) = &*self.server.read() {
+                if let Some((server, host)) = &scene.running {
                     gather(server, host, &self.counters);
-                    if self.has_backups {
+                    if self.monitor.args.backups.is_some() {
                         gather_backups(&host.backups);
                     }
                     host.archiving.gather(&self.counters);
                     append_latencies(&server.counters, &mut latencies);
                 }
-                if let Some(role) = &*self.role.read() {
+                if let Some(role) = &scene.role {
                     replication::gather(role, &self.counters);
                 }
                 // Gather the cluster's metrics last, because they override those of a single server.
-                self.member.iter().for_each(|member| member.gather());
+                self.monitor.member.iter().for_each(|member| member.gather());
                 (StatusCode::OK, self.handle.render() + &latencies)
             }
-            _ => (StatusCode::NOT_FOUND, "/metrics, /healthz, /livez, /readyz\n".to_owned()),
+            _ => (StatusCode::NOT_FOUND, "/, /metrics, /healthz, /livez, /readyz\n".to_owned()),
         }
     }
 
     /// Returns the reason why the server is not ready, if there is one.
-    fn obstacle(&self) -> Option<String> {
-        let copy = self.role.read().as_ref().and_then(Role::first_copy);
-        let cluster = || self.member.as_ref().and_then(|member| member.obstacle());
-        copy.or_else(cluster).or_else(|| match &*self.server.read() {
-            None => Some("the store is being opened".to_owned()),
-            Some((_, host)) => host.failure().or_else(|| host.role.failure()),
-        })
+    fn obstacle(&self, scene: &Scene) -> Option<String> {
+        let Some((_, host)) = &scene.running else { return self.monitor.starting(scene) };
+        let cluster = || self.monitor.member.as_ref()?.obstacle();
+        host.role
+            .first_copy()
+            .or_else(cluster)
+            .or_else(|| host.failure())
+            .or_else(|| host.role.failure())
     }
 
     fn gather_process(&self) {
+        gauge!("slotcask_health").set(f64::from(self.monitor.report().verdict as u8));
         if let Some(memory) = Memory::of_this_process() {
             gauge!("slotcask_server_memory_bytes").set(memory.resident as f64);
         }
-        if let Some(space) = Space::of(&self.dir) {
+        if let Some(space) = Space::of(&self.monitor.args.dir) {
             gauge!("slotcask_disk_free_bytes").set(space.free as f64);
             gauge!("slotcask_disk_size_bytes").set(space.size as f64);
         }
-        if let Some(expires) = self.tls.as_ref().and_then(|tls| tls.expires()) {
-            gauge!("slotcask_tls_certificate_expiry_timestamp_seconds").set(expires as f64);
-        }
-        if let Some(expires) = self.etcd_tls.as_ref().and_then(|tls| tls.expires()) {
-            gauge!("slotcask_tls_certificate_expiry_timestamp_seconds", "port" => "etcd")
+        for (port, tls) in &self.monitor.certificates {
+            let Some(expires) = tls.expires() else { continue };
+            let labels = Vec::from_iter((*port != "redis").then_some(("port", *port)));
+            gauge!("slotcask_tls_certificate_expiry_timestamp_seconds", &labels)
                 .set(expires as f64);
         }
     }
@@ -242,6 +210,9 @@ pub async fn serve(page: Page, listener: tokio::net::TcpListener) {
                 let mut response = Response::new(Full::new(Bytes::from(text)));
                 *response.status_mut() = status;
                 response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+                for (name, value) in HEADERS {
+                    response.headers_mut().insert(name, HeaderValue::from_static(value));
+                }
                 Ok::<_, Infallible>(response)
             });
             let mut builder = hyper::server::conn::http1::Builder::new();

@@ -6,11 +6,12 @@ use crate::serve::admin::role_info::{self, Position};
 use crate::serve::archiving::Archiving;
 use crate::serve::leader_address;
 use crate::serve::member::Member;
+use crate::serve::monitor::Monitor;
 use crate::serve::role::{NextRole, Role};
 use parking_lot::Mutex;
 use slotcask_redis::{Admin, CommandError, LoadingHost, Session, is};
 use slotcask_resp::{Arguments, Replies};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 
 /// The process while it has no store to serve.
@@ -20,6 +21,7 @@ pub struct Starting {
     pub role: Option<Role>,
     /// Set if the server is a member of a cluster.
     pub member: Option<Arc<Member>>,
+    pub monitor: Weak<Monitor>,
     /// The server has a port for etcd's API.
     pub has_etcd: bool,
     /// The leader that `ROLE` and `INFO` report while the store is being opened; `None` for a server that will lead.
@@ -107,6 +109,7 @@ impl LoadingHost for Starting {
     ) -> Result<(), CommandError> {
         let word = arguments.get(1);
         match (command, &self.role, &self.member) {
+            _ if Monitor::answer(&self.monitor, command, arguments, replies) => {}
             (Admin::Shutdown, Some(Role::Leads { .. }), _) if is(word, "ABORT") => {
                 replies.ok();
                 self.give(NextRole::Renew);

@@ -24,6 +24,7 @@ pub const COMMAND_SECONDS: &str = "slotcask_server_command_seconds";
 pub const COMMIT_SECONDS: &str = "slotcask_server_commit_seconds";
 
 const METRICS: &[(&str, Kind, &str)] = &[
+    ("slotcask_health", Gauge, "The verdict of slotcask health: 0 healthy, 1 degraded, 2 failing."),
     ("slotcask_flush_seconds", Histogram, "Time of each write and sync of a log."),
     ("slotcask_flush_bytes", Histogram, "Bytes of each write of a log, with padding."),
     ("slotcask_checkpoint_seconds", Histogram, "Time of each checkpoint."),

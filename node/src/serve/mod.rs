@@ -19,6 +19,8 @@ mod leader_address;
 mod loading;
 mod member;
 mod metrics;
+mod monitor;
+mod page;
 mod ports;
 mod process;
 mod replication;

@@ -10,6 +10,7 @@ use crate::serve::etcd_listeners::Socket as EtcdSocket;
 use crate::serve::http::{self, Page};
 use crate::serve::loading::Starting;
 use crate::serve::member::Member;
+use crate::serve::monitor::Monitor;
 use crate::serve::role::{NextRole, Role};
 use crate::serve::serving::Serving;
 use crate::serve::signals::Signals;
@@ -23,7 +24,6 @@ use slotcask_foreign::database;
 use slotcask_net::Loops;
 use slotcask_net::secret::{Secret, VARIABLE};
 use slotcask_net::socket::bind;
-use slotcask_net::tls::Tls;
 use slotcask_redis::{Backend, Clients, Ending, Keyspace, Replicas, Server};
 use socket2::{Domain, Socket, Type};
 use std::net::SocketAddr;
@@ -96,10 +96,10 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         sentinel: sentinel.transpose()?,
         ..ports::bound(&listeners, args)?
     };
-    let page = args
-        .metrics
-        .map(|at| open_page(at, args, (tls, member.clone(), etcd.as_ref()), runtime, wait))
-        .transpose()?;
+    let certificates = [tls, etcd.as_ref().and_then(|port| port.tls.clone())];
+    let monitor = Monitor::start(args, member.clone(), Arc::clone(&archiving), certificates)?;
+    let page =
+        args.metrics.map(|at| open_page(at, &monitor, etcd.as_ref(), runtime, wait)).transpose()?;
     let clients_max = || descriptors::connections_max(descriptors::Port::Clients);
     // One core stays free for syncs, merges and the kernel. A member would then make smaller batches, which cost more.
     let cores = available_parallelism().map_or(1, usize::from);
@@ -118,6 +118,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         has_etcd,
         leader,
         archiving: Arc::clone(&archiving),
+        monitor: Arc::downgrade(&monitor),
         ..Starting::default()
     };
     let mut startup = Startup {
@@ -148,9 +149,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let backups = Backups::new(args.backups.clone(), &args.dir);
     let mut upload_time = args.shutdown_timeout;
     let ended = loop {
-        if let Some(page) = &page {
-            page.play(&role);
-        }
+        monitor.play(Some(&role));
         if matches!(role, Role::Follows { .. }) && matches!(role.keys(&args.table), Ok(None)) {
             // The first copy may take long, and the server already answers commands about its status.
             announce(&role)?;
@@ -180,10 +179,6 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                 if args.replicate.is_none() {
                     store.end_history_time();
                 }
-                if let Some(page) = &page {
-                    // Update the role, which now includes the listener for the copy's own followers.
-                    page.play(&role);
-                }
                 descriptors::fit(clients.count());
                 clients.set_max(clients_max());
                 let host = Arc::new(Serving {
@@ -194,6 +189,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                     backups: backups.clone(),
                     archiving: Arc::clone(&archiving),
                     has_etcd,
+                    monitor: Arc::downgrade(&monitor),
                     value_cache: args.value_cache,
                     next_role: Mutex::new(NextRole::End),
                     ending: tokio::sync::Notify::new(),
@@ -211,7 +207,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                     port.serve(args, &role, member.as_deref())?;
                 }
                 // A caller may ask `/readyz` as soon as it has the announcement.
-                page.iter().for_each(|page| page.show(&server, &host));
+                monitor.show(&server, &host);
                 announce(&role)?;
                 match run_server(&server, &host, &mut startup, args.drain_timeout) {
                     Ok(next_role) => next_role,
@@ -219,6 +215,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                 }
             }
         };
+        monitor.play(Some(&role));
         let next_role = match next_role {
             NextRole::End if !role.has_to_wait() => break Ok(()),
             NextRole::End => startup.see_off(&role, args.shutdown_timeout)?,
@@ -228,6 +225,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
             upload_time = BRIEFLY;
             break archiving.late_refusal().map_or(Ok(()), |refusal| Err(refusal.clone().into()));
         }
+        monitor.play(None);
         let _keeps_log = archiving.stop(BRIEFLY);
         match &next_role {
             NextRole::Follow(leader) | NextRole::HandOver { to: leader, .. } => {
@@ -326,13 +324,13 @@ fn runtime(args: &ServeArgs) -> Result<Runtime, Failure> {
 /// crash.
 fn open_page(
     address: SocketAddr,
-    args: &ServeArgs,
-    (tls, member, etcd): (Option<Arc<Tls>>, Option<Arc<Member>>, Option<&Port<'_>>),
+    monitor: &Arc<Monitor>,
+    etcd: Option<&Port<'_>>,
     runtime: &Runtime,
     wait: Duration,
 ) -> Result<Page, Failure> {
     let listener = bind(address, "--metrics", wait)?;
-    let page = Page::new(&listener, args, tls, member)?.with_etcd(etcd);
+    let page = Page::new(&listener, Arc::clone(monitor), etcd)?;
     let _inside = runtime.enter();
     let listener = tokio::net::TcpListener::from_std(listener);
     let listener = listener.map_err(|error| Failure::stream("--metrics", &error))?;

@@ -5,15 +5,16 @@ use crate::serve::admin::{info, replication, role_info};
 use crate::serve::archiving::Archiving;
 use crate::serve::backups::Backups;
 use crate::serve::member::Member;
+use crate::serve::monitor::Monitor;
 use crate::serve::reserved;
 use crate::serve::role::{NextRole, Role};
 use parking_lot::Mutex;
 use slotcask::watch::Watch;
 use slotcask::{Error, ShardStats, Store};
 use slotcask_redis::{Admin, CommandError, Context, Deferred, Host, LOOK_EVERY, Section, Server};
-use slotcask_resp::Arguments;
-use std::sync::Arc;
+use slotcask_resp::{Arguments, Replies};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
@@ -32,6 +33,7 @@ pub struct Serving {
     pub member: Option<Arc<Member>>,
     pub backups: Backups,
     pub archiving: Arc<Archiving>,
+    pub monitor: Weak<Monitor>,
     /// The server has a port for etcd's API.
     pub has_etcd: bool,
     /// The size of the value cache, if it is set.
@@ -69,6 +71,7 @@ impl Host for Serving {
         arguments: Arguments<'_>,
     ) -> Result<(), CommandError> {
         match (command, &self.member) {
+            _ if Monitor::answer(&self.monitor, command, arguments, context.replies) => {}
             (Admin::Role, None) => role_info::of_role(&self.role).role(context.replies),
             (Admin::Role, Some(member)) => member.position().role(context.replies),
             (Admin::LastSave, _) => context.replies.integer(self.backups.last_or_start() as i64),
@@ -90,6 +93,10 @@ impl Host for Serving {
     }
 
     fn defer(&self, command: Admin, arguments: Arguments<'_>, is_muted: bool) -> Option<Deferred> {
+        let mut replies = Replies::new(usize::MAX);
+        if Monitor::answer(&self.monitor, command, arguments, &mut replies) {
+            return Some(Box::pin(std::future::ready(replies.buffer().to_vec())));
+        }
         self.member.as_ref()?.defer(command, arguments, is_muted)
     }
 

@@ -63,7 +63,7 @@ fn headline(status: &Status) -> String {
             match &status.replicate {
                 Some(at) => format!("leader{full}, epoch {epoch}; followers connect to {at}"),
                 None => {
-                    format!("leader{full}, epoch {epoch}; followers cannot connect (--replicate)")
+                    format!("leader{full}, epoch {epoch}; a single server, without --replicate")
                 }
             }
         }

@@ -33,6 +33,7 @@ mod expiring;
 mod faults;
 mod foreign;
 mod forged_text;
+mod health;
 mod hostile;
 mod import_cost;
 mod killed;

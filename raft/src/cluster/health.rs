@@ -8,7 +8,6 @@
 //!
 //! A successor always has lesser troubles, so the lead never goes back and forth.
 
-use crate::cluster::status::MemberStatus;
 use crate::cluster::upkeep::Surroundings;
 use crate::consensus::Node;
 use crate::machine::StateMachine;
@@ -43,10 +42,9 @@ pub(crate) const NO_ROOM: &str = "raft-no-room";
 pub(crate) const DAMAGE: &str = "its store is damaged: start it with an empty directory, and the other members bring it up to date";
 
 /// Returns the warning about another member that has reported a damaged store, or no room for a copy.
-pub(crate) fn warning_of(member: &MemberStatus) -> Option<String> {
-    let damage = member.labels.contains_key(DAMAGED).then_some(DAMAGE);
-    let warning = member.labels.get(NO_ROOM).map(String::as_str).or(damage)?;
-    Some(format!("{}: {warning}", member.address))
+pub(crate) fn warning_in(labels: &BTreeMap<String, String>) -> Option<&str> {
+    let damage = labels.contains_key(DAMAGED).then_some(DAMAGE);
+    labels.get(NO_ROOM).map(String::as_str).or(damage)
 }
 
 /// The troubles of a member.

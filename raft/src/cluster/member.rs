@@ -64,6 +64,7 @@ pub(crate) struct Member {
     /// Addresses of the founding members, in ascending order.
     pub founders: Vec<String>,
     pub labels: BTreeMap<String, String>,
+    pub reporter: std::sync::OnceLock<super::probes::Reporter>,
     /// Longest round trip that needs no warning. Heartbeats fail if one takes a third longer.
     pub heartbeat: Duration,
     /// Ids of empty members that are currently replacing an old member.

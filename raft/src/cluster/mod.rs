@@ -303,6 +303,12 @@ impl Cluster {
         self.spawn("count copies", async move { Ok(member.copies(wanted, within).await) })
     }
 
+    /// Sets the source of a short text that each other member fetches once a second, and shows as
+    /// [`MemberStatus::report`]. `report` must not block. Only the first call has an effect.
+    pub fn report_with(&self, report: impl Fn() -> String + Send + Sync + 'static) {
+        self.link.member.reporter.get_or_init(|| probes::Reporter(Box::new(report)));
+    }
+
     /// Sends a message to [`ClusterOptions::on_broadcast`] of all other members, bypassing the log. Returns at once. A
     /// sender's messages arrive in order. An unreachable member misses them.
     pub fn broadcast(&self, message: impl Into<Bytes>) {

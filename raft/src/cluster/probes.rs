@@ -31,7 +31,7 @@ const VERDICTS: u32 = 2;
 const LATE_ANSWERS: u32 = 3;
 
 /// Key of the warning about the local clock.
-const CLOCK: &str = "clock";
+pub(super) const CLOCK: &str = "clock";
 /// Milliseconds by which the time of the log may be ahead of the clocks without a warning.
 const AHEAD_MS: u64 = 5000;
 
@@ -42,11 +42,23 @@ const LAST_INDEX: &str = "raft-last-index";
 /// Internal labels with a reason: why the member takes no part, and why it cannot reach the member that asks.
 const TROUBLE: &str = "raft-trouble";
 const NO_WAY_BACK: &str = "raft-no-way-back";
+/// Internal label with the text of [`Cluster::report_with`](crate::Cluster::report_with).
+const REPORT: &str = "raft-report";
+
+/// The source of this member's report.
+pub(crate) struct Reporter(pub Box<dyn Fn() -> String + Send + Sync>);
+
+impl std::fmt::Debug for Reporter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Reporter")
+    }
+}
 
 /// Another member, as of its last answer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Heard {
     pub labels: BTreeMap<String, String>,
+    pub report: Option<Arc<str>>,
     /// True if the member answered the last probe.
     pub is_reachable: bool,
     /// True if the member's free disk space is below the reserve.
@@ -216,6 +228,7 @@ impl Member {
                     .collect(),
             ),
             trouble: probed.labels.remove(TROUBLE),
+            report: probed.labels.remove(REPORT).map(Arc::from),
             occupant: None,
             failure: None,
             one_way_answers: in_a_row(no_way_back.is_some(), heard.one_way_answers),
@@ -268,6 +281,7 @@ impl Member {
         labels.extend(
             Feature::ALL.iter().filter_map(|it| Some((it.label?.to_owned(), String::new()))),
         );
+        labels.extend(self.reporter.get().map(|report| (REPORT.to_owned(), report.0())));
         let trouble = self.trouble.borrow().as_ref().map(ToString::to_string);
         labels.extend(trouble.map(|trouble| (TROUBLE.to_owned(), trouble)));
         let failure = self.heard.lock().get(&from).and_then(|heard| heard.failure.clone());

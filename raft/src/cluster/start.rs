@@ -154,6 +154,7 @@ pub(crate) fn start(
         dir,
         founders: options.founders.clone(),
         labels: options.labels.clone(),
+        reporter: std::sync::OnceLock::new(),
         heartbeat: options.node.election * 3 / 4,
         identity: Mutex::new(identity),
         log,

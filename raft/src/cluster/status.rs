@@ -1,6 +1,8 @@
 //! State of a cluster as a member sees it.
 
+use crate::cluster::health::warning_in;
 use crate::cluster::member::Member;
+use crate::cluster::probes::CLOCK;
 use crate::ids::LogId;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,6 +61,10 @@ pub struct MemberStatus {
     pub is_disk_low: bool,
     /// The member's [labels](crate::ClusterOptions::label), as of its last answer.
     pub labels: BTreeMap<String, String>,
+    /// Another member's [report](crate::Cluster::report_with), as of its last answer.
+    pub report: Option<std::sync::Arc<str>>,
+    /// The reason why the member does not answer, and its troubles other than a low disk and a wrong clock.
+    pub warnings: Vec<String>,
 }
 
 impl ClusterStatus {
@@ -105,10 +111,25 @@ impl Member {
         } else {
             self.election.lock().at.map(|at| at.elapsed())
         };
+        let (machine, (syncs, sync_time)) = (self.node.handler().machine(), self.node.syncs());
+        let clock_offset_ms = self.clocks.read(machine.time_ms()).map_or(0, |(_, offset)| offset);
+        let (noted, no_room) = (self.warnings.lock().clone(), self.node.handler().lack_of_room());
         let member = |(id, address): (&u64, &String)| {
             let heard = self.heard.lock().get(id).cloned().unwrap_or_default();
             let is_own = *id == identity.id;
+            let note =
+                noted.get(address).and_then(|it| it.strip_prefix(address)?.strip_prefix(": "));
+            let others = match is_own {
+                true => [
+                    no_room.as_deref(),
+                    noted.get(CLOCK).filter(|_| clock_offset_ms == 0).map(String::as_str),
+                ],
+                false => [warning_in(&heard.labels), heard.trouble.as_deref()],
+            };
+            let others = others.into_iter().flatten().filter(|_| is_own || heard.is_reachable);
             MemberStatus {
+                warnings: note.into_iter().chain(others).map(str::to_owned).collect(),
+                report: heard.report,
                 id: *id,
                 address: address.clone(),
                 votes: state.voters.contains(id),
@@ -119,12 +140,15 @@ impl Member {
             }
         };
         let members: Vec<_> = state.members.iter().map(member).collect();
-        let (machine, (syncs, sync_time)) = (self.node.handler().machine(), self.node.syncs());
-        let mut warnings: Vec<_> = self.warnings.lock().values().cloned().collect();
+        let mut warnings: Vec<_> = noted.into_values().collect();
         let full = members.iter().filter(|member| member.is_disk_low);
         warnings.extend(full.map(|member| format!("{}: its disk is nearly full", member.address)));
-        warnings.extend(members.iter().filter_map(crate::cluster::health::warning_of));
-        warnings.extend(self.node.handler().lack_of_room());
+        warnings.extend(
+            members
+                .iter()
+                .filter_map(|it| Some(format!("{}: {}", it.address, warning_in(&it.labels)?))),
+        );
+        warnings.extend(no_room);
         ClusterStatus {
             id: identity.id,
             address: identity.address,
@@ -136,7 +160,7 @@ impl Member {
             members,
             trouble: self.trouble.borrow().as_ref().map(ToString::to_string),
             warnings,
-            clock_offset_ms: self.clocks.read(machine.time_ms()).map_or(0, |(_, offset)| offset),
+            clock_offset_ms,
             syncs,
             sync_time,
             expired: machine.expired(),

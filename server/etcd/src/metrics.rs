@@ -116,6 +116,16 @@ impl Metrics {
         Tally { method, began: Instant::now(), code: Code::Cancelled }
     }
 
+    /// See [`Etcd::latencies`](crate::Etcd::latencies).
+    pub fn latencies(&self) -> (Vec<u64>, Vec<u64>) {
+        let methods = self.methods.read();
+        // Streams, locks and elections wait on purpose.
+        let brief = || methods.iter().filter(|(path, _)| path.starts_with("/etcdserverpb.KV/"));
+        let count =
+            |at: usize| brief().map(|(_, it)| it.times.counts[at].load(Relaxed)).sum::<u64>();
+        (BOUNDS_US.to_vec(), (0..=BOUNDS_US.len()).map(count).collect())
+    }
+
     /// Counts a write that was submitted to the evaluator.
     pub fn note_proposal(&self, time: Duration, has_outcome: bool) {
         if has_outcome {

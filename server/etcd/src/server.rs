@@ -184,6 +184,13 @@ impl Etcd {
         metrics::render(etcd.map(|etcd| &*etcd.service))
     }
 
+    /// Returns a histogram of the calls that read or write keys: upper bounds in microseconds, and the count of each
+    /// bucket. The last bucket has no bound.
+    #[must_use]
+    pub fn latencies(&self) -> (Vec<u64>, Vec<u64>) {
+        self.service.metrics.latencies()
+    }
+
     /// Ends streams and waiting locks. Each connection answers the calls already read, and then closes.
     pub fn drain(&self) {
         self.service.health.send_modify(|health| health.is_stopping = true);

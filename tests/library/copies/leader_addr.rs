@@ -368,3 +368,16 @@ fn mistakes_are_refused_with_their_remedy() {
     assert_refused(pair.copy.begin(&WriteOptions::new()), "follows");
     assert_refused(pair.store.promote(), "no follower to promote");
 }
+
+#[test]
+fn the_health_of_a_follower_includes_its_leader() {
+    use crate::faults::health::said;
+    let pair = Pair::new();
+    until("a healthy copy", || said(&pair.copy) == "healthy");
+    pair.leader.lock().take();
+    until("the loss of the leader", || said(&pair.copy) == "failing no_leader");
+    let promoted = pair.copy.promote().unwrap();
+    assert_eq!([said(&promoted), said(&pair.copy)], ["healthy"; 2]);
+    promoted.close().unwrap();
+    assert_eq!(said(&pair.copy), "failing closed");
+}

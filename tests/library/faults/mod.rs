@@ -8,6 +8,7 @@ mod creation_race;
 mod damaged_layers;
 mod damaged_segment_named;
 mod disk_full;
+pub mod health;
 mod killed_on_full_disk;
 mod older_history;
 mod one_failure;

@@ -68,9 +68,9 @@ pub(crate) fn ftruncate(fd: BorrowedFd<'_>, size: u64) -> io::Result<()> {
     check(unsafe { libc::ftruncate(fd.as_raw_fd(), size) }).map(drop)
 }
 
-/// Free space of the file system at `path` for unprivileged users, in bytes.
+/// Free space of the file system at `path` for unprivileged users, and its size, in bytes.
 #[allow(clippy::useless_conversion, reason = "block counts have 32 bits on macOS")]
-pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
+pub(super) fn space(path: &Path) -> io::Result<(u64, u64)> {
     let path = CString::new(path.as_os_str().as_bytes())
         .map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
     let mut stat = MaybeUninit::<libc::statvfs>::uninit();
@@ -79,7 +79,7 @@ pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
     check(unsafe { libc::statvfs(path.as_ptr(), stat.as_mut_ptr()) })?;
     // SAFETY: the call succeeded, so it initialised `stat`.
     let stat = unsafe { stat.assume_init() };
-    Ok(u64::from(stat.f_bavail).saturating_mul(stat.f_frsize))
+    Ok([stat.f_bavail, stat.f_blocks].map(|it| u64::from(it).saturating_mul(stat.f_frsize)).into())
 }
 
 /// Returns the device, inode and size of an open file.

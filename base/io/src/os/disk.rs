@@ -384,8 +384,12 @@ impl Disk for OsDisk {
             .map_err(|error| IoError::from_os("make absolute", path, &error))
     }
 
+    fn size_bytes(&self, dir: &Path) -> Option<u64> {
+        uninterrupted(|| calls::space(dir_path(dir))).ok().map(|(_, size)| size)
+    }
+
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
-        uninterrupted(|| calls::free_bytes(dir_path(dir))).ok()
+        uninterrupted(|| calls::space(dir_path(dir))).ok().map(|(free, _)| free)
     }
 
     fn fallbacks(&self) -> Vec<String> {

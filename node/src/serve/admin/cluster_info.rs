@@ -26,6 +26,14 @@ pub fn address_of(member: &MemberStatus, label: &str) -> Option<(String, u16)> {
     Some((host, address.port()))
 }
 
+/// A member's address for clients.
+pub fn clients_of(member: &MemberStatus) -> Option<String> {
+    address_of(member, CLIENTS).map(|(host, port)| match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    })
+}
+
 fn applied(status: &ClusterStatus) -> u64 {
     status.applied.map_or(0, |last| last.index)
 }
@@ -261,10 +269,7 @@ fn describe(status: &ClusterStatus) -> Value {
             "entry": member.matched,
             "lag": lag(status, member),
             "reachable": member.is_reachable,
-            "clients": address_of(member, CLIENTS).map(|(host, port)| match host.contains(':') {
-                true => format!("[{host}]:{port}"),
-                false => format!("{host}:{port}"),
-            }),
+            "clients": clients_of(member),
         })
     });
     json!({

@@ -6,6 +6,7 @@ use parking_lot::RwLock;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::SingleCertAndKey;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -40,6 +41,8 @@ pub struct Tls {
     config: RwLock<Arc<ServerConfig>>,
     /// Expiry time of the certificate in seconds since 1970; 0 if it is unknown.
     pub expiry: Arc<AtomicU64>,
+    /// The start of its validity.
+    start: AtomicU64,
 }
 
 impl Tls {
@@ -49,9 +52,9 @@ impl Tls {
     /// If a file is unsuitable.
     pub fn new(files: Files) -> Result<Arc<Self>, Error> {
         let first_stamps = files.stamps();
-        let (config, expiry) = files.load()?;
+        let (config, Range { start, end: expiry }) = files.load()?;
         let (config, expiry) = (RwLock::new(config), Arc::new(AtomicU64::new(expiry)));
-        Ok(Arc::new(Self { files, first_stamps, config, expiry }))
+        Ok(Arc::new(Self { files, first_stamps, config, expiry, start: start.into() }))
     }
 
     /// Settings for the next connection.
@@ -69,9 +72,15 @@ impl Tls {
         Some(self.expiry.load(Ordering::Relaxed)).filter(|expiry| *expiry > 0)
     }
 
+    /// As [`Tls::expires`], with the start of the certificate's validity.
+    pub fn validity(&self) -> Option<Range<u64>> {
+        Some(self.start.load(Ordering::Relaxed)..self.expires()?)
+    }
+
     /// Reads the files again for new connections. After an error, the old certificate stays in use.
     fn reload(&self, reason: &str) -> Result<(), Error> {
-        let (config, expiry) = self.files.load()?;
+        let (config, Range { start, end: expiry }) = self.files.load()?;
+        self.start.store(start, Ordering::Relaxed);
         *self.config.write() = config;
         self.expiry.store(expiry, Ordering::Relaxed);
         tracing::info!("the TLS files were reloaded for new connections ({reason})");
@@ -141,8 +150,8 @@ impl Files {
         files.into_iter().flatten().map(PemFile::stamp).collect()
     }
 
-    /// Returns the settings for new connections, and the value for [`Tls::expiry`].
-    fn load(&self) -> Result<(Arc<ServerConfig>, u64), Error> {
+    /// Returns the settings for new connections, and the validity of the certificate.
+    fn load(&self) -> Result<(Arc<ServerConfig>, Range<u64>), Error> {
         let identity = identity(&self.certificate, &self.key)?;
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -161,13 +170,13 @@ impl Files {
                 builder.with_client_cert_verifier(Arc::new(trust))
             }
         };
-        let expiry = identity.cert.first().and_then(|first| self.end_of(first));
+        let valid = identity.cert.first().and_then(|first| self.validity_of(first));
         let config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
-        Ok((Arc::new(config), expiry.unwrap_or(0)))
+        Ok((Arc::new(config), valid.unwrap_or_default()))
     }
 
-    /// Returns the expiry time of `certificate`. Warns if it is not valid now, because clients will refuse it.
-    fn end_of(&self, certificate: &CertificateDer<'_>) -> Option<u64> {
+    /// Returns the validity of `certificate`. Warns if it is not valid now, because clients will refuse it.
+    fn validity_of(&self, certificate: &CertificateDer<'_>) -> Option<Range<u64>> {
         let [begin, end] = validity(certificate)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let file = &self.certificate;
@@ -178,6 +187,6 @@ impl Files {
             let day = &begin.day;
             tracing::warn!("{file} is valid from {day} on, and clients refuse it: check the clock");
         }
-        Some(end.seconds)
+        Some(begin.seconds..end.seconds)
     }
 }

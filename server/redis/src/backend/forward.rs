@@ -354,7 +354,12 @@ async fn ask(
             Kind::Attempt(asking) => {
                 attempt((&server, cluster), (&head, asking, &request), &mut replied.receipt).await
             }
-            _ => write(cluster, &request, writer).await,
+            _ => {
+                let began = Instant::now();
+                let answer = write(cluster, &request, writer).await;
+                server.counters.commits.record(began.elapsed());
+                answer
+            }
         },
         // The leader also answers the reads that this member cannot.
         _ => cluster.run_read(request.clone()).await.map(|it| Answer::decode(&it)),

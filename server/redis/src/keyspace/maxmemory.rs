@@ -182,6 +182,11 @@ impl MaxMemory {
         self.size() == 0 || keyspace.size() + more as u64 <= self.size()
     }
 
+    /// Returns whether the keys exceed the limit, and none may be evicted.
+    pub fn refuses_writes(&self, keyspace: &Keyspace) -> bool {
+        matches!(self.room(keyspace), Room::None)
+    }
+
     /// Compares the keys with the limit, before a write.
     pub fn room(&self, keyspace: &Keyspace) -> Room {
         let max = self.size();

@@ -58,6 +58,14 @@ impl Histogram {
         stripe.sum_ns.fetch_add(ns, Ordering::Relaxed);
     }
 
+    /// Returns the upper bounds in microseconds, and the count of each bucket. The last bucket has no bound.
+    pub fn buckets(&self) -> (Vec<u64>, Vec<u64>) {
+        let count = |at: usize| {
+            self.stripes.iter().map(|it| it.counts[at].load(Ordering::Relaxed)).sum::<u64>()
+        };
+        (BOUNDS.iter().map(|(ns, _)| ns / 1000).collect(), (0..=BOUNDS.len()).map(count).collect())
+    }
+
     /// Appends the samples in the text format of Prometheus; `labels` is empty or ends with a comma.
     pub fn render(&self, name: &str, labels: &str, text: &mut String) {
         let sum = |of: &dyn Fn(&Stripe) -> u64| self.stripes.iter().map(of).sum::<u64>();

@@ -1,0 +1,294 @@
+//! The one function that makes the verdict of the command, the page and the metric. It reads no clock and no state.
+
+use super::report::Verdict::{self, Degraded, Failing, Healthy};
+use super::report::{Facts, Problem, Report, Role, Server, Vitals};
+use crate::status::{Archive, seconds};
+use crate::text::{count, display_size};
+use std::cmp::Reverse;
+
+const LAG_SECONDS: f64 = slotcask::Follower::LAG_MAX.as_secs_f64();
+/// A store that answers nothing for this time hangs.
+const STUCK_SECONDS: u64 = 10;
+/// Uploads may fail for this time, because services refuse a request now and then.
+const STALLED_SECONDS: f64 = 5.0;
+/// An upload may be this late.
+const LATE_SECONDS: f64 = 300.0;
+/// A certificate is near its end in its last 14 days, or in the last fifth of a shorter life.
+const RENEW_SECONDS: i64 = 14 * 86_400;
+const RENEW_SHARE: i64 = 5;
+const MEMORY_PERCENT_MAX: u64 = 90;
+
+/// Finds the problems in `facts`. The verdict is that of the worst one.
+pub fn judge(facts: Facts) -> Report {
+    let mut found = Found { problems: Vec::new(), server: None };
+    found.of_group(&facts);
+    for server in &facts.servers {
+        found.server = Some(server);
+        found.of_link(server, &facts);
+        if let Some(vitals) = &server.vitals {
+            found.of_store(server, vitals, &facts);
+            found.of_process(vitals, &facts);
+            found.of_copies(server, vitals, &facts);
+        }
+    }
+    let mut problems = found.problems;
+    problems.sort_by_key(|problem| Reverse(problem.verdict));
+    let verdict = problems.first().map_or(Healthy, |problem| problem.verdict);
+    Report { verdict, problems, facts, details: None }
+}
+
+struct Found<'a> {
+    problems: Vec<Problem>,
+    /// The server that is being judged.
+    server: Option<&'a Server>,
+}
+
+impl Found<'_> {
+    fn add(
+        &mut self,
+        verdict: Verdict,
+        code: &str,
+        what: impl Into<String>,
+        next: impl Into<String>,
+    ) {
+        // The clients of the asked server need only it and the leader.
+        let is_needed = self.server.is_none_or(|it| it.asked || it.role == Role::Leader);
+        self.problems.push(Problem {
+            verdict: if is_needed { verdict } else { verdict.min(Degraded) },
+            code: code.to_owned(),
+            server: self.server.map(|server| server.address.clone()),
+            what: what.into(),
+            next: next.into(),
+        });
+    }
+
+    fn of_group(&mut self, facts: &Facts) {
+        let number =
+            |is: &dyn Fn(&Server) -> bool| facts.servers.iter().filter(|it| is(it)).count();
+        let voters = number(&|it| it.votes);
+        let answering = number(&|it| it.votes && it.role != Role::Unreachable);
+        if voters > 0 && answering * 2 <= voters {
+            let what = format!(
+                "this member reaches {answering} of {voters} voters, which is no majority, so its requests fail"
+            );
+            let next = "start the other members, or mend the network. If they are lost for good, see `slotcask cluster reset` in docs/operating/FAILOVER.md";
+            self.add(Failing, "no_majority", what, next);
+        } else if voters > 0 && number(&|it| it.role == Role::Leader) == 0 {
+            let next = "wait a few seconds for the election. If none succeeds, check the network and the members' logs";
+            self.add(
+                Failing,
+                "no_leader",
+                "this member reaches no leader, so its requests fail",
+                next,
+            );
+        }
+        let confirming = number(&|it| {
+            it.role == Role::Follower
+                && it.lag.as_ref().is_some_and(|lag| !lag.copying && lag.seconds <= LAG_SECONDS)
+        });
+        if confirming < facts.sync_replicas {
+            let needed = count(facts.sync_replicas as u64, "follower");
+            let what = format!(
+                "each write needs {needed} (--sync-replicas), and {confirming} can confirm it"
+            );
+            self.add(
+                Failing,
+                "too_few_followers",
+                what,
+                "start the missing followers, or lower --sync-replicas",
+            );
+        }
+    }
+
+    fn of_link(&mut self, server: &Server, facts: &Facts) {
+        let asked = facts.servers.iter().find(|it| it.asked);
+        let asked = asked.map_or("ADDR", |it| it.clients.as_ref().unwrap_or(&it.address));
+        let is_member = facts.cluster.is_some();
+        match (server.role, &server.lag) {
+            (Role::Unreachable, _) if is_member => {
+                let cause = server.warnings.first().map_or(String::new(), |why| format!(": {why}"));
+                let next = format!(
+                    "start it, with an empty directory if its disk is lost. If it will not return, run `slotcask cluster remove {asked} {}`",
+                    server.address
+                );
+                return self.add(
+                    Degraded,
+                    "unreachable",
+                    format!("the member does not answer{cause}"),
+                    next,
+                );
+            }
+            (Role::Unreachable, _) if server.follows.is_some() => {
+                let next = format!(
+                    "start it. If it will not return, run `slotcask health {asked} --forget-lost`"
+                );
+                self.add(Degraded, "unreachable", "the follower does not answer", next);
+            }
+            (Role::Waiting, _) if !is_member && server.follows.is_none() => {
+                let next = format!(
+                    "start it with --leader-addr, or run `slotcask promote {asked} --accept-loss`"
+                );
+                self.add(Failing, "no_leader", "the store is a copy that follows no leader", next);
+            }
+            // The library judges the link of a follower that is asked.
+            _ if server.asked && !is_member => {}
+            (_, Some(lag)) if lag.copying => {
+                self.add(
+                    Degraded,
+                    "copying",
+                    "the follower copies the whole store",
+                    "wait for the copy",
+                );
+            }
+            (_, Some(lag)) if lag.seconds > LAG_SECONDS => {
+                let what = format!("it is {} behind its leader", seconds(lag.seconds));
+                self.add(Degraded, "lag", what, "wait if it has just started. Otherwise check the network, and its disk and load");
+            }
+            _ => {}
+        }
+        for warning in &server.warnings {
+            self.add(
+                Degraded,
+                "member",
+                warning,
+                "read the log of that member, and docs/operating/CLUSTER.md",
+            );
+        }
+    }
+
+    fn of_store(&mut self, server: &Server, vitals: &Vitals, facts: &Facts) {
+        let is_refusing = server.role == Role::Leader
+            && facts.cluster.as_ref().is_some_and(|it| it.refuses_writes);
+        if is_refusing {
+            let what = "the leader's disk is nearly full, so the cluster refuses writes";
+            self.add(
+                Failing,
+                "disk_full",
+                what,
+                "enlarge the disks, or delete keys or other files",
+            );
+        }
+        for problem in vitals.problems.iter().filter(|it| !is_refusing || it.code != "disk_low") {
+            self.add(problem.verdict, &problem.code, &problem.what, &problem.next);
+        }
+        // The remaining problems would only be consequences.
+        if vitals.problems.iter().any(|problem| problem.verdict == Failing) {
+            return;
+        }
+        if let Some(reason) = &vitals.starting {
+            self.add(Failing, "starting", reason, "wait, or read its log");
+        } else if vitals.stuck_seconds >= STUCK_SECONDS {
+            let what = format!(
+                "the store has waited {} for its disk or a lock",
+                seconds(vitals.stuck_seconds as f64)
+            );
+            self.add(Failing, "stuck", what, "check the disk and the kernel's log");
+        }
+        if vitals.at_maxmemory {
+            let what =
+                "the keys fill --maxmemory, and its policy evicts none, so writes are refused";
+            self.add(
+                Failing,
+                "maxmemory",
+                what,
+                "delete keys, or change --maxmemory or --maxmemory-policy",
+            );
+        }
+    }
+
+    fn of_process(&mut self, vitals: &Vitals, facts: &Facts) {
+        if let Some((used, limit)) = vitals.memory_bytes.zip(vitals.memory_limit_bytes)
+            && used / MEMORY_PERCENT_MAX > limit / 100
+        {
+            let what =
+                format!("it uses {} of {} of memory", display_size(used), display_size(limit));
+            self.add(
+                Degraded,
+                "memory",
+                what,
+                "give it more memory, or lower --value-cache (docs/operating/SIZING.md)",
+            );
+        }
+        // A member reports no offset within the tolerance of its cluster.
+        if facts.cluster.is_some() && vitals.clock_offset_ms != 0 {
+            let side = if vitals.clock_offset_ms > 0 { "ahead of" } else { "behind" };
+            let offset = seconds(vitals.clock_offset_ms.unsigned_abs() as f64 / 1000.0);
+            let what = format!("its clock is {offset} {side} the cluster's time");
+            self.add(
+                Degraded,
+                "clock",
+                what,
+                "synchronize its clock, before a second one goes wrong",
+            );
+        }
+        for (port, left) in &vitals.certificates {
+            let life = vitals.certificate_lives.get(port).copied().unwrap_or(i64::MAX);
+            let time = seconds(left.unsigned_abs() as f64);
+            // The other members serve their clients with their own certificates.
+            let expired = if self.server.is_some_and(|it| it.asked) { Failing } else { Degraded };
+            let (verdict, when) = match *left {
+                ..0 => (expired, format!("ended {time} ago")),
+                left if left < RENEW_SECONDS.min(life / RENEW_SHARE) => {
+                    (Degraded, format!("ends in {time}"))
+                }
+                _ => continue,
+            };
+            let what = format!("the certificate of the {port} port {when}");
+            self.add(
+                verdict,
+                "certificate",
+                what,
+                "replace its files; the server reads them again by itself",
+            );
+        }
+    }
+
+    /// Judges backups and the archive.
+    fn of_copies(&mut self, server: &Server, vitals: &Vitals, facts: &Facts) {
+        if let Some(error) = vitals.backup.as_ref().and_then(|backup| backup.error.as_ref()) {
+            let address = server.clients.as_ref().unwrap_or(&server.address);
+            let next = format!("remove the cause, and run `slotcask backup {address} NAME`");
+            self.add(Degraded, "backup", format!("the last backup failed: {error}"), next);
+        }
+        let Some(Archive { state, error, age_seconds, .. }) = &vitals.archive else {
+            let mut all = facts.servers.iter().filter_map(|it| it.vitals.as_ref());
+            if server.votes && vitals.starting.is_none() && all.any(|it| it.archive.is_some()) {
+                let what = "it lacks --archive, so nothing is archived while it leads";
+                self.add(Degraded, "archive_missing", what, "give all members the same --archive");
+            }
+            return;
+        };
+        let age = age_seconds.unwrap_or_default();
+        let (code, what) = match (state.as_str(), error) {
+            ("refused", _) => ("archive_refused", "nothing is archived".to_owned()),
+            ("standby", Some(_)) => {
+                ("archive_refused", "it could not archive as a leader".to_owned())
+            }
+            ("stalled", _) if vitals.archive_stalled_seconds > STALLED_SECONDS => (
+                "archive_stalled",
+                format!("uploads fail, and the archive is {} old", seconds(age)),
+            ),
+            ("archiving", Some(_)) => {
+                ("archive_retention", "the archive's checks or retention fail".to_owned())
+            }
+            _ if age > LATE_SECONDS + vitals.archive_interval_seconds => {
+                let what = format!("the last {} cannot be restored yet", seconds(age));
+                return self.add(
+                    Degraded,
+                    "archive_behind",
+                    what,
+                    "wait for the upload, or give it more bandwidth",
+                );
+            }
+            _ => return,
+        };
+        // The errors of an archive end with their advice.
+        let error = error.as_deref().unwrap_or_default();
+        let (cause, next) =
+            error.rsplit_once("; ").unwrap_or((error, "see docs/operating/ARCHIVE.md"));
+        self.add(Degraded, code, format!("{what}: {cause}"), next);
+    }
+}
+
+#[cfg(test)]
+mod tests;

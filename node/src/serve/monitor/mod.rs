@@ -1,0 +1,196 @@
+//! Gathers the facts for the server's verdict.
+//!
+//! A thread takes a [`Sample`] each second. Reports only read the last one, so they cost little, and work while the store
+//! hangs. Members fetch each other's vitals with their probes.
+
+mod marks;
+mod members;
+mod sample;
+
+use crate::errors::Failure;
+use crate::health::judge;
+use crate::health::report::{self, Facts, Report, Vitals};
+use crate::serve::archiving::Archiving;
+use crate::serve::args::ServeArgs;
+use crate::serve::member::Member;
+use crate::serve::role::Role;
+use crate::serve::serving::Serving;
+use parking_lot::Mutex;
+use sample::{Sample, Sampler};
+use slotcask_net::tls::Tls;
+use slotcask_redis::{Admin, Server, is};
+use slotcask_resp::{Arguments, Replies};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+const SAMPLE_EVERY: Duration = Duration::from_secs(1);
+
+/// The parts of the process that change with its role.
+#[derive(Debug, Clone, Default)]
+pub struct Scene {
+    /// A follower has a role before it has a copy.
+    pub role: Option<Role>,
+    pub running: Option<(Arc<Server>, Arc<Serving>)>,
+}
+
+/// Watches the process across its roles.
+#[derive(Debug)]
+pub struct Monitor {
+    pub args: ServeArgs,
+    pub member: Option<Arc<Member>>,
+    pub archiving: Arc<Archiving>,
+    /// The certificates by their ports, `redis` and `etcd`.
+    pub certificates: Vec<(&'static str, Arc<Tls>)>,
+    began: Instant,
+    scene: Mutex<Scene>,
+    sampler: Mutex<Sampler>,
+    /// The last sample, and the start of the one that is being taken.
+    last: Mutex<(Sample, Option<Instant>)>,
+    /// The servers that have followed this one in its role: their ids by their addresses for clients.
+    followers: Mutex<BTreeMap<String, String>>,
+}
+
+impl Monitor {
+    /// Starts the thread, which ends after the monitor is dropped.
+    ///
+    /// # Errors
+    /// If there is no thread.
+    pub fn start(
+        args: &ServeArgs,
+        member: Option<Arc<Member>>,
+        archiving: Arc<Archiving>,
+        certificates: [Option<Arc<Tls>>; 2],
+    ) -> Result<Arc<Self>, Failure> {
+        let certificates = ["redis", "etcd"].into_iter().zip(certificates);
+        let monitor = Arc::new(Self {
+            args: args.clone(),
+            member,
+            archiving,
+            certificates: certificates.filter_map(|(port, tls)| Some((port, tls?))).collect(),
+            began: Instant::now(),
+            scene: Mutex::default(),
+            sampler: Mutex::default(),
+            last: Mutex::default(),
+            followers: Mutex::default(),
+        });
+        monitor.sample();
+        let weak = Arc::downgrade(&monitor);
+        let thread = std::thread::Builder::new().name("serve-health".to_owned()).spawn(move || {
+            loop {
+                std::thread::sleep(SAMPLE_EVERY);
+                let Some(monitor) = weak.upgrade() else { return };
+                monitor.sample();
+            }
+        });
+        thread.map(|_| monitor).map_err(|error| Failure::stream("the server's threads", &error))
+    }
+
+    /// Sets the role, while it serves no store; `None` between two roles.
+    pub fn play(&self, role: Option<&Role>) {
+        // The former scene may close files when it is dropped, so the lock is released first.
+        let scene = Scene { role: role.cloned(), running: None };
+        let _former = std::mem::replace(&mut *self.scene.lock(), scene);
+    }
+
+    /// Sets the running server. A report that follows has it.
+    pub fn show(self: &Arc<Self>, server: &Arc<Server>, host: &Arc<Serving>) {
+        let running = Some((Arc::clone(server), Arc::clone(host)));
+        *self.scene.lock() = Scene { role: Some(host.role.clone()), running };
+        self.sample();
+    }
+
+    pub fn scene(&self) -> Scene {
+        self.scene.lock().clone()
+    }
+
+    fn sample(self: &Arc<Self>) {
+        // A start must not wait for a sample that hangs.
+        let Some(mut sampler) = self.sampler.try_lock_for(SAMPLE_EVERY) else { return };
+        if let Some(cluster) = self.member.as_ref().and_then(|member| member.cluster()) {
+            let weak = Arc::downgrade(self);
+            cluster.report_with(move || {
+                serde_json::json!(weak.upgrade().map(|it| it.vitals())).to_string()
+            });
+        }
+        self.last.lock().1 = Some(Instant::now());
+        let sample = sampler.take(self);
+        *self.last.lock() = (sample, None);
+    }
+
+    /// The vitals of the last sample. A sample that does not end counts as a store that hangs.
+    pub fn vitals(&self) -> Vitals {
+        let (sample, began) = &*self.last.lock();
+        let waited = began.map_or(0, |began| began.elapsed().as_secs());
+        Vitals { stuck_seconds: sample.vitals.stuck_seconds + waited, ..sample.vitals.clone() }
+    }
+
+    /// Returns the verdict with its facts. Takes no lock of the store.
+    pub fn report(&self) -> Report {
+        let facts = match self.member.as_ref().and_then(|member| member.status()) {
+            Some(status) => members::facts(&status, self.vitals()),
+            None => self.facts_of_server(),
+        };
+        judge(Facts { time_ms: crate::archive::now().ms(), ..facts })
+    }
+
+    fn facts_of_server(&self) -> Facts {
+        let Sample { leader, own, followers, .. } = self.last.lock().0.clone();
+        let known = self.followers.lock();
+        let lost =
+            known.keys().filter(|address| followers.iter().all(|it| it.address != **address));
+        let lost = Vec::from_iter(lost.map(|address| report::Server {
+            address: address.clone(),
+            role: report::Role::Unreachable,
+            follows: Some(own.address.clone()),
+            ..report::Server::default()
+        }));
+        drop(known);
+        let sync_replicas =
+            if own.role == report::Role::Leader { self.args.sync_replicas } else { 0 };
+        let own = report::Server { vitals: Some(self.vitals()), ..own };
+        let servers = leader.into_iter().chain([own]).chain(followers).chain(lost).collect();
+        Facts { servers, sync_replicas, ..Facts::default() }
+    }
+
+    /// Answers `SLOTCASK HEALTH [FORGET-LOST]`. Returns false for other commands.
+    pub fn answer(
+        monitor: &Weak<Self>,
+        command: Admin,
+        arguments: Arguments<'_>,
+        replies: &mut Replies,
+    ) -> bool {
+        let Some(monitor) = monitor.upgrade() else { return false };
+        match arguments.len() {
+            _ if command != Admin::Slotcask || !is(arguments.get(1), "HEALTH") => return false,
+            2 => {}
+            3 if is(arguments.get(2), "FORGET-LOST") => {
+                let present = monitor.last.lock().0.followers.clone();
+                monitor
+                    .followers
+                    .lock()
+                    .retain(|address, _| present.iter().any(|it| it.address == *address));
+            }
+            _ => return false,
+        }
+        replies.bulk(serde_json::json!(monitor.report()).to_string().as_bytes());
+        true
+    }
+
+    /// Returns the reason why the server has no store to serve.
+    pub fn starting(&self, scene: &Scene) -> Option<String> {
+        scene.running.is_none().then(|| {
+            let copy = scene.role.as_ref().and_then(Role::first_copy);
+            let reason =
+                self.archiving.restoring().or(copy).or_else(|| self.member.as_ref()?.obstacle());
+            reason.unwrap_or_else(|| match &scene.role {
+                Some(Role::Follows { .. }) => {
+                    "the copy is being replaced, or the leader lacks the table to serve (--table)"
+                        .to_owned()
+                }
+                Some(_) => "the server begins or ends its role".to_owned(),
+                None => "the store is being opened".to_owned(),
+            })
+        })
+    }
+}

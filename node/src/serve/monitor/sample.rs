@@ -1,0 +1,198 @@
+//! Measures the process, its store and its links. Any of this may wait for the disk.
+
+use super::marks::Marks;
+use super::{Monitor, Scene, members};
+use crate::health::report::{self, Backup, Lag, Problem, Server, Verdict, Vitals};
+use crate::serve::process::{Memory, Space};
+use crate::serve::role::Role;
+use crate::serve::status::clients_of_leader;
+use slotcask::archive::Phase;
+use slotcask::{FollowerState, FollowerStatus, ShardStats};
+use std::time::Instant;
+
+/// A connected follower acknowledges at least once a second, unless a large frame takes longer.
+const SILENT_SECONDS: f64 = 15.0;
+
+/// Maximum number of followers that a leader remembers.
+const KNOWN_MAX: usize = 256;
+
+/// The server at one moment. A member uses only the vitals.
+#[derive(Debug, Clone, Default)]
+pub struct Sample {
+    pub vitals: Vitals,
+    pub leader: Option<Server>,
+    pub own: Server,
+    /// The connected followers.
+    pub followers: Vec<Server>,
+}
+
+/// What one sample needs of the earlier ones.
+#[derive(Debug, Default)]
+pub struct Sampler {
+    /// The last sequences of the store, and a member's last applied entries.
+    sequences: Marks,
+    entries: Marks,
+    /// Since when the archiver is stalled.
+    stalled: Option<Instant>,
+    /// Whether the last role was that of a leader.
+    has_led: bool,
+}
+
+impl Sampler {
+    pub fn take(&mut self, monitor: &Monitor) -> Sample {
+        let (scene, args) = (monitor.scene(), &monitor.args);
+        let mut vitals = measure(monitor, &scene);
+        let shards = scene.running.as_ref().and_then(|(_, host)| host.store.quick_stats().ok());
+        let (shards, now) = (shards.unwrap_or_default(), Instant::now());
+        let by_shard = |of: fn(&ShardStats) -> u64| Vec::from_iter(shards.iter().map(of));
+        let durable = by_shard(|it| it.durable_sequence);
+        match shards.is_empty() {
+            true => self.sequences = Marks::default(),
+            false => self.sequences.note(now, by_shard(|it| it.last_sequence)),
+        }
+        vitals.stuck_seconds = self.sequences.age(now, &durable).as_secs();
+        let archive = monitor.archiving.status();
+        let is_stalled = archive.as_ref().is_some_and(|it| it.phase == Phase::Stalled);
+        self.stalled = is_stalled.then(|| self.stalled.unwrap_or(now));
+        vitals.archive_stalled_seconds =
+            self.stalled.map_or(0.0, |since| (now - since).as_secs_f64());
+        vitals.archive = archive.map(Into::into);
+        if let Some(status) = monitor.member.as_ref().and_then(|member| member.status()) {
+            let applied = status.applied.map_or(0, |last| last.index);
+            self.entries.note(now, vec![applied]);
+            vitals.lags = members::lags(&status, &self.entries, now);
+            (vitals.applied, vitals.clock_offset_ms) = (Some(applied), status.clock_offset_ms);
+        }
+        let socket = args.unixsocket.clone().filter(|_| args.listen.or(args.tls_listen).is_none());
+        let address = socket.unwrap_or_else(|| args.address_for_others().to_string());
+        let own = Server { address, asked: true, ..Server::default() };
+        let mut sample = Sample { vitals, own, ..Sample::default() };
+        let Some(role) = &scene.role else { return sample };
+        match role {
+            Role::Leads { leader: None, .. } => sample.own.role = report::Role::Single,
+            Role::Leads { .. } => sample.own.role = report::Role::Leader,
+            Role::Rests { .. } => sample.own.role = report::Role::Waiting,
+            Role::Follows { follower, .. } => sample.follow(&follower.status()),
+        }
+        sample.followers = self.followers(monitor, role, &sample.own.address, (now, &durable));
+        sample
+    }
+
+    /// Describes the connected followers, and remembers those that are servers.
+    fn followers(
+        &mut self,
+        monitor: &Monitor,
+        role: &Role,
+        own: &str,
+        (now, ends): (Instant, &[u64]),
+    ) -> Vec<Server> {
+        let (replicas, leads) = (role.replicas(), matches!(role, Role::Leads { .. }));
+        let mut known = monitor.followers.lock();
+        // A switchover moves the followers to the next leader.
+        if std::mem::replace(&mut self.has_led, leads) && !leads {
+            known.clear();
+        }
+        let mut followers = Vec::from_iter(replicas.iter().map(|replica| {
+            let clients = replica.clients.map(|it| it.to_string());
+            // A follower that returns has its id, or after a new copy at least its address.
+            known.retain(|_, id| *id != replica.id);
+            if known.len() < KNOWN_MAX {
+                known.extend(clients.clone().map(|address| (address, replica.id.clone())));
+            }
+            let is_silent = replica.heard_seconds > SILENT_SECONDS && !replica.copying;
+            let records =
+                ends.iter().zip(&replica.durable).map(|(end, has)| end.saturating_sub(*has));
+            let seconds = self.sequences.age(now, &replica.durable).as_secs_f64();
+            Server {
+                address: clients
+                    .or_else(|| Some(replica.address?.to_string()))
+                    .unwrap_or_else(|| replica.id.clone()),
+                role: if is_silent { report::Role::Unreachable } else { report::Role::Follower },
+                follows: Some(own.to_owned()),
+                lag: Some(Lag { records: records.collect(), seconds, copying: replica.copying }),
+                ..Server::default()
+            }
+        }));
+        followers.sort_by(|one, other| one.address.cmp(&other.address));
+        followers
+    }
+}
+
+impl Sample {
+    fn follow(&mut self, status: &FollowerStatus) {
+        let address = clients_of_leader(status).unwrap_or_else(|| status.leader.clone());
+        let (own, leader) = match status.shards.iter().any(|shard| shard.connected) {
+            true => (report::Role::Follower, report::Role::Leader),
+            false => (report::Role::Waiting, report::Role::Unreachable),
+        };
+        let behind = status.shards.iter().map(|shard| shard.behind).max();
+        self.own.lag = behind.map(|behind| Lag {
+            records: status.shards.iter().map(|shard| shard.lag_records()).collect(),
+            seconds: behind.as_secs_f64(),
+            copying: status.state == FollowerState::Copying,
+        });
+        (self.own.role, self.own.follows) = (own, Some(address.clone()));
+        self.leader = Some(Server { address, role: leader, ..Server::default() });
+    }
+}
+
+fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
+    let (args, now_s) = (&monitor.args, crate::archive::now().ms() / 1000);
+    let health = match (&scene.role, &scene.running) {
+        (Some(Role::Follows { follower, .. }), _) => follower.health(),
+        (_, Some((_, host))) => host.store.health(),
+        _ => slotcask::Health::default(),
+    };
+    let space = Space::of(&args.dir);
+    let mut vitals = Vitals {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        uptime_seconds: monitor.began.elapsed().as_secs(),
+        starting: monitor.starting(scene),
+        problems: health.problems.into_iter().map(Problem::from).collect(),
+        etcd: args.etcd.is_on(),
+        disk_free_bytes: space.map(|space| space.free),
+        disk_size_bytes: space.map(|space| space.size),
+        memory_bytes: Memory::of_this_process().map(|memory| memory.resident),
+        memory_limit_bytes: slotcask_io::resident_limit(),
+        clock_offset_ms: health.clock_offset_ms,
+        archive_interval_seconds: args.archive.archive_interval.as_secs_f64(),
+        ..Vitals::default()
+    };
+    for (port, tls) in &monitor.certificates {
+        let Some(valid) = tls.validity() else { continue };
+        let before_end = |time: u64| valid.end.wrapping_sub(time).cast_signed();
+        vitals.certificates.insert((*port).to_owned(), before_end(now_s));
+        vitals.certificate_lives.insert((*port).to_owned(), before_end(valid.start));
+    }
+    if let Some((server, host)) = &scene.running {
+        let limit = &server.clients.maxmemory;
+        vitals.keys = server.keyspace.databases().map(|(_, table)| table.len()).sum();
+        vitals.clients = server.clients.count() as u64;
+        vitals.at_maxmemory =
+            matches!(host.role, Role::Leads { .. }) && limit.refuses_writes(&server.keyspace);
+        vitals.backup = args.backups.is_some().then(|| Backup {
+            age_seconds: Some(host.backups.last())
+                .filter(|it| *it > 0)
+                .map(|it| now_s.saturating_sub(it)),
+            error: host.backups.status().and_then(|backup| backup.error),
+        });
+    }
+    vitals
+}
+
+impl From<slotcask::Problem> for Problem {
+    fn from(problem: slotcask::Problem) -> Self {
+        let verdict = match problem.verdict {
+            slotcask::Verdict::Healthy => Verdict::Healthy,
+            slotcask::Verdict::Degraded => Verdict::Degraded,
+            slotcask::Verdict::Failing => Verdict::Failing,
+        };
+        Self {
+            verdict,
+            code: problem.code.to_owned(),
+            server: None,
+            what: problem.what,
+            next: problem.next.to_owned(),
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Finds the problems of a follower's link to its leader.
+
+use super::{Follower, FollowerState, FollowerStatus};
+use crate::health::Health;
+use crate::health::Verdict::{Degraded, Failing};
+use std::time::Duration;
+
+impl Follower {
+    /// A longer lag is a problem.
+    #[doc(hidden)]
+    pub const LAG_MAX: Duration = Duration::from_secs(30);
+
+    /// Returns the problems of the copy, as [`Store::health`](crate::Store::health) does, and those of its link to the
+    /// leader.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        let (status, copy) = (self.status(), self.store());
+        // The copy is closed while a new one replaces it.
+        let mut health = copy.as_ref().and_then(|copy| copy.examine().ok()).unwrap_or_default();
+        judge(&status, copy.is_some(), &mut health);
+        if status.state == FollowerState::Following {
+            let (leader_ms, error) = self.shared.meter.leader_time();
+            let offset_ms =
+                self.shared.dir.env.clock.wall_ms().wrapping_sub(leader_ms).cast_signed();
+            // The estimate may be ahead by its error, which must not count as an offset.
+            let offset_ms =
+                0.clamp(offset_ms, offset_ms.saturating_add_unsigned(error.as_millis() as u64));
+            let next = "synchronize the clocks of both machines, and check the leader's health";
+            health.compare_clock(offset_ms, "the leader's time", next);
+        }
+        health
+    }
+}
+
+fn judge(status: &FollowerStatus, has_copy: bool, health: &mut Health) {
+    let FollowerStatus { leader, state, shards, .. } = status;
+    let cause = status.last_error.as_ref().map_or(String::new(), |error| format!(": {error}"));
+    let is_connected = shards.iter().any(|shard| shard.connected);
+    let lag = shards.iter().map(|shard| shard.behind).max().unwrap_or_default();
+    if status.is_full {
+        health.problems.retain(|problem| problem.code != "disk_low");
+        let what = "the disk has no room for the leader's records".to_owned();
+        health.add(Failing, "disk_full", what, "enlarge the disk, or delete other files");
+    } else if status.is_stuck || matches!(state, FollowerState::Failed | FollowerState::Stopped) {
+        let what = format!("the copy no longer follows {leader}{cause}");
+        health.add(Failing, "not_following", what, "remove the cause, and restart the follower");
+    } else if status.is_leaderless {
+        let what = format!("{leader}, which this copy follows, has no leader itself");
+        health.add(Failing, "no_leader", what, "check the health of that server");
+    } else if *state == FollowerState::Connecting || !is_connected && status.last_error.is_some() {
+        let what = format!("the leader at {leader} does not answer{cause}");
+        let next = "start the leader, or check the network. If it is lost, promote a follower (docs/operating/FAILOVER.md)";
+        health.add(Failing, "no_leader", what, next);
+    } else if let Some(copy) = status.copy {
+        let what =
+            format!("the follower copies the whole store, and has {} MiB so far", copy.bytes >> 20);
+        health.add(if has_copy { Degraded } else { Failing }, "copying", what, "wait for the copy");
+    } else if lag > Follower::LAG_MAX {
+        let what = format!("the copy is {} s behind its leader", lag.as_secs());
+        health.add(Degraded, "lag", what, "check the network, and the follower's disk and load");
+    }
+    if let Some(dir) = &status.aside {
+        let what = format!("{} has records that the leader lacks", dir.display());
+        health.add(
+            Degraded,
+            "aside",
+            what,
+            "save what you need with `slotcask aside`, then remove that directory",
+        );
+    }
+}

@@ -1,0 +1,69 @@
+//! `Store::health` names each fault while it lasts.
+
+use crate::common::{ROOT, b, table, tiny, world};
+use crate::layers::until;
+use slotcask::{Store, Verdict};
+use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, SimClock};
+use slotcask_io::{Clock, Env, SimOptions, sim_env};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The verdict and the codes.
+pub fn said(store: &Store) -> String {
+    let health = store.health();
+    health
+        .problems
+        .iter()
+        .fold(health.verdict().to_string(), |text, it| format!("{text} {}", it.code))
+}
+
+#[test]
+fn a_disk_is_low_and_then_full() {
+    let (env, _disk) =
+        sim_env(1, SimOptions { capacity_bytes: Some(4 << 20), ..SimOptions::default() });
+    let store = tiny(1).open_in(env, ROOT).unwrap();
+    let table = store.cask("t").unwrap();
+    assert_eq!(said(&store), "degraded disk_low");
+    assert!((0..100_000).any(|n| table.put(b(n), [7; 2000]).is_err()));
+    assert!(said(&store).starts_with("failing disk_full"), "{}", store.health());
+}
+
+#[test]
+fn one_failed_shard_and_a_closed_store_are_failing() {
+    let (env, disk) = world(1);
+    let store = tiny(4).open_in(env, ROOT).unwrap();
+    let table = table(&store, "t");
+    let calls = disk.io_count();
+    assert_eq!((store.health().verdict(), disk.io_count()), (Verdict::Healthy, calls));
+    disk.inject(Fault::forever(OpFilter::Kind(OpKind::Write), 0, FaultError::Eio));
+    table.put(b(1), b(1)).unwrap_err();
+    assert_eq!(said(&store), "failing poisoned");
+    store.close().unwrap_err();
+    assert_eq!(said(&store), "failing closed");
+}
+
+#[test]
+fn a_clock_that_was_set_and_failing_upkeep_are_problems_until_they_end() {
+    let ((env, disk), clock) = (world(1), Arc::new(SimClock::default()));
+    let store =
+        tiny(1).background(true).open_in(Env { clock: clock.clone(), ..env }, ROOT).unwrap();
+    let right_ms = clock.wall_ms();
+    for (offset_ms, expected) in
+        [(-6000, "degraded clock"), (4000, "healthy"), (6000, "degraded clock"), (0, "healthy")]
+    {
+        clock.set_wall_ms(right_ms.wrapping_add_signed(offset_ms));
+        assert_eq!((said(&store).as_str(), store.health().clock_offset_ms), (expected, offset_ms));
+    }
+    let table = table(&store, "t");
+    table.put(b(1), b(1)).unwrap();
+    disk.inject(
+        Fault::forever(OpFilter::Kind(OpKind::Allocate), 0, FaultError::Eio).on_path("slots"),
+    );
+    assert!((0..100_000).any(|n| table.put(b(n), b(n)).is_err()));
+    until("the failure", || said(&store) == "degraded upkeep");
+    disk.clear_faults();
+    until("its end", || {
+        clock.advance(Duration::from_secs(10));
+        store.health().is_healthy()
+    });
+}
