@@ -38,7 +38,7 @@ Examples:
   slotcask load db users rows.tsv --pad
   slotcask check db
   slotcask serve db --listen 6379 --metrics 9121
-  slotcask status 127.0.0.1:6379
+  slotcask health 127.0.0.1:6379
 
 The environment variable RUST_LOG filters log lines on standard error, as in RUST_LOG=debug (default: warn; serve: info).";
 

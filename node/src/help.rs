@@ -159,5 +159,8 @@ mod tests {
         for name in serve.get_arguments().filter_map(Arg::get_long) {
             assert!(place(OPTIONS, name).is_some(), "add {name} to OPTIONS");
         }
+        for (name, _) in SUMMARIES {
+            assert!(serve.get_arguments().any(|it| it.get_long() == Some(name)), "{name} is gone");
+        }
     }
 }
