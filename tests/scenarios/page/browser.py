@@ -1,5 +1,6 @@
 """A tab of headless Chromium, with the checks that hold for every state of the status page."""
 
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -56,7 +57,7 @@ class Tab:
 
     def await_verdict(self, verdict: str) -> None:
         expect(self.find("#verdict")).to_have_text(verdict)
-        assert verdict in self.page.title()
+        expect(self.page).to_have_title(re.compile(verdict))
 
     def await_update(self) -> None:
         expect(self.find("#updated")).not_to_have_text(self.find("#updated").inner_text())

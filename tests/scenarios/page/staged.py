@@ -44,6 +44,7 @@ class Proxy:
 
     def __init__(self, tab: Tab) -> None:
         self.servers = [crowded_server(number) for number in range(9)]
+        self.cluster: Json | None = None
         self.problems = [self.problem("first")]
         self.polls, self.rounds, self.time_ms = 0, 1000, 1_797_700_000_000
         # The arguments of another answer than the report. With none, the request gets no answer.
@@ -73,6 +74,7 @@ class Proxy:
             "problems": self.problems,
             "time_ms": self.time_ms,
             "servers": self.servers,
+            "cluster": self.cluster,
             "tables": [table | {"name": name} for name in [TAG, "n" * 255, *map(str, range(48))]],
             "table_count": 4000,
             "traffic": [{"name": "reads", "total": 500 * self.rounds, "bounds_us": [100, 200], "counts": counts}],
@@ -143,5 +145,8 @@ def check(url: str, screenshots: Path) -> None:
         expect(tab.find(".shards").first.locator("g")).to_have_count(64)
         tab.look("crowded")
         check_selection(tab, proxy)
+        proxy.cluster, proxy.servers[0]["role"] = {"term": 7, "leader_seconds": 3}, "waiting"
+        expect(tab.find(".server").first).to_contain_text("No leader")
+        tab.look("election")
         check_bad_answers(tab, proxy)
         check_hidden(tab, proxy)

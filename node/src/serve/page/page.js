@@ -8,7 +8,7 @@
  * @typedef {"healthy" | "degraded" | "failing"} Verdict
  * @typedef {{verdict: Verdict, code: string, server: ?string, what: string, next: string}} Problem
  * @typedef {{records: number[], seconds: number, copying: boolean}} Lag
- * @typedef {{url: string, state: string, age_seconds: ?number, backlog_bytes: number}} Archive
+ * @typedef {{url: string, state: string, restorable: ?string, age_seconds: ?number, backlog_bytes: number}} Archive
  * @typedef {{version: string, uptime_seconds: number, keys: number, clients: number, starting: ?string,
  *   disk_free_bytes: ?number, disk_size_bytes: ?number, memory_bytes: ?number, memory_limit_bytes: ?number,
  *   clock_offset_ms: number, archive: ?Archive, backup: ?{age_seconds: ?number, error: ?string},
@@ -26,15 +26,20 @@
 /**
  * @typedef {{rate: number, median: ?number, p99: ?number}} Figures Latencies are in microseconds.
  * @typedef {{at: number, figures: Map<string, Figures>}} Sample The traffic between two reports; empty for a gap.
+ * @typedef {{labels: string[], height: (value: number) => number}} Scale Heights go from 0 to 1.
  * @typedef {Node | string | false | null | undefined} Child
  */
+
+// Editors and type checkers recognise a module by its exports.
+export {};
 
 const POLL_MS = 2000;
 const TIMEOUT_MS = 6000;
 /** Reports that lie further apart leave a gap in the charts. */
 const GAP_MS = 10_000;
-const MINUTE_MS = 60_000;
-const HISTORY_MINUTES = 10;
+const HISTORY_MS = 600_000;
+/** The charts widen in these steps until they show the whole history. */
+const WINDOWS_MS = [15_000, 30_000, 60_000, 120_000, 180_000, 300_000];
 
 const STATES = {
   healthy: { sign: "✓", title: "Healthy" },
@@ -254,7 +259,7 @@ function lagView(server, report) {
     {},
     total === 0 ? "up to date" : dotted(`${amount} behind`, seconds >= 0.1 && duration(seconds)),
     shardColumns(records, report),
-    records.length > 1 && small(dotted(`lag of ${records.length} shards`, worst)),
+    records.length > 1 && small(dotted("lag by shard", worst)),
   );
 }
 
@@ -266,6 +271,7 @@ function serverBox(server, root, report) {
   const problems = report.problems.filter((problem) => problem.server === server.address);
   const remarks = dotted(
     server.asked && "this server",
+    server === root && server.role === "unreachable" && "the leader of this server",
     server.clients && `clients at ${server.clients}`,
     server.follows && server.follows !== root?.address && `follows ${server.follows}`,
   );
@@ -307,7 +313,7 @@ function serversSection(report) {
 
 /** @param {string} text @param {number} used @param {?number} limit */
 const usage = (text, used, limit) =>
-  limit ? [text, meter(used / limit), small(`${whole((100 * used) / limit)}% of ${size(limit)} used`)] : [text];
+  limit ? [text, meter(used / limit), small(`${rounded((100 * used) / limit)}% of ${size(limit)} used`)] : [text];
 
 /** The cells of a server by their headings; null if it has no such thing. @type {Record<string, (vitals: Vitals) => ?Child[]>} */
 const RESOURCES = {
@@ -319,7 +325,7 @@ const RESOURCES = {
   Archive: ({ archive }) =>
     archive && [
       archive.state.replace("_", " "),
-      archive.age_seconds !== null && small(`${duration(archive.age_seconds)} behind`),
+      archive.restorable && archive.age_seconds !== null && small(`up to ${duration(archive.age_seconds)} ago`),
       archive.backlog_bytes > 0 && small(`backlog ${size(archive.backlog_bytes)}`),
     ],
   "Last backup": ({ backup }) =>
@@ -386,23 +392,30 @@ function trafficBetween(before, after) {
   return figures;
 }
 
-/** Returns a round number for the top of an axis. @param {number} most */
-function axisTop(most) {
-  const power = 10 ** Math.floor(Math.log10(most));
-  return power * ([1, 2, 3, 4, 6, 8].find((factor) => factor * power >= most) ?? 10);
+/** Returns a linear axis with a round top. @param {number} most @returns {Scale} */
+function rateScale(most) {
+  const power = 10 ** Math.floor(Math.log10(Math.max(most, 10)));
+  const top = power * ([1, 2, 3, 4, 6, 8].find((factor) => factor * power >= most) ?? 10);
+  return { labels: [top, top / 2, 0].map(compact), height: (rate) => rate / top };
 }
 
-/** @param {Sample[]} samples @param {string[]} names @param {keyof Figures} figure @param {(value: number) => string} format */
-function chart(samples, names, figure, format) {
+/** Returns a logarithmic axis, because writes may take a thousand times as long as reads. @param {number} most @returns {Scale} */
+function latencyScale(most) {
+  const top = 10 ** Math.ceil(Math.log10(Math.max(most, 1e4)));
+  return { labels: [top, top / 100, top / 1e4].map(shortTime), height: (us) => Math.max(0, 1 + Math.log10(us / top) / 4) };
+}
+
+/** @param {Sample[]} samples @param {string[]} names @param {keyof Figures} figure @param {(most: number) => Scale} scaleFor */
+function chart(samples, names, figure, scaleFor) {
   const end = samples[samples.length - 1].at;
-  const minutes = Math.max(1, Math.ceil((end - samples[0].at) / MINUTE_MS));
+  const windowMs = WINDOWS_MS.find((ms) => ms >= end - samples[0].at) ?? HISTORY_MS;
   const series = names.map((name) => samples.map((sample) => sample.figures.get(name)?.[figure] ?? null));
-  const top = axisTop(Math.max(10, ...series.flat().map(Number)));
+  const scale = scaleFor(Math.max(...series.flat().map(Number)));
   const lines = series.map((values, index) => {
     const steps = values.map((value, at) => {
       if (value === null) return "";
-      const x = 100 - (100 * (end - samples[at].at)) / (minutes * MINUTE_MS);
-      const point = `${x.toFixed(2)} ${(100 - (100 * value) / top).toFixed(2)}`;
+      const x = 100 - (100 * (end - samples[at].at)) / windowMs;
+      const point = `${x.toFixed(2)} ${(100 - 100 * scale.height(value)).toFixed(2)}`;
       // A tiny stroke makes a point between two gaps visible.
       return values[at - 1] == null ? `M${point}h0.1` : `L${point}`;
     });
@@ -414,9 +427,9 @@ function chart(samples, names, figure, format) {
   return element(
     "div",
     { class: "chart", "aria-hidden": "true" },
-    axis("y", format(top), format(top / 2), "0"),
+    axis("y", ...scale.labels),
     drawing({}, element("path", { class: "grid", d: "M0 0H100M0 50H100M0 100H100" }), ...lines),
-    axis("x", `${minutes} min earlier`, "last report"),
+    axis("x", `${duration(windowMs / 1000)} earlier`, "last report"),
   );
 }
 
@@ -438,8 +451,8 @@ function trafficSections({ traffic = [] }, samples) {
     now?.p99 && now.median ? [shortTime(now.p99), `median ${shortTime(now.median)}`] : ["–", "no samples"],
   );
   return [
-    section("rate", "Requests", "per second, on this server", chart(samples, names, "rate", compact), rates),
-    section("latency", "Latency", "99th percentile, estimated", chart(samples, names, "p99", shortTime), latencies),
+    section("rate", "Requests", "per second, on this server", chart(samples, names, "rate", rateScale), rates),
+    section("latency", "Latency", "estimated 99th percentile, log scale", chart(samples, names, "p99", latencyScale), latencies),
   ];
 }
 
@@ -506,7 +519,7 @@ function showState(state, summary) {
 /** @param {Report} report */
 function showReport(report) {
   const at = Date.now();
-  history = history.filter((sample) => sample.at <= at && at - sample.at < HISTORY_MINUTES * MINUTE_MS);
+  history = history.filter((sample) => sample.at <= at && at - sample.at < HISTORY_MS);
   history.push({ at, figures: last ? trafficBetween(last.report, report) : new Map() });
   const sections = [
     problemsSection(report),
