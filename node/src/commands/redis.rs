@@ -3,6 +3,7 @@
 mod append_only;
 mod copy;
 mod hosted;
+mod scratch;
 mod source;
 
 use crate::commands::export::write_new;

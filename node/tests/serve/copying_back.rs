@@ -2,7 +2,7 @@
 
 use crate::archives::{options, refusal, text, uploaded};
 use crate::clusters::Trio;
-use crate::common::{Place, Server, json, run, slotcask};
+use crate::common::{Place, Server, encode, json, run, slotcask};
 use crate::migration::{DESCRIBE, FILL, PATIENT, eval};
 use slotcask_import::{Connection, Copied, CopyOptions, Error, Progress, Side, Stage, Wire};
 use std::io::{self, Read, Write};
@@ -10,7 +10,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 #[test]
-fn chosen_keys_return_to_a_server_and_to_a_cluster() {
+fn chosen_keys_return_to_a_server() {
     let place = Place::new();
     let (url, restored) = (text(&place, "archive"), text(&place, "restored"));
     let server = Server::start(&place.db(), &[&options(&url)[..], &PATIENT].concat());
@@ -38,27 +38,47 @@ fn chosen_keys_return_to_a_server_and_to_a_cluster() {
     assert_eq!(counts(&["number", "--match", "list*"]), [2, 0, 1]);
     assert_eq!(client.ask("GET list2500"), "'newer'");
     assert_eq!(counts(&["list2500", "--replace"]), [1, 1, 0]);
-    assert_eq!(counts(&["--database", "0,3"]), [13, 0, 5]);
+    assert_eq!(counts(&["--match", "*", "--database", "0,3"]), [13, 0, 5]);
     assert_eq!(eval(server.address, DESCRIBE), expected);
 
     for (arguments, words) in [
         (&[&*restored, &to][..], "no keys are chosen"),
+        (&[&restored, &to, "--database", "0", "--replace"], "no keys are chosen"),
         (&[&to, &restored, "k"], "name the directory first"),
         (&[&url, &to, "k"], "slotcask restore"),
     ] {
         assert!(refusal(slotcask(&["redis", "copy"]).args(arguments), 2).contains(words));
     }
-
-    let mut trio = Trio::unstarted();
-    trio.options = PATIENT.map(str::to_owned).into();
-    trio.start_all();
-    let follower = trio.servers[(trio.leader(0) + 1) % 3].address;
-    run(&["redis", "copy", &restored, &follower.to_string(), "--match", "*"], 0);
-    assert_eq!(eval(follower, DESCRIBE), expected);
 }
 
-/// A connection that breaks after a number of bytes, like that of a killed process.
-struct Breaking(TcpStream, usize);
+/// Makes a list that needs two pieces.
+const LONG: &str = "for i = 1, 1001 do redis.call('rpush', 'long', i) end";
+
+#[test]
+fn keys_return_through_any_member() {
+    let place = Place::new();
+    let mut server = Server::start(&place.db(), &PATIENT);
+    eval(server.address, LONG);
+    assert_eq!(server.client().ask("SET short old"), "OK");
+    server.signal("TERM");
+    assert!(server.ended().success());
+    // An election ends a copy, and a busy machine misses the default heartbeats.
+    let trio = Trio::with(&["--cluster-heartbeat", "500ms"]);
+    let follower = &trio.servers[(trio.leader(0) + 1) % 3];
+    run(&["redis", "copy", &place.db(), &follower.address.to_string(), "--match", "*"], 0);
+    let answers =
+        ["LLEN long", "PTTL long", "GET short", "DBSIZE"].map(|it| follower.client().ask(it));
+    assert_eq!(answers, [":1001", ":-1", "'old'", ":2"]);
+}
+
+/// A connection that breaks after a number of bytes, like that of a killed process. It may edit its commands.
+struct Breaking(TcpStream, usize, fn(&[u8]) -> Edit);
+
+enum Edit {
+    None,
+    BreakAt(usize),
+    Replace(Vec<u8>),
+}
 
 impl Read for Breaking {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
@@ -68,6 +88,11 @@ impl Read for Breaking {
 
 impl Write for Breaking {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.2(bytes) {
+            Edit::None => {}
+            Edit::BreakAt(at) => self.1 = at,
+            Edit::Replace(other) => return self.0.write_all(&other).map(|()| bytes.len()),
+        }
         if self.1 == 0 {
             // The server runs all complete commands before it closes its side.
             self.0.shutdown(std::net::Shutdown::Write)?;
@@ -116,7 +141,7 @@ fn neither_a_late_writer_nor_a_broken_copy_loses_a_value() {
     run(&["redis", "export", &server.address.to_string(), &dump], 0);
     let file = std::fs::File::open(dump).unwrap();
     let copy = |replaces, limit| -> Result<Copied, Error> {
-        let wire = Breaking(TcpStream::connect(server.address).unwrap(), limit);
+        let wire = Breaking(TcpStream::connect(server.address).unwrap(), limit, |_| Edit::None);
         let mut options = CopyOptions::default();
         options.replaces = replaces;
         let target = Connection::new(Side::Target, Box::new(wire))?;
@@ -141,4 +166,42 @@ fn neither_a_late_writer_nor_a_broken_copy_loses_a_value() {
     assert_eq!(["GET long", "DBSIZE"].map(|it| client.ask(it)), ["'new'", ":3"]);
     assert_eq!(copy(true, usize::MAX).unwrap().replaced, 2);
     assert_eq!(["LLEN long", "PTTL long"].map(|it| client.ask(it)), [":5000", ":-1"]);
+}
+
+/// Exports the keys of a server, and copies them back over a new value of `short`.
+fn copy_back(place: &Place, server: &Server, edit: fn(&[u8]) -> Edit) -> Result<Copied, Error> {
+    let (dump, mut options) = (text(place, "dump.rdb"), CopyOptions::default());
+    run(&["redis", "export", &server.address.to_string(), &dump], 0);
+    options.replaces = true;
+    let wire = Breaking(TcpStream::connect(server.address).unwrap(), usize::MAX, edit);
+    let (file, target) =
+        (std::fs::File::open(dump)?, Connection::new(Side::Target, Box::new(wire))?);
+    slotcask_import::copy(&file, target, options, &mut Rival(server, "SET short new"))
+}
+
+#[test]
+fn a_copy_that_breaks_before_its_rename_leaves_no_permanent_key() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &PATIENT);
+    eval(server.address, LONG);
+    let edit = |bytes: &[u8]| {
+        bytes.windows(6).position(|it| it == b"RENAME").map_or(Edit::None, Edit::BreakAt)
+    };
+    copy_back(&place, &server, edit).unwrap_err();
+    let expires = "return redis.call('pttl', redis.call('keys', 'slotcask-import:*')[1]) > 0";
+    assert_eq!(eval(server.address, expires), ":1");
+}
+
+#[test]
+fn a_key_that_has_expired_at_the_server_replaces_nothing() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &PATIENT);
+    assert_eq!(server.client().ask("SET short old EXAT 4000000000"), "OK");
+    let edit = |bytes: &[u8]| match bytes == encode(&[b"TIME"]) {
+        true => Edit::Replace(encode(&[b"EVAL", b"return {'4000000001', '0'}", b"0"])),
+        false => Edit::None,
+    };
+    let copied = copy_back(&place, &server, edit).unwrap();
+    assert_eq!(server.client().ask("GET short"), "'new'");
+    assert_eq!((copied.keys, copied.replaced, copied.expired), (0, 0, 1));
 }

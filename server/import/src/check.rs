@@ -7,7 +7,7 @@ use crate::{Error, Progress, Stage};
 use slotcask_rdb::{Item, Kind, Reader, Skipped, StreamId, is_disputed_len};
 use std::collections::HashSet;
 use std::fs::File;
-use std::io::{BufReader, Seek};
+use std::io::{self, BufReader, Read, Seek};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Maximum bytes of a string or block. Redis writes blocks of up to about 1 GiB, and loads larger ones. An export puts
@@ -31,15 +31,32 @@ pub struct Contents {
     pub skipped: Skipped,
 }
 
-/// Begins a pass over a file.
+/// A dump that can be read several times.
+pub trait Dump {
+    /// Returns a reader from its start, and its bytes.
+    ///
+    /// # Errors
+    /// If its file fails.
+    fn pass(&self) -> io::Result<(Box<dyn Read + '_>, u64)>;
+}
+
+impl Dump for File {
+    fn pass(&self) -> io::Result<(Box<dyn Read + '_>, u64)> {
+        let mut file = self;
+        file.rewind()?;
+        Ok((Box::new(file), file.metadata()?.len()))
+    }
+}
+
+/// Begins a pass over a dump.
 pub fn open<'a>(
-    mut file: &'a File,
+    file: &'a dyn Dump,
     stage: Stage,
     progress: &mut dyn Progress,
-) -> Result<Reader<BufReader<&'a File>>, Error> {
-    progress.begin(stage, Some(file.metadata()?.len()));
-    file.rewind()?;
-    Ok(Reader::new(BufReader::with_capacity(256 << 10, file), BLOCK_LEN_MAX)?)
+) -> Result<Reader<BufReader<Box<dyn Read + 'a>>>, Error> {
+    let (input, size) = file.pass()?;
+    progress.begin(stage, Some(size));
+    Ok(Reader::new(BufReader::with_capacity(256 << 10, input), BLOCK_LEN_MAX)?)
 }
 
 /// Reads a whole dump, and warns of streams that newer releases of Redis cannot read.
@@ -74,7 +91,11 @@ pub fn verify(file: &File, progress: &mut dyn Progress) -> Result<Contents, Erro
 }
 
 /// As [`verify`], and also fails for a key that a server would refuse.
-pub fn check(file: &File, limits: &Limits, progress: &mut dyn Progress) -> Result<Contents, Error> {
+pub fn check(
+    file: &dyn Dump,
+    limits: &Limits,
+    progress: &mut dyn Progress,
+) -> Result<Contents, Error> {
     let mut reader = open(file, Stage::Check, progress)?;
     let (mut keys, mut members) = (0, HashSet::new());
     // Damage can look like an exceeded limit, so only the checksum at the end decides between them.

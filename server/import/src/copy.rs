@@ -6,15 +6,17 @@
 use crate::import::{examine, number};
 use crate::progress::step;
 use crate::target::Target;
-use crate::{Connection, Error, Existing, Progress, Reply, Stage, check, load};
+use crate::{Connection, Dump, Error, Existing, Progress, Reply, Stage, check, load};
 use slotcask_rdb::Key;
-use std::fs::File;
 
 /// Number of `EXISTS` commands in one pipeline.
 const BATCH_LEN: usize = 1000;
 
 /// Number of keys that the result names.
 const SAMPLE_LEN: usize = 20;
+
+/// The difference between the clocks that gets a warning.
+const SKEW_MS_MAX: i64 = 60_000;
 
 /// Options of [`copy`].
 #[derive(Debug, Clone, Copy, Default)]
@@ -47,19 +49,29 @@ pub struct Copied {
 /// # Errors
 /// See [`Error`]. The target is unchanged unless [`Stage::Load`] has begun.
 pub fn copy(
-    file: &File,
+    file: &dyn Dump,
     mut target: Connection,
     options: CopyOptions,
     progress: &mut dyn Progress,
 ) -> Result<Copied, Error> {
     let limits = examine(&mut target, Existing::Merge)?;
     target.keep_alive_during(|| check::check(file, &limits, progress))?;
-    let (mut copied, mut is_wanted) = (Copied::default(), Vec::new());
+    let lead_ms = clock_lead_ms(&mut target)?;
+    if lead_ms < -SKEW_MS_MAX {
+        progress.notice(&format!(
+            "warning: this machine's clock is {} s ahead of the server's, so keys that expire within that time may be missing: correct the clock, and restore and copy again",
+            lead_ms / -1000
+        ));
+    }
+    let (mut copied, mut is_wanted, mut existed) = (Copied::default(), Vec::new(), Vec::new());
     look_up(file, &mut target, progress, |key, exists| {
-        let writes = options.replaces || !exists;
+        let has_expired = load::has_expired(&key, lead_ms);
+        let writes = !has_expired && (options.replaces || !exists);
         is_wanted.push(writes);
+        existed.push(exists);
+        copied.expired += u64::from(has_expired);
         copied.keys += u64::from(writes);
-        copied.kept += u64::from(!writes);
+        copied.kept += u64::from(!writes && !has_expired);
         copied.replaced += u64::from(writes && exists);
         if writes && copied.sample.len() < SAMPLE_LEN {
             copied.sample.push(key);
@@ -70,9 +82,11 @@ pub fn copy(
     }
     let evicted_before = number(&mut target, "stats", "evicted_keys")?;
     let mut target = Target::new(target, limits.large_piece_max());
-    target.replaces = options.replaces;
-    let loaded = load::load_some(file, &is_wanted, &mut target, false, progress)?;
-    copied.expired = copied.keys - loaded.keys;
+    (target.replaces, target.lead_ms) = (options.replaces, lead_ms);
+    target.has_transactions = limits.has_transactions();
+    let loaded = load::load_some(file, &mut is_wanted, &mut target, false, progress)?;
+    copied.expired += copied.keys - loaded.keys;
+    copied.replaced = is_wanted.iter().zip(existed).filter(|it| *it.0 && it.1).count() as u64;
     (copied.keys, copied.kept) = (loaded.keys - target.kept, copied.kept + target.kept);
     if number(target.connection()?, "stats", "evicted_keys")? > evicted_before {
         progress.notice("warning: the target has evicted keys during the copy: to keep all, raise its maxmemory, and copy again");
@@ -80,9 +94,18 @@ pub fn copy(
     Ok(copied)
 }
 
+/// Returns how far the server's clock is ahead, at most. Writing a key that has expired there would delete the live one.
+fn clock_lead_ms(target: &mut Connection) -> Result<i64, Error> {
+    let asked_ms = load::now_ms();
+    let words = target.ask(&[b"TIME"])?.into_words().unwrap_or_default();
+    let field = |at: usize| str::from_utf8(words.get(at)?).ok()?.parse::<i64>().ok();
+    let lead_ms = || field(0)?.checked_mul(1000)?.checked_add(field(1)? / 1000 - asked_ms);
+    lead_ms().ok_or_else(|| target.foreign())
+}
+
 /// Passes on each key of the dump, and whether the target has it.
 fn look_up(
-    file: &File,
+    file: &dyn Dump,
     target: &mut Connection,
     progress: &mut dyn Progress,
     mut visit: impl FnMut(Key, bool),

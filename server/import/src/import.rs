@@ -66,6 +66,7 @@ pub fn import(
     }
     let evicted_before = number(&mut target, "stats", "evicted_keys")?;
     let mut target = Target::new(target, limits.large_piece_max());
+    target.has_transactions = limits.has_transactions();
     let loaded = load::load(&file, &mut target, feed.is_some(), progress)?;
     drop(file);
     // A source that is itself a replica passes on its leader's stream, which has selected a database earlier.

@@ -24,7 +24,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 
-pub use check::{Contents, verify};
+pub use check::{Contents, Dump, verify};
 pub use connection::{ANSWER_WITHIN, Connect, Connection, Wire};
 pub use copy::{Copied, CopyOptions, copy};
 pub use download::spool;

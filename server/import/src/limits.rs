@@ -78,6 +78,11 @@ impl Limits {
         if self.is_cluster { 0 } else { LARGE_PIECE_MAX.min(self.request.saturating_sub(REST)) }
     }
 
+    /// Returns whether any two keys fit one transaction. Values have parts only on one shard.
+    pub const fn has_transactions(&self) -> bool {
+        self.unsplit.is_none()
+    }
+
     /// Fails if the target could refuse a key.
     pub fn admit(&self, key: &Key, needs: &Needs) -> Result<(), Error> {
         let name = || describe(key.database, &key.name);

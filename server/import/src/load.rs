@@ -6,12 +6,11 @@
 //! The members of a set, hash or sorted set fall into random rows, so a piece rewrites up to one row for each member, and
 //! at most the whole value. Such a value therefore grows by **large pieces**, for as long as those cost less.
 
-use crate::check::{self, PIECE_LEN};
+use crate::check::{self, Dump, PIECE_LEN};
 use crate::progress::step;
 use crate::target::Target;
 use crate::{Error, Progress, Stage, replay};
 use slotcask_rdb::{Consumer, Group, Item, Key, Kind, PayloadWriter, StreamState, Version};
-use std::fs::File;
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -44,6 +43,11 @@ pub fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
+/// Returns whether a key has expired on a clock that is `lead_ms` ahead.
+pub fn has_expired(key: &Key, lead_ms: i64) -> bool {
+    key.expires_at_ms.is_some_and(|at| at <= now_ms().saturating_add(lead_ms))
+}
+
 /// The numbers of keys that were written, and that had expired.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Loaded {
@@ -53,30 +57,31 @@ pub struct Loaded {
 
 /// Writes the keys of a verified dump. With `postpones`, no key expires before the cut-over.
 pub fn load(
-    file: &File,
+    file: &dyn Dump,
     target: &mut Target,
     postpones: bool,
     progress: &mut dyn Progress,
 ) -> Result<Loaded, Error> {
-    load_some(file, &[], target, postpones, progress)
+    load_some(file, &mut [], target, postpones, progress)
 }
 
-/// As [`load`], but skips the keys at whose positions `is_wanted` is false.
+/// As [`load`], but skips the keys at whose positions `is_wanted` is false. Clears it for those that have expired.
 pub fn load_some(
-    file: &File,
-    is_wanted: &[bool],
+    file: &dyn Dump,
+    is_wanted: &mut [bool],
     target: &mut Target,
     postpones: bool,
     progress: &mut dyn Progress,
 ) -> Result<Loaded, Error> {
-    let mut is_wanted = is_wanted.iter();
+    let mut is_wanted = is_wanted.iter_mut();
     let (mut reader, mut loaded) = (check::open(file, Stage::Load, progress)?, Loaded::default());
     while let Some(mut key) = reader.next_key()? {
         if postpones {
             key.expires_at_ms = key.expires_at_ms.map(replay::postponed);
         }
-        let is_skipped = is_wanted.next() == Some(&false);
-        if is_skipped || key.expires_at_ms.is_some_and(|at| at <= now_ms()) {
+        let mut flag = is_wanted.next();
+        let is_skipped = flag.as_deref_mut().is_some_and(|it| !std::mem::take(it));
+        if is_skipped || has_expired(&key, target.lead_ms) {
             let (offset, mut len) = (reader.offset(), 0);
             reader.items(|_| {
                 if len % check::STEP_LEN == 0 {
@@ -92,7 +97,7 @@ pub fn load_some(
         target.select(key.database);
         // The reader is busy during a value, so the items stand in for its offset.
         let (mut offset, mut len) = (reader.offset(), 0);
-        loaded.keys += u64::from(write(target, &key, |value| {
+        let is_written = write(target, &key, |value| {
             reader.items(|item| {
                 (offset, len) = (offset + item.size() as u64, len + 1);
                 if len % check::STEP_LEN == 0 {
@@ -100,7 +105,11 @@ pub fn load_some(
                 }
                 value.push(item)
             })
-        })?);
+        })?;
+        loaded.keys += u64::from(is_written);
+        if let Some(flag) = flag {
+            *flag = is_written;
+        }
         if loaded.keys % 64 == 0 {
             step(progress, reader.offset())?;
         }
@@ -233,24 +242,19 @@ impl Value<'_> {
             return self.target.write(&words[..len]).map(|()| true);
         }
         self.send_piece()?;
-        match expires_at_ms {
-            Some(_) => self
-                .target
-                .write_for(name, &[&b"PEXPIREAT"[..], &UNFINISHED[..], time.as_bytes()])?,
-            None => self.target.write_for(name, &[&b"PERSIST"[..], &UNFINISHED[..]])?,
-        }
-        // The key must not get its name unless every piece was accepted.
+        let unfinished = &UNFINISHED[..];
+        let expiry: &[&[u8]] = match expires_at_ms {
+            Some(_) => &[b"PEXPIREAT", unfinished, time.as_bytes()],
+            None => &[b"PERSIST", unfinished],
+        };
+        let commands: &[&[&[u8]]] = match self.target.replaces {
+            true => &[expiry, &[b"RENAME", unfinished, name]],
+            false => &[expiry, &[b"RENAMENX", unfinished, name], &[b"DEL", unfinished]],
+        };
+        // The key must not get its name unless every piece was accepted, and the temporary name must not outlast its day.
         self.target.wait()?;
-        if self.target.replaces {
-            self.target.write_for(name, &[&b"RENAME"[..], &UNFINISHED[..], name])?;
-        } else {
-            self.target.write_for(name, &[&b"RENAMENX"[..], &UNFINISHED[..], name])?;
-            self.target.write_for(name, &[&b"DEL"[..], &UNFINISHED[..]])?;
-        }
-        match self.target.wait() {
-            Err(Error::Refused { .. }) if expires_at_ms.is_some_and(|at| at <= now_ms()) => {
-                Ok(false)
-            }
+        match self.target.write_together(name, commands) {
+            Err(Error::Refused { .. }) if has_expired(self.key, self.target.lead_ms) => Ok(false),
             renamed => renamed.map(|()| true),
         }
     }

@@ -1,7 +1,7 @@
 //! Sends writes to the target in a pipeline.
 
 use crate::error::describe;
-use crate::{Connection, Error, Reply};
+use crate::{Connection, Error, Reply, Side};
 use std::collections::VecDeque;
 
 /// A batch is sent when it has this many commands or bytes.
@@ -28,6 +28,10 @@ pub struct Target {
     pub replaces: bool,
     /// Otherwise, the number of values that the server has refused because their keys exist.
     pub kept: u64,
+    /// Any two keys fit one transaction.
+    pub has_transactions: bool,
+    /// How far the server's clock is ahead of this machine's.
+    pub lead_ms: i64,
 }
 
 impl Target {
@@ -41,6 +45,8 @@ impl Target {
             large_piece_max,
             replaces: true,
             kept: 0,
+            has_transactions: false,
+            lead_ms: 0,
         }
     }
 
@@ -72,6 +78,38 @@ impl Target {
         if self.unsent >= BATCH_LEN || self.connection.output.len() >= BATCH_SIZE {
             // The server works on this batch while the caller prepares the next one.
             self.send(self.unsent)?;
+        }
+        Ok(())
+    }
+
+    /// Runs commands after all earlier ones have succeeded, in the database of the last one. They form a transaction if
+    /// the server and the user's permissions allow it. Otherwise each waits for the one before.
+    pub fn write_together(&mut self, key: &[u8], commands: &[&[&[u8]]]) -> Result<(), Error> {
+        self.wait()?;
+        match self.has_transactions.then(|| self.connection.ask(&[b"MULTI"])) {
+            None | Some(Err(Error::Refused { .. })) => {
+                return commands
+                    .iter()
+                    .try_for_each(|it| self.write_for(key, it).and_then(|()| self.wait()));
+            }
+            Some(begun) => begun?,
+        };
+        // After a refused command, `EXEC` only ends the transaction.
+        let queued =
+            commands.iter().try_for_each(|it| self.write_for(key, it)).and_then(|()| self.wait());
+        if matches!(queued, Err(Error::Lost(..))) {
+            return queued;
+        }
+        let Reply::Array(replies) = queued.and(self.connection.ask(&[b"EXEC"]))? else {
+            return Err(self.connection.foreign());
+        };
+        for (words, reply) in commands.iter().zip(replies) {
+            self.kept += u64::from(words[0] == b"RENAMENX" && matches!(reply, Reply::Integer(0)));
+            if let Reply::Error(answer) = reply {
+                let what =
+                    format!("{} for {}", words[0].escape_ascii(), describe(self.database, key));
+                return Err(Error::Refused { side: Side::Target, what, answer });
+            }
         }
         Ok(())
     }

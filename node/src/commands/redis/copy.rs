@@ -1,5 +1,6 @@
 //! `redis copy`: exports chosen keys of a closed store to a temporary dump, and adds them to a running server.
 
+use super::scratch::Scratch;
 use crate::errors::{Exit, Failure};
 use crate::opening;
 use crate::output::Output;
@@ -13,7 +14,7 @@ use slotcask_rdb::Version;
 use slotcask_redis::{Export, Keyspace, Pattern, Selection};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs::File;
+use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 
 const EXAMPLES: &str = "\
@@ -23,7 +24,7 @@ copies neither users, nor etcd's keys, nor other tables. It exits with 1 if it f
 Examples:
   slotcask redis copy restored 127.0.0.1:6379 --match 'user:*' --dry-run
   slotcask redis copy restored 127.0.0.1:6379 cart:17 cart:18 --replace
-  slotcask redis copy restored 127.0.0.1:6379 --database 3";
+  slotcask redis copy restored 127.0.0.1:6379 --match '*' --database 3";
 
 /// Arguments of `redis copy`.
 #[derive(Debug, clap::Args)]
@@ -41,7 +42,7 @@ pub struct CopyArgs {
     /// Copy the keys that match this pattern, as for KEYS. May be repeated
     #[arg(long = "match", value_name = "PATTERN")]
     patterns: Vec<OsString>,
-    /// Look only in these databases. Without names and patterns, copy all their keys
+    /// Look only in these databases
     #[arg(long = "database", value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(u64).range(..16))]
     databases: Vec<u64>,
     /// Replace the keys that the server has, instead of keeping them
@@ -96,8 +97,8 @@ impl CopyArgs {
 
     fn selection(&self, is_hex: bool) -> Result<Selection, Failure> {
         // An empty variable of a shell must not bring back all keys that were ever deleted.
-        if self.names.is_empty() && self.patterns.is_empty() && self.databases.is_empty() {
-            let help = "give names, --match PATTERN or --database N; --match '*' chooses all keys";
+        if self.names.is_empty() && self.patterns.is_empty() {
+            let help = "give names or --match PATTERN; --match '*' chooses all keys";
             return Err(Failure::usage("no keys are chosen", help));
         }
         let mut selection = Selection::default();
@@ -117,12 +118,12 @@ impl CopyArgs {
     }
 
     /// Returns a dump of the chosen keys, and the names that it lacks.
-    fn export(&self, store: Store, selection: &Selection) -> Result<(File, Names), Failure> {
+    fn export(&self, store: Store, selection: &Selection) -> Result<(Scratch, Names), Failure> {
         let table = store.open_cask(&self.table)?;
         let export = Export::begin(&Keyspace::new(store, table))?;
         let (bar, mut done, mut missing) = (Bytes::counting("reading"), 0, selection.names.clone());
         let failed = |error| explain(&Error::File(error), None);
-        let mut file = tempfile::tempfile().map_err(failed)?;
+        let mut file = Scratch::new().map_err(failed)?;
         let written = export.write_some(&mut file, Version::V11, selection, |name, size| {
             missing.remove(name);
             done += size as u64;
@@ -131,6 +132,7 @@ impl CopyArgs {
         written.map_err(|error| {
             error.downcast::<slotcask::Error>().map_or_else(failed, Failure::from)
         })?;
+        file.flush().map_err(failed)?;
         Ok((file, missing))
     }
 
@@ -166,7 +168,7 @@ impl CopyArgs {
             ));
         }
         if expired > 0 {
-            lines.push(format!("{} expired during the copy", count(expired, "key")));
+            lines.push(format!("{} expired by the server's clock", count(expired, "key")));
         }
         let missing = Vec::from_iter(missing.iter().map(|name| style.text(name)));
         lines.extend(missing.iter().map(|name| format!("not found: {name}")));
