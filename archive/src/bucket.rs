@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The longest pause between two attempts of a reader.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
-/// How long a denied request is repeated. Its cause is nearly always a missing permission.
+/// How long a denied request of a first look is repeated. Its cause is nearly always a missing permission.
 const DENIAL_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Objects to request at once, and their bytes.
@@ -31,7 +31,7 @@ pub struct Bucket {
     pub(crate) place: u64,
     lists_twice: bool,
     skips_unreadable: bool,
-    outlasts_denials: bool,
+    is_first_look: bool,
 }
 
 /// An object that is ready for its put.
@@ -53,7 +53,7 @@ impl Bucket {
             place: 0,
             lists_twice: false,
             skips_unreadable: false,
-            outlasts_denials: false,
+            is_first_look: false,
         }
     }
 
@@ -75,10 +75,11 @@ impl Bucket {
         Self { skips_unreadable: true, ..self.clone() }
     }
 
-    /// Returns a bucket that repeats denied requests like other failed ones, so that a change of permissions does not end
-    /// a long restore.
-    pub(crate) fn outlasting_denials(&self) -> Self {
-        Self { outlasts_denials: true, ..self.clone() }
+    /// Sets whether the requests are the first look of a command, which soon gives up if it is denied. Later requests
+    /// outlast a change of permissions like any outage. A [`Survey`](crate::Survey) ends the first look.
+    #[must_use]
+    pub fn first_look(&self, yes: bool) -> Self {
+        Self { is_first_look: yes, ..self.clone() }
     }
 
     /// Returns a bucket that repeats failed reads and listings, until its pauses add up to `patience`.
@@ -156,7 +157,7 @@ impl Bucket {
                 |paused: Duration| paused.max(self.env.clock.monotonic().saturating_sub(began));
             match request() {
                 Err(error)
-                    if error.is_denial() && !self.outlasts_denials && paused >= DENIAL_PATIENCE =>
+                    if error.is_denial() && self.is_first_look && paused >= DENIAL_PATIENCE =>
                 {
                     return Err(error);
                 }

@@ -88,6 +88,12 @@ impl Bucket {
                 (_, None) => used.spans.extend(self.span_of_chunks(id)?),
             }
         }
+        // A repeated key has the use of its first copy.
+        for (at, key) in keys.iter().enumerate() {
+            if let Some(first) = keys[..at].iter().position(|it| it == key) {
+                uses[at] = KeyUse { number: Some(at + 1), ..uses[first].clone() };
+            }
+        }
         uses.pop_if(|missing| missing.lines.is_empty());
         uses.iter_mut().for_each(|used| join(&mut used.spans));
         Ok(uses)

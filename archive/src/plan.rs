@@ -41,7 +41,8 @@ impl Survey {
         at: Option<Time>,
         line: Option<LineId>,
     ) -> Result<(Self, Plan)> {
-        let survey = Self { bucket: bucket.clone(), ..Self::of(&bucket.skipping_unreadable())? };
+        let survey =
+            Self { bucket: bucket.first_look(false), ..Self::of(&bucket.skipping_unreadable())? };
         // A line of an earlier era may contradict the time.
         let needs_all = at.is_some() && survey.lines.keys().any(|id| id.begins_era());
         match (survey.plan(at, line, None), survey.troubles.last().map(|(id, _)| *id)) {
@@ -202,7 +203,7 @@ impl Survey {
             chunks => chunks?,
         };
         let (bucket, time, base_name) =
-            (self.bucket.outlasting_denials(), Time::from_ms(at_ms), line.done(number));
+            (self.bucket.clone(), Time::from_ms(at_ms), line.done(number));
         Ok(Plan {
             bucket,
             time,

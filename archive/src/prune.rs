@@ -1,13 +1,14 @@
 //! Runs [retention](crate::retention) by hand, with or without a running archiver.
 //!
-//! A dry run makes the same passes on a [`Ledger`] that keeps their changes in memory. Another such run, without a grace
-//! period, finds the bytes that wait for their deletion.
+//! A dry run makes the same passes on a [`Ledger`] that keeps their changes in memory.
+//!
+//! This machine's clock may be ahead, so the time to keep and the grace period count only up to the archive's newest time.
 
 use crate::backend::Ledger;
 use crate::bucket::Bucket;
 use crate::eras::SKEW_MS_MAX;
 use crate::error::{Error, Result};
-use crate::names::{BASES, LINES, LOG};
+use crate::names::{self, BASES, LINES, LOG, LineId};
 use crate::objects::Floor;
 use crate::retention::{Retention, ms};
 use crate::survey::{Span, Survey};
@@ -36,8 +37,8 @@ impl PruneOptions {
         Self::default()
     }
 
-    /// Retires the objects that no restore within this time needs, and brings back the retired ones that it does need.
-    /// A running archiver does the same each hour, with its own time to keep.
+    /// Retires the objects that no restore within this time before the archive's end needs, and brings back the retired
+    /// ones that it does need. A running archiver does the same each hour, with its own time to keep.
     #[must_use]
     pub const fn keep(mut self, time: Duration) -> Self {
         self.keep = Some(time);
@@ -45,7 +46,7 @@ impl PruneOptions {
     }
 
     /// Sets the time between the retirement of an object and its deletion. A restore of a retired time that runs for
-    /// longer fails. Default: 1 day.
+    /// longer fails. It passes only while an archiver uploads. Default: 1 day.
     #[must_use]
     pub const fn grace(mut self, time: Duration) -> Self {
         self.grace = time;
@@ -70,11 +71,11 @@ pub struct Pruned {
     pub deleted_bytes: u64,
     /// Stored bytes of the retired objects that wait for the end of their grace period.
     pub retired_bytes: u64,
-    /// The earliest time at which all of those can be deleted.
+    /// The time that the archive must reach before all of those can be deleted.
     pub deletable_at: Option<Time>,
     /// Stored bytes of all other objects.
     pub kept_bytes: u64,
-    /// The times that can still be restored.
+    /// The times that can still be restored, if no older object is lost.
     pub spans: Vec<Span>,
 }
 
@@ -84,37 +85,28 @@ impl Bucket {
     /// # Errors
     /// The errors of a plan for the newest time; [`Error::Options`] if the clock lags; [`Error::Interrupted`].
     pub fn prune(&self, options: &PruneOptions, progress: &dyn Fn(u64) -> bool) -> Result<Pruned> {
-        let ledger = Ledger::new(self.backend.clone(), options.is_dry);
+        let ledger = Ledger::new(self.first_look(false), options.is_dry);
         let (mut bucket, goes_on) = (self.sealing_as_writer()?, || progress(ledger.deleted().1));
         bucket.backend = ledger.clone();
-        let from_ms = options.keep.map(|keep| self.env.clock.wall_ms().saturating_sub(ms(keep)));
-        let keep = options.keep.unwrap_or_default();
-        let settings = Settings { keep, grace: options.grace, ..Settings::default() };
-        // Without a grace period, the first pass marks, and the second one deletes, even if a full archive has refused
-        // the mark. The third one renews the mark if an archiver has withdrawn it meanwhile.
-        let (mut retention, mut passed) = (Retention::default(), Ok(()));
+        // Without a grace period, the first pass marks, and the second one deletes. The third one renews the mark if an
+        // archiver has withdrawn it meanwhile.
+        let mut passed = Ok(());
         for _ in 0..if options.grace.is_zero() { 3 } else { 1 } {
-            let (survey, now_ms) = (Survey::with_retired(&bucket)?, self.env.clock.wall_ms());
-            let wanted = survey.floor_to_prune(from_ms, now_ms)?;
-            passed = retention.pass_to(wanted, &survey, now_ms, &settings, &goes_on);
+            let survey = Survey::with_retired(&bucket)?;
+            passed = survey.prune_once(options, &goes_on).map_err(|it| after(it, &ledger))?;
             if !goes_on() {
                 return Err(Error::Interrupted);
             }
+            bucket = survey.bucket;
         }
-        passed?;
+        passed.map_err(|it| after(it, &ledger))?;
 
-        let waiting = Ledger::new(ledger.clone(), true);
-        bucket.backend = waiting.clone();
         let survey = Survey::of(&bucket)?;
-        let spans = survey.listing()?.spans;
-        survey.floor().map(|floor| survey.sweep(floor, &|| true)).transpose()?;
-        let ((deleted_objects, deleted_bytes), retired_bytes) =
-            (ledger.deleted(), waiting.deleted().1);
+        let (spans, (deleted_objects, deleted_bytes)) = (survey.outline(), ledger.deleted());
+        let [kept_bytes, retired_bytes] = bucket.sizes_around(survey.floor())?;
         let mark =
             survey.floors.iter().find(|it| retired_bytes > 0 && Some(it.1) == survey.floor());
         let deletable_at = mark.map(|it| Time::from_ms(it.0.saturating_add(ms(options.grace))));
-        let kept_bytes =
-            bucket.size_of(LINES, 0)? + bucket.size_of(BASES, 2)? + bucket.size_of(LOG, 2)?;
         Ok(Pruned {
             deleted_objects,
             deleted_bytes,
@@ -125,27 +117,77 @@ impl Bucket {
         })
     }
 
-    /// Adds up the objects in `dir`, and in `depth` levels of directories below it.
-    fn size_of(&self, dir: &str, depth: u32) -> Result<u64> {
-        let sizes = self.list(dir)?.into_iter().map(|entry| match entry.size {
-            None if depth > 0 => self.size_of(&format!("{dir}/{}", entry.name), depth - 1),
-            size => Ok(size.unwrap_or(0)),
-        });
-        sizes.sum()
+    /// Adds up the objects that `floor` keeps, and those before it.
+    fn sizes_around(&self, floor: Option<Floor>) -> Result<[u64; 2]> {
+        let mut sizes = [0; 2];
+        let mut add = |size: u64, is_retired: &dyn Fn(Floor) -> bool| {
+            sizes[usize::from(floor.is_some_and(is_retired))] += size;
+        };
+        for entry in self.list(LINES)? {
+            if let (Ok(line), Some(size)) = (entry.name.parse::<LineId>(), entry.size) {
+                add(size, &|floor| line < floor.line);
+            }
+        }
+        for line in self.lines_in(BASES)? {
+            for number in self.list_of(&line.bases(), names::number)? {
+                let size = self.list(&line.base(number))?.iter().filter_map(|it| it.size).sum();
+                add(size, &|floor| (line, number) < (floor.line, floor.base));
+            }
+        }
+        for line in self.lines_in(LOG)? {
+            for group in self.groups(line)? {
+                for (chunk, size) in self.chunks_in(line, group)? {
+                    add(size, &|floor| (line, chunk.number) < (floor.line, floor.chunk));
+                }
+            }
+        }
+        Ok(sizes)
     }
 }
 
+/// Adds the deletes so far to the error of a request.
+fn after(mut error: Error, ledger: &Ledger) -> Error {
+    if let (Error::Unavailable { reason, .. }, (count @ 1.., bytes)) =
+        (&mut error, ledger.deleted())
+    {
+        *reason += &format!(" ({count} objects with {bytes} bytes were deleted before that)");
+    }
+    error
+}
+
 impl Survey {
-    /// Returns the floor that keeps all times from `from_ms` on; by default, the present floor. There may be no archiver
-    /// that replaces a lost object, so the newest time must be restorable, and the floor's base must have all its parts.
-    fn floor_to_prune(&self, from_ms: Option<u64>, now_ms: u64) -> Result<Option<Floor>> {
-        let newest = self.plan(None, None, None)?.time;
+    /// Runs one pass. The inner error is that of a refused mark, which the next pass may have room for.
+    fn prune_once(&self, options: &PruneOptions, goes_on: &dyn Fn() -> bool) -> Result<Result<()>> {
+        // There may be no archiver that replaces a lost object, so the newest time must be restorable.
+        let (newest, now_ms) = (self.plan(None, None, None)?.time, self.bucket.env.clock.wall_ms());
         // A mark with an early date would have a short grace period.
         if newest.ms() > now_ms + SKEW_MS_MAX {
             let reason =
                 format!("this machine's clock is behind the archive's newest time, {newest}");
             return Err(Error::Options { reason, advice: "correct the clock, and prune again" });
         }
+        let (PruneOptions { keep, grace, .. }, end_ms) = (*options, newest.ms().min(now_ms));
+        let wanted = self.floor_to_prune(keep.map(|it| end_ms.saturating_sub(ms(it))), now_ms)?;
+        let settings = Settings { keep: keep.unwrap_or_default(), grace, ..Settings::default() };
+        let times = (now_ms, if grace.is_zero() { now_ms } else { end_ms });
+        let mut retention = Retention::default();
+        match retention.pass_to(wanted, self, times, &settings, goes_on) {
+            Err(Error::Unavailable { action, url, reason, mut advice })
+                if retention.lacks_mark() =>
+            {
+                if !grace.is_zero() {
+                    advice = "check the permission to put objects. If the archive is full, prune with --now, which needs no room";
+                } else if let Some(floor) = wanted {
+                    self.sweep_records(floor, goes_on)?;
+                }
+                Ok(Err(Error::Unavailable { action, url, reason, advice }))
+            }
+            passed => passed.map(Ok),
+        }
+    }
+
+    /// Returns the floor that keeps all times from `from_ms` on; by default, the present floor. Its base has all its parts.
+    fn floor_to_prune(&self, from_ms: Option<u64>, now_ms: u64) -> Result<Option<Floor>> {
         let wanted = match from_ms {
             Some(from_ms) => self.floor_for(from_ms, now_ms),
             None => self.floor_for(now_ms, now_ms).min(self.floor()),

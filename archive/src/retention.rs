@@ -48,15 +48,20 @@ impl Retention {
         goes_on: &dyn Fn() -> bool,
     ) -> Result<()> {
         let wanted = survey.floor_for(now_ms.saturating_sub(ms(settings.keep)), now_ms);
-        self.pass_to(wanted, survey, now_ms, settings, goes_on)
+        self.pass_to(wanted, survey, (now_ms, now_ms), settings, goes_on)
     }
 
-    /// As [`Retention::pass`], with a floor that the caller has chosen.
+    /// Returns whether the archive has refused the mark of the last pass.
+    pub(crate) const fn lacks_mark(&self) -> bool {
+        self.unmarked.is_some()
+    }
+
+    /// As [`Retention::pass`], with a floor that the caller has chosen. Grace periods have run until `proven_ms`.
     pub(crate) fn pass_to(
         &mut self,
         wanted: Option<Floor>,
         survey: &Survey,
-        now_ms: u64,
+        (now_ms, proven_ms): (u64, u64),
         settings: &Settings,
         goes_on: &dyn Fn() -> bool,
     ) -> Result<()> {
@@ -66,7 +71,7 @@ impl Retention {
             survey.floors.iter().copied().partition(|(time_ms, marked)| {
                 *marked <= floor && *time_ms <= now_ms + SKEW_MS_MAX
             });
-        let ripe_ms = survey.time_before(now_ms, ms(settings.grace));
+        let ripe_ms = survey.time_before(proven_ms, ms(settings.grace));
         let ripe = marks.iter().filter(|(time_ms, _)| *time_ms <= ripe_ms);
         let ripe = ripe.max_by_key(|(_, floor)| *floor);
         let overdue =
@@ -226,7 +231,17 @@ impl Survey {
     }
 
     /// Deletes all objects before `floor`. Returns false if it ended early.
-    pub(crate) fn sweep(&self, floor: Floor, goes_on: &dyn Fn() -> bool) -> Result<bool> {
+    fn sweep(&self, floor: Floor, goes_on: &dyn Fn() -> bool) -> Result<bool> {
+        if !self.sweep_records(floor, goes_on)? {
+            return Ok(false);
+        }
+        let lines =
+            self.bucket.listing_twice().line_ids()?.into_iter().filter(|id| *id < floor.line);
+        self.bucket.delete(&Vec::from_iter(lines.map(LineId::object))).map(|()| true)
+    }
+
+    /// As [`Survey::sweep`], but leaves the objects of lines, which would count as lost without a mark.
+    pub(crate) fn sweep_records(&self, floor: Floor, goes_on: &dyn Fn() -> bool) -> Result<bool> {
         // A base that a cut listing hides would outlast its log.
         let bucket = &self.bucket.listing_twice();
         let old =
@@ -262,8 +277,7 @@ impl Survey {
                 bucket.backend.tidy(&line.log());
             }
         }
-        let lines = bucket.line_ids()?.into_iter().filter(|id| *id < floor.line);
-        bucket.delete(&Vec::from_iter(lines.map(LineId::object))).map(|()| true)
+        Ok(true)
     }
 }
 

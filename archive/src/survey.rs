@@ -131,12 +131,12 @@ impl Survey {
     /// # Errors
     /// If the back end fails, or the keys do not fit the newest line.
     pub fn of(bucket: &Bucket) -> Result<Self> {
-        Ok(Self { bucket: bucket.clone(), ..Self::read(bucket, false)? })
+        Ok(Self { bucket: bucket.first_look(false), ..Self::read(bucket, false)? })
     }
 
     /// As [`Survey::of`], but with the bases that are retired and not deleted yet.
     pub(crate) fn with_retired(bucket: &Bucket) -> Result<Self> {
-        Ok(Self { bucket: bucket.clone(), ..Self::read(bucket, true)? })
+        Ok(Self { bucket: bucket.first_look(false), ..Self::read(bucket, true)? })
     }
 
     fn read(bucket: &Bucket, has_retired: bool) -> Result<Self> {

@@ -25,7 +25,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 /// Reads an archive. It needs no store, and may be used while an archiver writes. The [module](super) has an example.
 ///
 /// Each method looks at the archive anew. Once the archive has answered, a failed request is repeated for 5 minutes.
-/// A denied one is repeated for that long only while records are read.
+/// A denial during the first look at its lines fails within seconds.
 #[derive(Debug, Clone)]
 pub struct Archive {
     pub(super) bucket: Bucket,
@@ -93,7 +93,7 @@ impl Archive {
     }
 
     pub(super) fn survey(&self) -> Result<Survey> {
-        Survey::of(&self.reached()?)
+        Survey::of(&self.reached()?.first_look(true))
     }
 
     /// Returns the reader of the plan's entries; `None` if the plan has the records of a store.
@@ -137,7 +137,7 @@ impl Archive {
     /// # Errors
     /// [`Error::Empty`]; errors of the back end; if no key fits the newest line, or the object of a line is lost.
     pub fn keys(&self) -> Result<Vec<KeyUse>> {
-        self.reached()?.key_uses()
+        self.reached()?.first_look(true).key_uses()
     }
 
     /// Retires and deletes old objects by the rules of an archiver, which may be running. The newest time and two bases
@@ -147,7 +147,7 @@ impl Archive {
     /// [`Error::Empty`], [`Error::Interrupted`]; errors of keys, and of the back end. Changes nothing if the newest time
     /// lacks an object, or lies ahead of the clock.
     pub fn prune(&self, options: &PruneOptions, progress: &dyn Fn(u64) -> bool) -> Result<Pruned> {
-        self.reached()?.prune(options, progress)
+        self.reached()?.first_look(true).prune(options, progress)
     }
 
     /// Gives the archive to `node`, which an [`Error::Taken`] has named. The former writer stops within a minute. All

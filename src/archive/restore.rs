@@ -2,11 +2,12 @@
 
 use crate::TableKind;
 use crate::archive::options::RestoreOptions;
-use crate::archive::reading::Archive;
+use crate::archive::reading::{Archive, PATIENCE};
 use crate::archive::replay::Copy;
 use crate::archive::succession::node_of;
 use crate::driven;
 use crate::options::Options;
+use slotcask_archive::writer::take_over;
 use slotcask_archive::{Error, Plan, Result, Survey, Time};
 use slotcask_directory::{Target, WORK};
 use slotcask_format::history::dated_epoch;
@@ -103,7 +104,8 @@ impl Archive {
             error => error.into(),
         };
         let target = Target::begin(env, root).map_err(refusal)?.unmarked_on_failure();
-        let (survey, plan) = Survey::for_restore(&self.reached()?, options.at, options.line)?;
+        let (survey, plan) =
+            Survey::for_restore(&self.reached()?.first_look(true), options.at, options.line)?;
         self.entries_of(&plan)?;
         if options.at.is_none() && options.line.is_none() {
             survey.warn_of_empty_line();
@@ -120,7 +122,7 @@ impl Archive {
             if options.at.is_none() && options.line.is_none() {
                 self.check_newest(report.time)?;
             }
-            self.take_over(node_of(env, target.dir())?)?;
+            take_over(&self.bucket.patient(PATIENCE), node_of(env, target.dir())?)?;
         }
         target.publish().map_err(refusal)?;
         Ok(report)
@@ -128,7 +130,7 @@ impl Archive {
 
     /// Refuses a take-over that would drop writes from after the restored time.
     fn check_newest(&self, time: Time) -> Result<()> {
-        if Survey::for_restore(&self.reached()?, None, None)?.1.time == time {
+        if Survey::for_restore(&self.bucket.patient(PATIENCE), None, None)?.1.time == time {
             return Ok(());
         }
         Err(Error::Options {

@@ -24,7 +24,7 @@ Examples:
 pub struct PruneArgs {
     #[command(flatten)]
     place: Place,
-    /// How far back restores must still go [default: retire nothing more]
+    /// How far back from the archive's end restores must still go [default: retire nothing more]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     keep: Option<Duration>,
     /// Delete without the day of grace. This cannot be undone, and a running restore of a deleted time fails
@@ -54,7 +54,7 @@ pub fn run(args: &PruneArgs, output: &mut Output) -> Result<Exit, Failure> {
     let mut text = vec![format!("{deleted} {objects}, {size}")];
     match (pruned.deletable_at, args.keep) {
         (Some(time), _) => text.push(format!(
-            "{retired} {} of retired objects for running restores: prune again after {time}, or add --now\n\
+            "{retired} {} of retired objects for running restores: prune again once the archive reaches {time}. If it is full or has no server, add --now\n\
              until then, a longer --keep brings them back, and so does a server with a longer --archive-keep",
             display_size(pruned.retired_bytes)
         )),

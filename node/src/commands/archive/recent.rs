@@ -17,7 +17,11 @@ const UPLOAD_MS: u64 = 3000;
 /// The time by which the chunk of an idle store may be late.
 const MARGIN: Duration = Duration::from_secs(15);
 
-/// The longest time between two chunks of a running archiver.
+/// The limits of the pause between two attempts.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The longest time between two chunks of an archiver whose interval is at most a minute.
 fn silence_max() -> Duration {
     Settings::default().idle_interval + MARGIN
 }
@@ -42,6 +46,7 @@ pub fn once_uploaded<T>(mut restore: impl FnMut() -> Result<T, Error>) -> Result
             let mut failure = Failure::from(Error::OutOfRange { at, before, after });
             if after.is_none() && at <= now {
                 failure.what += ", because no upload shows whether the store had changed by then";
+                failure.help += ". If the server has an --archive-interval above a minute, this time arrives with its next upload";
             }
             failure.help += &format!(". Run `{command}`");
             return Err(failure);
@@ -57,7 +62,9 @@ pub fn once_uploaded<T>(mut restore: impl FnMut() -> Result<T, Error>) -> Result
                 ),
             );
         }
-        std::thread::sleep(Duration::from_millis(if has_told { 1000 } else { 200 }));
+        // The pauses grow, because each attempt surveys the whole archive.
+        let pause = (began.elapsed() / 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        std::thread::sleep(pause.min(Duration::from_millis(left_ms)));
     }
 }
 

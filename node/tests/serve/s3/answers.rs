@@ -123,3 +123,25 @@ fn a_denied_read_soon_ends_a_listing() {
     let message = crate::archives::refusal(&mut service.command(&["archive", "list", URL]), 6);
     assert!(message.contains("AccessDenied") && message.contains("credentials"), "{message}");
 }
+
+#[test]
+fn a_backup_outlasts_a_denial() {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    let (place, puts) = (crate::common::Place::new(), AtomicUsize::new(0));
+    let (store, line) = (slotcask::Store::open(place.db()).unwrap(), std::sync::OnceLock::new());
+    store.close().unwrap();
+    let service = Service::answering(move |head, _| {
+        if let Some(rest) = head.strip_prefix("PUT /bucket/db/") {
+            line.get_or_init(|| rest.split(' ').next().unwrap().to_owned());
+            if rest.contains("/done") && puts.fetch_add(1, Ordering::Relaxed) < 4 {
+                return refusal(403, "AccessDenied", "Access Denied");
+            }
+        }
+        match line.get().filter(|_| head.contains("lines")) {
+            _ if !head.contains("list-type=2") => usual(head),
+            Some(line) => response(200, &listing(line, "")),
+            None => response(200, "<ListBucketResult></ListBucketResult>"),
+        }
+    });
+    crate::archives::refusal(&mut service.command(&["backup", &place.db(), URL]), 0);
+}

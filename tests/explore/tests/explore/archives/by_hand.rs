@@ -3,7 +3,7 @@
 use super::{DAY, archived, count_up, findings, refusal, value_at};
 use slotcask::EncryptionKeys;
 use slotcask::archive::{Error, KeyNeed, PruneOptions, Pruned, Time};
-use slotcask_explore::archives::{Node, Site};
+use slotcask_explore::archives::{Node, Operation, Site};
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ fn assert_whole(site: &mut Site) {
 
 #[test]
 fn retired_times_can_return_for_a_day() {
-    let (mut site, _node, first) = aged();
+    let (mut site, mut node, first) = aged();
     assert_eq!(prune(&mut site, all().grace(DAY)).deleted_objects, 0);
     assert!(matches!(refusal(&mut site, Some(first)), Error::OutOfRange { .. }));
     assert_eq!(prune(&mut site, PruneOptions::new().keep(DAY)).retired_bytes, 0);
@@ -64,12 +64,59 @@ fn retired_times_can_return_for_a_day() {
 
     let retired = prune(&mut site, all().grace(DAY));
     assert_eq!(retired.deletable_at.unwrap().ms(), site.now().ms() + 86_400_000);
-    site.clock.advance(DAY - Duration::from_secs(1));
-    assert_eq!(prune(&mut site, PruneOptions::new()), retired);
-    site.clock.advance(Duration::from_secs(1));
+    // The archiver uploads its log, but makes no pass of its own.
+    let mut upload_after = |site: &Site, time| {
+        site.clock.advance(time);
+        node.writer.want_chunk().unwrap();
+        (0..10).for_each(|_| _ = node.log.step());
+    };
+    upload_after(&site, DAY - Duration::from_secs(10));
+    assert_eq!(prune(&mut site, PruneOptions::new()).deleted_objects, 0);
+    upload_after(&site, Duration::from_secs(20));
     assert_eq!(prune(&mut site, PruneOptions::new()).deleted_bytes, retired.retired_bytes);
     assert_eq!(site.memory.names("base/").iter().filter(|it| it.ends_with("done")).count(), 2);
     assert_whole(&mut site);
+}
+
+#[test]
+fn a_clock_that_is_ahead_deletes_no_kept_time() {
+    let (mut site, _node, first) = aged();
+    site.clock.advance(30 * DAY);
+    assert_eq!(prune(&mut site, all().keep(7 * DAY)).deleted_objects, 0);
+    assert_eq!(value_at(&mut site, Some(first)).unwrap(), "first");
+}
+
+#[test]
+fn a_clock_that_is_ahead_ends_no_grace_period() {
+    let (mut site, ..) = aged();
+    let retired = prune(&mut site, all().grace(DAY));
+    site.clock.advance(2 * DAY);
+    assert_eq!(prune(&mut site, PruneOptions::new()), retired);
+    let at_once = PruneOptions::new().grace(Duration::ZERO);
+    assert_eq!(prune(&mut site, at_once).deleted_bytes, retired.retired_bytes);
+}
+
+#[test]
+fn refused_puts_leave_the_archive_whole() {
+    let (mut site, ..) = aged();
+    site.memory.state().denies = Some(Operation::Put);
+    let archive = site.archive().unwrap();
+    let failure = |options| archive.prune(&options, &|_| true).unwrap_err().to_string();
+    let (gentle, forced) = (failure(all().grace(DAY)), failure(all()));
+    assert_whole(&mut site);
+    assert!(gentle.contains("--now") && !gentle.contains("were deleted"), "{gentle}");
+    assert!(forced.contains("were deleted"), "{forced}");
+}
+
+#[test]
+fn one_failed_request_ends_no_run() {
+    for operation in [Operation::Delete, Operation::Put] {
+        let (mut site, ..) = aged();
+        let is_put = operation == Operation::Put;
+        site.memory.state().silence = Some((operation, Box::new(|| ())));
+        prune(&mut site, if is_put { all().grace(DAY) } else { all() });
+        assert!(site.memory.state().silence.is_none());
+    }
 }
 
 /// The archiver keeps a day, so its passes withdraw the mark.
@@ -98,18 +145,17 @@ fn an_archiver_may_run_at_any_step() {
 
 #[test]
 fn failed_and_late_requests_lose_nothing() {
-    let mut failures = 0;
     for seed in 0..12 {
         let (mut site, ..) = aged();
         site.memory.state().random.0 = seed;
         site.memory.state().faults = 25;
-        failures += u32::from(site.archive().unwrap().prune(&all(), &|_| true).is_err());
+        drop(site.archive().unwrap().prune(&all(), &|_| true));
+        assert!(site.memory.state().faulty > 0);
         site.memory.state().faults = 0;
         assert_eq!(value_at(&mut site, None).unwrap(), "1");
         site.archive().unwrap().prune(&all(), &|_| true).unwrap();
         assert_whole(&mut site);
     }
-    assert!(failures > 0);
 }
 
 #[test]
@@ -165,6 +211,7 @@ fn a_restore_fails_without_a_key_exactly_in_its_spans() {
     // The mark gets the key of the archiver, whatever the order of the pruner's keys.
     site.keys = Some(EncryptionKeys::new([9; 32]).or(&file));
     prune(&mut site, all().grace(DAY));
-    site.keys = Some(file);
-    assert_eq!(site.archive().unwrap().keys().unwrap()[2].need, KeyNeed::Retired);
+    site.keys = Some(file.or(&keys[2]));
+    let uses = site.archive().unwrap().keys().unwrap();
+    assert_eq!((uses[2].need, uses[4].need), (KeyNeed::Retired, KeyNeed::Current));
 }
