@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use slotcask::Store;
 use slotcask::archive::parts::Report;
 use slotcask::archive::{ArchiveOptions, Archiver, Error, Phase, Status, Time};
+use slotcask_directory::{Target, WORK};
 use slotcask_raft::cluster::{Cluster, ClusterOptions, restore_if_empty};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -141,6 +142,21 @@ impl Archiving {
         restore_if_empty(options, dir, &crate::keys::options(), &self.report())?;
         self.end_report();
         Ok(())
+    }
+
+    /// Removes the interrupted restore of a server that follows now.
+    ///
+    /// # Errors
+    /// If that restore still runs; errors of the disk.
+    pub fn discard_restore(&self, dir: &Path) -> Result<(), Failure> {
+        if !self.restores || !dir.join(WORK).exists() {
+            return Ok(());
+        }
+        match Target::begin(&crate::opening::environment(), dir) {
+            Err(slotcask::Error::NotAStore { .. }) => Ok(()),
+            // A target without files leaves an empty directory.
+            target => Ok(target?.publish()?),
+        }
     }
 
     /// As [`Archiving::prepare`], for a member that would found an empty cluster. Returns whether it has restored a store.

@@ -133,6 +133,8 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         None => {
             if args.leader_addr.is_none() {
                 archiving.prepare(&args.dir)?;
+            } else {
+                archiving.discard_restore(&args.dir)?;
             }
             Role::begin(args, args.leader_addr.as_deref(), secret.as_deref(), wait)
         }

@@ -55,6 +55,7 @@ fn the_first_start_creates_a_store_and_a_second_server_may_only_follow() {
         rival.child.try_wait().unwrap()
     });
     assert_eq!((ended.code(), place.path("second").exists()), (Some(2), false));
+    drop(loading(&second, &url, "last writer"));
     let follower = Server::of(serve(&second, &restoring(&url)).args(["--leader-addr", &replicate]));
     await_answer(follower.address, "GET tick", "'1'");
 }
