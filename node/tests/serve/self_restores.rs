@@ -35,7 +35,9 @@ fn loading(db: &str, url: &str, words: &str) -> Server {
         assert!(answer.starts_with("-LOADING"), "{answer}");
         answer.contains(words).then_some(())
     });
-    assert!(get(&pages, "/livez").contains("200 OK") && get(&pages, "/readyz").contains(" 503 "));
+    assert!(get(&pages, "/livez").contains("200 OK"));
+    let ready = get(&pages, "/readyz");
+    assert!(ready.contains(" 503 ") && ready.contains("archive"), "{ready}");
     server
 }
 
@@ -49,6 +51,7 @@ fn the_first_start_creates_a_store_and_a_second_server_may_only_follow() {
     std::fs::create_dir(&url).unwrap();
     std::fs::create_dir_all(place.path("db/lost+found")).unwrap();
     let (first, replicate) = lead(&place.db(), "127.0.0.1:0", &restoring(&url));
+    uploaded(&first);
     let mut rival = loading(&second, &url, "last writer");
     let ended = wait_for("a refusal", || {
         uploaded(&first);
