@@ -46,6 +46,8 @@ pub(crate) struct Maintenance {
     pub spares: Vec<Spare>,
     pub spare_next: u64,
     pub refused: Option<LogError>,
+    /// The free bytes of the disk when it last refused a large flush.
+    pub free_then: Option<u64>,
     /// Oldest segment that stays in the log after the current checkpoint, and its first sequence, as computed by
     /// [`ShardLog::leaving`].
     pub stays: Option<(u64, u64)>,
@@ -163,9 +165,18 @@ impl<S> ShardLog<S> {
             false => None,
         };
         if let Some(enough) = enough {
+            let free = || self.env.disk.free_bytes(&self.ident.dir);
+            let has_room = |then: u64| {
+                free().is_some_and(|now| now.saturating_sub(then) >= self.config.segment_size)
+            };
             return match refused {
+                // The flush was given up, so no further attempt would end its refusal.
+                None if maintenance.free_then.is_some_and(has_room) => {
+                    Ok(self.made(&mut maintenance))
+                }
                 None => Ok(enough),
                 Some(error) => {
+                    maintenance.free_then = free();
                     maintenance.refused = Some(error.clone());
                     Err(error)
                 }
@@ -214,7 +225,7 @@ impl<S> ShardLog<S> {
 
     /// Records that writers have more room than before.
     fn made(&self, maintenance: &mut Maintenance) -> Preparation {
-        maintenance.refused = None;
+        (maintenance.refused, maintenance.free_then) = (None, None);
         let writer = &mut self.lock().locked.writer;
         writer.turned_away = false;
         writer.made += 1;

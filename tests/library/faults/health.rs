@@ -67,3 +67,26 @@ fn a_clock_that_was_set_and_failing_upkeep_are_problems_until_they_end() {
         store.health().is_healthy()
     });
 }
+
+/// A server that is not ready gets no writes, so no write may be needed to end the refusal.
+#[test]
+fn the_refusal_of_a_large_write_ends_when_the_disk_has_room() {
+    let (env, _disk) =
+        sim_env(1, SimOptions { capacity_bytes: Some(128 << 20), ..SimOptions::default() });
+    let store = slotcask::Options::new().background(false).open_in(env.clone(), ROOT).unwrap();
+    let (table, other) = (store.cask("t").unwrap(), store.path().with_file_name("other"));
+    store.poll().unwrap();
+    let free = env.disk.free_bytes(store.path()).unwrap();
+    env.disk
+        .open(&other, slotcask_io::OpenMode::Create)
+        .unwrap()
+        .allocate(free - (1 << 18))
+        .unwrap();
+    assert!(matches!(table.put("a", vec![7; 1_000_000]), Err(slotcask::Error::DiskFull { .. })));
+    store.poll().unwrap();
+    assert_eq!(said(&store), "failing disk_full");
+    env.disk.remove(&other).unwrap();
+    env.disk.sync_dir(other.parent().unwrap()).unwrap();
+    store.poll().unwrap();
+    assert_eq!(said(&store), "degraded disk_low");
+}

@@ -209,6 +209,7 @@ impl Opening {
             spares: Vec::new(),
             spare_next,
             refused: None,
+            free_then: None,
             stays: None,
             shared: BTreeSet::new(),
             merging: BTreeSet::new(),
