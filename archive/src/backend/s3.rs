@@ -30,6 +30,7 @@ const CALL_TIME: Duration = Duration::from_secs(15 * 60);
 
 /// Maximum characters of a service's answer in a message.
 const ANSWER_LEN_MAX: usize = 600;
+const WORD_LEN_MAX: usize = 200;
 
 /// Variables that make the client use a proxy.
 const PROXIES: [&str; 7] = [
@@ -96,7 +97,12 @@ fn answer(error: &dyn std::error::Error) -> String {
         (Some(code), Some(message)) => format!("{code}: {message}"),
         _ => text,
     };
-    text.chars()
+    // So may a proxy's answer in another form. Tokens are long words.
+    let words =
+        text.split_whitespace().map(|word| if word.len() > WORD_LEN_MAX { ".." } else { word });
+    Vec::from_iter(words)
+        .join(" ")
+        .chars()
         .map(|it| if it.is_control() || it == ';' { ' ' } else { it })
         .take(ANSWER_LEN_MAX)
         .collect()

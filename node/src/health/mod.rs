@@ -6,4 +6,4 @@ mod text;
 mod verdict;
 
 pub use text::lines;
-pub use verdict::judge;
+pub use verdict::{STUCK_SECONDS, judge};

@@ -53,6 +53,8 @@ pub struct Facts {
     pub cluster: Option<Cluster>,
     /// Number of followers that must confirm each write.
     pub sync_replicas: usize,
+    /// The time for which a write waits for them.
+    pub replica_timeout_seconds: f64,
 }
 
 /// A cluster, as the asked member sees it.
@@ -125,8 +127,10 @@ pub struct Lag {
 pub struct Vitals {
     pub version: String,
     pub uptime_seconds: u64,
-    /// For how long the store has not answered, or not finished a sync.
+    /// For how long the store has not answered, or not finished a write.
     pub stuck_seconds: u64,
+    /// For how long a member's Raft log has been full.
+    pub log_full_seconds: u64,
     /// The reason why the server does not serve yet.
     pub starting: Option<String>,
     /// The problems that [`slotcask::Store::health`] and its counterpart for followers have found.
@@ -138,6 +142,7 @@ pub struct Vitals {
     pub at_maxmemory: bool,
     /// The server has etcd's API.
     pub etcd: bool,
+    pub etcd_alarm: Option<String>,
     pub disk_free_bytes: Option<u64>,
     pub disk_size_bytes: Option<u64>,
     pub memory_bytes: Option<u64>,
@@ -147,7 +152,7 @@ pub struct Vitals {
     /// Set with `--archive`.
     pub archive: Option<Archive>,
     pub archive_interval_seconds: f64,
-    /// For how long the archiver has been stalled.
+    /// For how long the archiver has had an error.
     pub archive_stalled_seconds: f64,
     /// Set with `--backups`.
     pub backup: Option<Backup>,

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 
 const LAG_SECONDS: f64 = slotcask::Follower::LAG_MAX.as_secs_f64();
 /// A store that answers nothing for this time hangs.
-const STUCK_SECONDS: u64 = 10;
+pub const STUCK_SECONDS: u64 = 10;
 /// Uploads may fail for this time, because services refuse a request now and then.
 const STALLED_SECONDS: f64 = 5.0;
 /// An upload may be this late.
@@ -71,7 +71,7 @@ impl Found<'_> {
             let what = format!(
                 "this member reaches {answering} of {voters} voters, which is no majority, so its requests fail"
             );
-            let next = "start the other members, or mend the network. If they are lost for good, see `slotcask cluster reset` in docs/operating/FAILOVER.md";
+            let next = "ask the other members, because this one may be cut off. Start them, or mend the network. If they are lost for good, see `slotcask cluster reset` in docs/operating/FAILOVER.md";
             self.add(Failing, "no_majority", what, next);
         } else if voters > 0 && number(&|it| it.role == Role::Leader) == 0 {
             let next = "wait a few seconds for the election. If none succeeds, check the network and the members' logs";
@@ -84,7 +84,10 @@ impl Found<'_> {
         }
         let confirming = number(&|it| {
             it.role == Role::Follower
-                && it.lag.as_ref().is_some_and(|lag| !lag.copying && lag.seconds <= LAG_SECONDS)
+                && it
+                    .lag
+                    .as_ref()
+                    .is_some_and(|lag| !lag.copying && lag.seconds <= facts.replica_timeout_seconds)
         });
         if confirming < facts.sync_replicas {
             let needed = count(facts.sync_replicas as u64, "follower");
@@ -107,10 +110,14 @@ impl Found<'_> {
         match (server.role, &server.lag) {
             (Role::Unreachable, _) if is_member => {
                 let cause = server.warnings.first().map_or(String::new(), |why| format!(": {why}"));
-                let next = format!(
-                    "start it, with an empty directory if its disk is lost. If it will not return, run `slotcask cluster remove {asked} {}`",
-                    server.address
-                );
+                // Only a leader can change the members.
+                let next = match facts.servers.iter().any(|it| it.role == Role::Leader) {
+                    true => format!(
+                        "start it, with an empty directory if its disk is lost. If it will not return, run `slotcask cluster remove {asked} {}`",
+                        server.address
+                    ),
+                    false => "start it on its own directory".to_owned(),
+                };
                 return self.add(
                     Degraded,
                     "unreachable",
@@ -179,10 +186,29 @@ impl Found<'_> {
             self.add(Failing, "starting", reason, "wait, or read its log");
         } else if vitals.stuck_seconds >= STUCK_SECONDS {
             let what = format!(
-                "the store has waited {} for its disk or a lock",
+                "the store has waited {} for a disk or a lock",
                 seconds(vitals.stuck_seconds as f64)
             );
             self.add(Failing, "stuck", what, "check the disk and the kernel's log");
+        }
+        if vitals.log_full_seconds >= STUCK_SECONDS {
+            let what = "its Raft log is full, and takes no writes";
+            self.add(
+                Failing,
+                "log_full",
+                what,
+                "read the cause in its log, or raise --cluster-log-size",
+            );
+        }
+        // All members have the same alarms.
+        if let Some(alarm) = vitals.etcd_alarm.as_ref().filter(|_| server.asked) {
+            let what = format!("etcd's alarm {alarm} is set, so its writes fail");
+            self.add(
+                Failing,
+                "etcd_alarm",
+                what,
+                "remove the cause, and run `etcdctl alarm disarm`",
+            );
         }
         if vitals.at_maxmemory {
             let what =
@@ -258,13 +284,14 @@ impl Found<'_> {
             }
             return;
         };
+        let is_lasting = vitals.archive_stalled_seconds > STALLED_SECONDS;
         let age = age_seconds.unwrap_or_default();
         let (code, what) = match (state.as_str(), error) {
             ("refused", _) => ("archive_refused", "nothing is archived".to_owned()),
-            ("standby", Some(_)) => {
+            ("standby", Some(_)) if is_lasting => {
                 ("archive_refused", "it could not archive as a leader".to_owned())
             }
-            ("stalled", _) if vitals.archive_stalled_seconds > STALLED_SECONDS => (
+            ("stalled", _) if is_lasting => (
                 "archive_stalled",
                 format!("uploads fail, and the archive is {} old", seconds(age)),
             ),

@@ -4,7 +4,6 @@
 use crate::errors::Failure;
 use crate::serve::backups::Backups;
 use crate::serve::descriptors::{self, Port};
-use crate::serve::etcd::Port as EtcdPort;
 use crate::serve::metrics::{self as names, Restarting};
 use crate::serve::monitor::{Monitor, Scene};
 use crate::serve::page::{HEADERS, StatusPage};
@@ -28,7 +27,6 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// Maximum duration of a connection.
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
@@ -55,8 +53,6 @@ pub struct Page {
     handle: PrometheusHandle,
     monitor: Arc<Monitor>,
     status: Arc<StatusPage>,
-    /// Set with `--etcd`. It has the server once there is a store.
-    etcd: Option<watch::Receiver<Option<Etcd>>>,
     counters: Arc<Restarting>,
 }
 
@@ -65,11 +61,7 @@ impl Page {
     ///
     /// # Errors
     /// If the socket has no address.
-    pub fn new(
-        listener: &TcpListener,
-        monitor: Arc<Monitor>,
-        etcd: Option<&EtcdPort<'_>>,
-    ) -> Result<Self, Failure> {
+    pub fn new(listener: &TcpListener, monitor: Arc<Monitor>) -> Result<Self, Failure> {
         let address =
             listener.local_addr().map_err(|error| Failure::stream("--metrics", &error))?;
         let seconds = Matcher::Suffix("_seconds".to_owned());
@@ -84,14 +76,7 @@ impl Page {
         // Cannot fail, because a process runs one command, which sets the recorder once.
         let _ = metrics::set_global_recorder(recorder);
         names::describe();
-        Ok(Self {
-            address,
-            handle,
-            monitor,
-            status: Arc::default(),
-            etcd: etcd.map(EtcdPort::server),
-            counters: Arc::default(),
-        })
+        Ok(Self { address, handle, monitor, status: Arc::default(), counters: Arc::default() })
     }
 
     async fn respond(&self, request: Request<Incoming>) -> Answer {
@@ -99,15 +84,30 @@ impl Page {
         if method != Method::GET && method != Method::HEAD {
             return Answer::text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD\n".to_owned());
         }
-        let etcd = self.etcd.as_ref().map(|etcd| etcd.borrow().clone());
-        let page =
-            || self.status.answer(path, &self.monitor, etcd.as_ref().and_then(Option::as_ref));
-        if let Some(answer) = tokio::task::block_in_place(page) {
+        if let Some(answer) =
+            tokio::task::block_in_place(|| self.status.answer(path, &self.monitor))
+        {
             return answer;
+        }
+        if path == "/metrics" {
+            gauge!("slotcask_health").set(f64::from(self.monitor.report().verdict as u8));
+        }
+        match (path, self.monitor.hangs()) {
+            ("/metrics", true) => return Answer::text(StatusCode::OK, self.handle.render()),
+            ("/readyz", true) => {
+                return Answer::text(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "the store hangs\n".to_owned(),
+                );
+            }
+            _ => {}
         }
         // Reading the store's statistics takes locks.
         let (status, mut text) = tokio::task::block_in_place(|| self.answer(path));
-        let Some(etcd) = etcd else { return Answer::text(status, text) };
+        if !self.monitor.args.etcd.is_on() {
+            return Answer::text(status, text);
+        }
+        let etcd = self.monitor.etcd();
         let query = request.uri().query().unwrap_or_default();
         match (status, path) {
             (StatusCode::OK, "/metrics") => {
@@ -168,7 +168,6 @@ impl Page {
     }
 
     fn gather_process(&self) {
-        gauge!("slotcask_health").set(f64::from(self.monitor.report().verdict as u8));
         if let Some(memory) = Memory::of_this_process() {
             gauge!("slotcask_server_memory_bytes").set(memory.resident as f64);
         }

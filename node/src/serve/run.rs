@@ -96,10 +96,8 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         sentinel: sentinel.transpose()?,
         ..ports::bound(&listeners, args)?
     };
-    let certificates = [tls, etcd.as_ref().and_then(|port| port.tls.clone())];
-    let monitor = Monitor::start(args, member.clone(), Arc::clone(&archiving), certificates)?;
-    let page =
-        args.metrics.map(|at| open_page(at, &monitor, etcd.as_ref(), runtime, wait)).transpose()?;
+    let monitor = Monitor::start(args, member.clone(), Arc::clone(&archiving), tls, etcd.as_ref())?;
+    let page = args.metrics.map(|at| open_page(at, &monitor, runtime, wait)).transpose()?;
     let clients_max = || descriptors::connections_max(descriptors::Port::Clients);
     // One core stays free for syncs, merges and the kernel. A member would then make smaller batches, which cost more.
     let cores = available_parallelism().map_or(1, usize::from);
@@ -327,12 +325,11 @@ fn runtime(args: &ServeArgs) -> Result<Runtime, Failure> {
 fn open_page(
     address: SocketAddr,
     monitor: &Arc<Monitor>,
-    etcd: Option<&Port<'_>>,
     runtime: &Runtime,
     wait: Duration,
 ) -> Result<Page, Failure> {
     let listener = bind(address, "--metrics", wait)?;
-    let page = Page::new(&listener, Arc::clone(monitor), etcd)?;
+    let page = Page::new(&listener, Arc::clone(monitor))?;
     let _inside = runtime.enter();
     let listener = tokio::net::TcpListener::from_std(listener);
     let listener = listener.map_err(|error| Failure::stream("--metrics", &error))?;

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use slotcask::watch::Watch;
 use slotcask::{Error, ShardStats, Store};
 use slotcask_redis::{Admin, CommandError, Context, Deferred, Host, LOOK_EVERY, Section, Server};
-use slotcask_resp::{Arguments, Replies};
+use slotcask_resp::Arguments;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -93,10 +93,6 @@ impl Host for Serving {
     }
 
     fn defer(&self, command: Admin, arguments: Arguments<'_>, is_muted: bool) -> Option<Deferred> {
-        let mut replies = Replies::new(usize::MAX);
-        if Monitor::answer(&self.monitor, command, arguments, &mut replies) {
-            return Some(Box::pin(std::future::ready(replies.buffer().to_vec())));
-        }
         self.member.as_ref()?.defer(command, arguments, is_muted)
     }
 

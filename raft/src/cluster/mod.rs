@@ -303,6 +303,14 @@ impl Cluster {
         self.spawn("count copies", async move { Ok(member.copies(wanted, within).await) })
     }
 
+    /// Returns the index of the last entry in this member's log, and whether that log is too full for commands.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn log_state(&self) -> (u64, bool) {
+        let node = &self.link.member.node;
+        (node.log().state().last.map_or(0, |last| last.index), node.is_nearly_full())
+    }
+
     /// Sets the source of a short text that each other member fetches once a second, and shows as
     /// [`MemberStatus::report`]. `report` must not block. Only the first call has an effect.
     pub fn report_with(&self, report: impl Fn() -> String + Send + Sync + 'static) {

@@ -191,6 +191,15 @@ impl Etcd {
         self.service.metrics.latencies()
     }
 
+    /// Returns the name of a stored alarm, which makes writes fail until a client disarms it.
+    #[must_use]
+    pub fn alarm(&self) -> Option<&'static str> {
+        use slotcask_mvcc::wire::AlarmMember;
+        let published = self.service.hub.current();
+        let alarms = [(AlarmMember::CORRUPT, "CORRUPT"), (AlarmMember::NO_SPACE, "NOSPACE")];
+        alarms.into_iter().find(|(kind, _)| published.state.has_alarm(*kind)).map(|(_, name)| name)
+    }
+
     /// Ends streams and waiting locks. Each connection answers the calls already read, and then closes.
     pub fn drain(&self) {
         self.service.health.send_modify(|health| health.is_stopping = true);

@@ -65,12 +65,15 @@ fn vitals_give_the_verdict_of_their_member_and_of_the_others() {
         ),
         (
             1,
-            json!({ "archive": { "error": "another key" } }),
+            json!({ "archive": { "error": "another key" }, "archive_stalled_seconds": 6 }),
             "archive_refused",
             Degraded,
             Degraded,
         ),
         (0, json!({ "archive": { "error": "a; b" } }), "archive_retention", Degraded, Degraded),
+        (1, json!({ "archive": { "error": "one timeout" } }), "", Healthy, Healthy),
+        (0, json!({ "log_full_seconds": 10 }), "log_full", Failing, Failing),
+        (2, json!({ "etcd_alarm": "CORRUPT" }), "etcd_alarm", Failing, Failing),
         (0, stalled(1), "", Healthy, Healthy),
         (0, stalled(6), "archive_stalled", Degraded, Degraded),
         (0, json!({ "archive": { "age_seconds": 400 } }), "archive_behind", Degraded, Degraded),
@@ -112,14 +115,15 @@ fn a_cluster_needs_a_leader_and_most_voters() {
 #[test]
 fn a_leader_judges_its_followers() {
     for (follower, sync_replicas, verdict, codes) in [
-        (json!({ "lag": { "seconds": 29 } }), 1, Healthy, ""),
+        (json!({ "lag": { "seconds": 29 } }), 0, Healthy, ""),
+        (json!({ "lag": { "seconds": 9 } }), 1, Healthy, ""),
         (json!({ "lag": { "seconds": 31 } }), 0, Degraded, "lag"),
-        (json!({ "lag": { "seconds": 31 } }), 1, Failing, "too_few_followers lag"),
+        (json!({ "lag": { "seconds": 11 } }), 1, Failing, "too_few_followers"),
         (json!({ "lag": { "copying": true } }), 1, Failing, "too_few_followers copying"),
         (json!({ "role": "unreachable" }), 0, Degraded, "unreachable"),
     ] {
         let servers = json!([{ "role": "leader" }, { "role": "follower", "follows": "a:1" }]);
-        let mut facts = json!({ "sync_replicas": sync_replicas, "servers": servers });
+        let mut facts = json!({ "sync_replicas": sync_replicas, "replica_timeout_seconds": 10, "servers": servers });
         merge(&mut facts["servers"][1], &follower);
         assert_eq!(judged(facts, 0), (verdict, codes.to_owned()), "{follower}");
     }

@@ -8,21 +8,24 @@ mod members;
 mod sample;
 
 use crate::errors::Failure;
-use crate::health::judge;
 use crate::health::report::{self, Facts, Report, Vitals};
+use crate::health::{STUCK_SECONDS, judge};
 use crate::serve::archiving::Archiving;
 use crate::serve::args::ServeArgs;
+use crate::serve::etcd::Port;
 use crate::serve::member::Member;
 use crate::serve::role::Role;
 use crate::serve::serving::Serving;
 use parking_lot::Mutex;
 use sample::{Sample, Sampler};
+use slotcask_etcd::Etcd;
 use slotcask_net::tls::Tls;
 use slotcask_redis::{Admin, Server, is};
 use slotcask_resp::{Arguments, Replies};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
@@ -42,6 +45,9 @@ pub struct Monitor {
     pub archiving: Arc<Archiving>,
     /// The certificates by their ports, `redis` and `etcd`.
     pub certificates: Vec<(&'static str, Arc<Tls>)>,
+    etcd: Option<watch::Receiver<Option<Etcd>>>,
+    /// The address for clients, as the operator would give it to a command.
+    address: String,
     began: Instant,
     scene: Mutex<Scene>,
     sampler: Mutex<Sampler>,
@@ -60,14 +66,18 @@ impl Monitor {
         args: &ServeArgs,
         member: Option<Arc<Member>>,
         archiving: Arc<Archiving>,
-        certificates: [Option<Arc<Tls>>; 2],
+        tls: Option<Arc<Tls>>,
+        etcd: Option<&Port<'_>>,
     ) -> Result<Arc<Self>, Failure> {
-        let certificates = ["redis", "etcd"].into_iter().zip(certificates);
+        let certificates =
+            [("redis", tls), ("etcd", etcd.and_then(|port| port.tls.clone()))].into_iter();
         let monitor = Arc::new(Self {
             args: args.clone(),
             member,
             archiving,
             certificates: certificates.filter_map(|(port, tls)| Some((port, tls?))).collect(),
+            etcd: etcd.map(Port::server),
+            address: address_of(args),
             began: Instant::now(),
             scene: Mutex::default(),
             sampler: Mutex::default(),
@@ -100,6 +110,16 @@ impl Monitor {
         self.sample();
     }
 
+    /// The server of etcd's API, once there is a store.
+    pub fn etcd(&self) -> Option<Etcd> {
+        self.etcd.as_ref()?.borrow().clone()
+    }
+
+    /// Returns whether a sample has taken so long that any other look at the store would hang too.
+    pub fn hangs(&self) -> bool {
+        self.last.lock().1.is_some_and(|began| began.elapsed().as_secs() >= STUCK_SECONDS)
+    }
+
     pub fn scene(&self) -> Scene {
         self.scene.lock().clone()
     }
@@ -119,7 +139,7 @@ impl Monitor {
     }
 
     /// The vitals of the last sample. A sample that does not end counts as a store that hangs.
-    pub fn vitals(&self) -> Vitals {
+    fn vitals(&self) -> Vitals {
         let (sample, began) = &*self.last.lock();
         let waited = began.map_or(0, |began| began.elapsed().as_secs());
         Vitals { stuck_seconds: sample.vitals.stuck_seconds + waited, ..sample.vitals.clone() }
@@ -150,7 +170,8 @@ impl Monitor {
             if own.role == report::Role::Leader { self.args.sync_replicas } else { 0 };
         let own = report::Server { vitals: Some(self.vitals()), ..own };
         let servers = leader.into_iter().chain([own]).chain(followers).chain(lost).collect();
-        Facts { servers, sync_replicas, ..Facts::default() }
+        let replica_timeout_seconds = self.args.replica_timeout.as_secs_f64();
+        Facts { servers, sync_replicas, replica_timeout_seconds, ..Facts::default() }
     }
 
     /// Answers `SLOTCASK HEALTH [FORGET-LOST]`. Returns false for other commands.
@@ -192,5 +213,17 @@ impl Monitor {
                 None => "the store is being opened".to_owned(),
             })
         })
+    }
+}
+
+/// On another machine, `0.0.0.0` would name that machine's server, so the name of the host replaces it.
+fn address_of(args: &ServeArgs) -> String {
+    let address = args.address_for_others();
+    match (&args.unixsocket, std::fs::read_to_string("/proc/sys/kernel/hostname")) {
+        (Some(path), _) if address.port() == 0 => path.clone(),
+        (_, Ok(host)) if address.ip().is_unspecified() => {
+            format!("{}:{}", host.trim(), address.port())
+        }
+        _ => address.to_string(),
     }
 }

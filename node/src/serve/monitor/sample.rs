@@ -6,9 +6,8 @@ use crate::health::report::{self, Backup, Lag, Problem, Server, Verdict, Vitals}
 use crate::serve::process::{Memory, Space};
 use crate::serve::role::Role;
 use crate::serve::status::clients_of_leader;
-use slotcask::archive::Phase;
 use slotcask::{FollowerState, FollowerStatus, ShardStats};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A connected follower acknowledges at least once a second, unless a large frame takes longer.
 const SILENT_SECONDS: f64 = 15.0;
@@ -32,15 +31,29 @@ pub struct Sampler {
     /// The last sequences of the store, and a member's last applied entries.
     sequences: Marks,
     entries: Marks,
-    /// Since when the archiver is stalled.
-    stalled: Option<Instant>,
+    archive_error: Since,
+    full_log: Since,
+    /// The entries in the log of a member that leads.
+    proposals: Marks,
     /// Whether the last role was that of a leader.
     has_led: bool,
 }
 
+/// The start of a condition.
+#[derive(Debug, Default)]
+struct Since(Option<Instant>);
+
+impl Since {
+    /// Returns for how long the condition has held.
+    fn note(&mut self, now: Instant, holds: bool) -> Duration {
+        self.0 = holds.then(|| self.0.unwrap_or(now));
+        self.0.map_or(Duration::ZERO, |since| now - since)
+    }
+}
+
 impl Sampler {
     pub fn take(&mut self, monitor: &Monitor) -> Sample {
-        let (scene, args) = (monitor.scene(), &monitor.args);
+        let scene = monitor.scene();
         let mut vitals = measure(monitor, &scene);
         let shards = scene.running.as_ref().and_then(|(_, host)| host.store.quick_stats().ok());
         let (shards, now) = (shards.unwrap_or_default(), Instant::now());
@@ -52,20 +65,21 @@ impl Sampler {
         }
         vitals.stuck_seconds = self.sequences.age(now, &durable).as_secs();
         let archive = monitor.archiving.status();
-        let is_stalled = archive.as_ref().is_some_and(|it| it.phase == Phase::Stalled);
-        self.stalled = is_stalled.then(|| self.stalled.unwrap_or(now));
-        vitals.archive_stalled_seconds =
-            self.stalled.map_or(0.0, |since| (now - since).as_secs_f64());
+        let has_error = archive.as_ref().is_some_and(|it| it.error.is_some());
+        vitals.archive_stalled_seconds = self.archive_error.note(now, has_error).as_secs_f64();
         vitals.archive = archive.map(Into::into);
-        if let Some(status) = monitor.member.as_ref().and_then(|member| member.status()) {
+        if let Some(cluster) = monitor.member.as_ref().and_then(|member| member.cluster()) {
+            let ((last, is_full), status) = (cluster.log_state(), cluster.status());
             let applied = status.applied.map_or(0, |last| last.index);
             self.entries.note(now, vec![applied]);
+            self.proposals.note(now, vec![if status.is_leader() { last } else { 0 }]);
+            vitals.stuck_seconds =
+                vitals.stuck_seconds.max(self.proposals.age(now, &[applied]).as_secs());
+            vitals.log_full_seconds = self.full_log.note(now, is_full).as_secs();
             vitals.lags = members::lags(&status, &self.entries, now);
             (vitals.applied, vitals.clock_offset_ms) = (Some(applied), status.clock_offset_ms);
         }
-        let socket = args.unixsocket.clone().filter(|_| args.listen.or(args.tls_listen).is_none());
-        let address = socket.unwrap_or_else(|| args.address_for_others().to_string());
-        let own = Server { address, asked: true, ..Server::default() };
+        let own = Server { address: monitor.address.clone(), asked: true, ..Server::default() };
         let mut sample = Sample { vitals, own, ..Sample::default() };
         let Some(role) = &scene.role else { return sample };
         match role {
@@ -150,6 +164,7 @@ fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
         starting: monitor.starting(scene),
         problems: health.problems.into_iter().map(Problem::from).collect(),
         etcd: args.etcd.is_on(),
+        etcd_alarm: monitor.etcd().and_then(|etcd| etcd.alarm()).map(str::to_owned),
         disk_free_bytes: space.map(|space| space.free),
         disk_size_bytes: space.map(|space| space.size),
         memory_bytes: Memory::of_this_process().map(|memory| memory.resident),

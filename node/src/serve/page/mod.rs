@@ -82,17 +82,12 @@ pub struct StatusPage {
 
 impl StatusPage {
     /// Returns the answer for a path of the page.
-    pub fn answer(
-        &self,
-        path: &str,
-        monitor: &Arc<Monitor>,
-        etcd: Option<&Etcd>,
-    ) -> Option<Answer> {
+    pub fn answer(&self, path: &str, monitor: &Arc<Monitor>) -> Option<Answer> {
         let (kind, text) = match path {
             "/" => ("text/html; charset=utf-8", include_str!("index.html").to_owned()),
             "/page.css" => ("text/css; charset=utf-8", include_str!("page.css").to_owned()),
             "/page.js" => ("text/javascript; charset=utf-8", include_str!("page.js").to_owned()),
-            "/status.json" => ("application/json", self.status(monitor, etcd)),
+            "/status.json" => ("application/json", self.status(monitor)),
             _ => return None,
         };
         let mut answer = Answer::text(StatusCode::OK, text);
@@ -100,10 +95,10 @@ impl StatusPage {
         Some(answer)
     }
 
-    fn status(&self, monitor: &Arc<Monitor>, etcd: Option<&Etcd>) -> String {
+    fn status(&self, monitor: &Arc<Monitor>) -> String {
         let (mut report, mut details) = (monitor.report(), Details::default());
         if let Some((server, host)) = monitor.scene().running {
-            details.traffic = traffic(&server.counters, etcd);
+            details.traffic = traffic(&server.counters, monitor.etcd().as_ref());
             (details.tables, details.table_count) =
                 self.tables.get(|_| TABLES_EVERY, move || tables(&host.store));
         }

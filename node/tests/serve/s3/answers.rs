@@ -33,6 +33,15 @@ fn a_listing_is_whole_or_fails() {
     });
 }
 
+/// The status page shows such errors without a login.
+#[test]
+fn a_token_that_a_proxy_repeats_is_left_out() {
+    let service =
+        Service::answering(|_, _| response(400, &format!("bad header: {}", "FwoG/+".repeat(60))));
+    let error = service.open(&[]).unwrap().list("").unwrap_err().to_string();
+    assert!(error.contains("bad header") && !error.contains("FwoG"), "{error}");
+}
+
 #[test]
 fn the_page_of_a_proxy_answers_no_request() {
     side_by_side([200, 404], |status| {

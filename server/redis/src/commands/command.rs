@@ -326,6 +326,13 @@ impl Command {
         self.lane.filter(|lane| *lane != Lane::Writes || has_backpressure())
     }
 
+    /// Returns whether this is `SLOTCASK HEALTH`, which needs no lane: it takes no lock, and must pass the commands that
+    /// wait for a store that hangs.
+    pub fn is_health(&self, arguments: Arguments<'_>) -> bool {
+        self.special == Special::Host(Admin::Slotcask)
+            && arguments.get(1).eq_ignore_ascii_case(b"HEALTH")
+    }
+
     /// Returns the lane in which the command may wait for the disk or for other commands.
     pub const fn lane_for_waits(&self) -> Lane {
         if self.categories.contains(Categories::SCRIPTING) { Lane::Scripts } else { Lane::Reads }

@@ -205,6 +205,7 @@ impl Connection {
                     let has_backpressure = || len >= LARGE || server.has_backpressure();
                     match command.and_then(|command| command.lane(has_backpressure)) {
                         needed if needed == lane => {}
+                        Some(_) if command.is_some_and(|it| it.is_health(arguments)) => {}
                         Some(needed) => break Flow::Enter(needed),
                         // The command needs no lane, but keep it in the current lane: the log may have regained room,
                         // or the read may not need the disk.
