@@ -48,7 +48,7 @@ fn judge(status: &FollowerStatus, has_copy: bool, health: &mut Health) {
         let what = format!("{leader}, which this copy follows, has no leader itself");
         health.add(Failing, "no_leader", what, "check the health of that server");
     } else if *state == FollowerState::Connecting || !is_connected && status.last_error.is_some() {
-        let what = format!("the leader at {leader} does not answer{cause}");
+        let what = format!("the follower has no connection to its leader{cause}");
         let next = "start the leader, or check the network. If it is lost, promote a follower (docs/operating/FAILOVER.md)";
         health.add(Failing, "no_leader", what, next);
     } else if let Some(copy) = status.copy {

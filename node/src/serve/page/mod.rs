@@ -4,7 +4,7 @@ use crate::health::report::{Details, Span, Table, Traffic};
 use crate::opening::AnyTable;
 use crate::serve::monitor::Monitor;
 use hyper::StatusCode;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use slotcask::archive::Archive;
 use slotcask::{Store, TableInfo};
 use slotcask_etcd::{Etcd, Page as Answer};
@@ -46,16 +46,16 @@ struct Read<T> {
     is_running: bool,
 }
 
-impl<T: Clone + Send + 'static> Reading<T> {
+impl<T: Send + 'static> Reading<T> {
     /// Returns the last value. Starts `read` if that value has outlived `life`.
     fn get(
         &self,
         life: impl FnOnce(&T) -> Duration,
         read: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
+    ) -> MutexGuard<'_, Read<T>> {
         let (mut state, (sender, ended)) = (self.0.lock(), std::sync::mpsc::channel::<()>());
         if state.is_running || state.ended.is_some_and(|at| at.elapsed() < life(&state.value)) {
-            return state.value.clone();
+            return state;
         }
         let shared = Arc::clone(&self.0);
         let thread = std::thread::Builder::new().name("serve-page".to_owned()).spawn(move || {
@@ -66,7 +66,7 @@ impl<T: Clone + Send + 'static> Reading<T> {
         state.is_running = thread.is_ok();
         drop(state);
         let _ = ended.recv_timeout(READ_WITHIN);
-        self.0.lock().value.clone()
+        self.0.lock()
     }
 }
 
@@ -100,7 +100,7 @@ impl StatusPage {
         if let Some((server, host)) = monitor.scene().running {
             details.traffic = traffic(&server.counters, monitor.etcd().as_ref());
             (details.tables, details.table_count) =
-                self.tables.get(|_| TABLES_EVERY, move || tables(&host.store));
+                self.tables.get(|_| TABLES_EVERY, move || tables(&host.store)).value.clone();
         }
         if monitor.args.archive.archive.is_some() {
             let mut archivers =
@@ -125,18 +125,19 @@ impl StatusPage {
             _ => ARCHIVE_AGAIN,
         };
         let (monitor, now) = (Arc::clone(monitor), writer.clone());
-        let (spans, then) = self.spans.get(life, move || (spans(&monitor), now));
-        let mut spans = spans?;
+        let mut read = self.spans.get(life, move || (spans(&monitor), now));
+        let (spans, then) = &mut read.value;
+        let spans = spans.as_mut()?;
         // Only the same line is sure to have continued without a gap.
         let newest = archiver
-            .filter(|_| writer.is_some() && then == writer)
+            .filter(|_| writer.is_some() && *then == writer)
             .and_then(|it| it.restorable.clone());
         if let Some((last, newest)) =
             spans.last_mut().zip(newest).filter(|(last, newest)| last.to < *newest)
         {
             last.to = newest;
         }
-        Some(spans)
+        Some(spans.clone())
     }
 }
 
