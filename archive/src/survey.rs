@@ -286,10 +286,16 @@ impl Survey {
     pub(crate) fn check_unmixed(&self) -> Result<()> {
         let mut lines = self.lines.iter().rev().filter(|(_, found)| !found.is_empty());
         let Some((own, newest)) = lines.next() else { return Ok(()) };
-        let Line { store, taken_ms, .. } = newest.line;
+        let Line { store, mut taken_ms, .. } = newest.line;
         // Only the last line of each store counts, because an earlier one may have had a clock that was ahead.
         let mut stores = BTreeSet::from([store]);
-        match lines.find(|(_, it)| stores.insert(it.line.store) && it.line.time_ms > taken_ms) {
+        let foreign = lines.find(|(_, it)| {
+            let is_foreign = stores.insert(it.line.store) && it.line.time_ms > taken_ms;
+            // The take-over of a replaced store still holds against those before it.
+            taken_ms = taken_ms.max(it.line.taken_ms);
+            is_foreign
+        });
+        match foreign {
             None => Ok(()),
             Some((other, _)) => Err(Error::Options {
                 reason: format!("{} has lines of two stores, {other} and {own}", self.bucket.url()),

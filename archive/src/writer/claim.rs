@@ -18,11 +18,20 @@ use std::time::Duration;
 /// The most lines in which a claim looks for a base. If they have none, the new line takes one.
 const DEPTH_MAX: usize = 32;
 
+/// The force of a take-over, which its line has in place of an epoch.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Force {
+    /// It refuses all other nodes.
+    Binding = 0,
+    /// It binds once its node has begun a line, and is void if another node does so first.
+    Offer = 1,
+}
+
 /// The newest lines of an archive that decide who may write.
 #[derive(Debug, Default)]
 pub(super) struct Newest {
-    /// The node and the time of a take-over that is newer than all data.
-    pub heir: Option<(NodeId, u64)>,
+    /// The node and the time of a take-over that is newer than all data. An offer has no time.
+    pub heir: Option<(NodeId, Option<u64>)>,
     /// The newest line with data. Without one, the newest line.
     pub last: Option<(LineId, Line, End)>,
     /// A newer line that has no data yet. Its writer may be about to upload.
@@ -52,7 +61,8 @@ pub(super) enum Claim {
 }
 
 impl Bucket {
-    pub(super) fn newest(&self, ids: &[LineId]) -> Result<Newest> {
+    /// Reads the newest lines. Skips the unused offers to other nodes than `own`.
+    pub(super) fn newest(&self, ids: &[LineId], own: Option<NodeId>) -> Result<Newest> {
         let mut newest = Newest::default();
         for id in ids.iter().rev() {
             let line = match self.line(*id) {
@@ -66,12 +76,18 @@ impl Bucket {
                 Err(error) => return Err(error),
             };
             if line.kind == Kind::TakeOver {
-                newest.heir.get_or_insert((line.node, line.time_ms));
+                let binds = line.epoch != Force::Offer as u64;
+                let next = newest.last.as_ref().map(|(_, next, _)| next.node).or(own);
+                if binds || next == Some(line.node) {
+                    newest.heir.get_or_insert((line.node, binds.then_some(line.time_ms)));
+                }
                 continue;
             }
             let end = self.end_of(*id, line.first)?;
             if end.next > line.first || !self.bases_of(*id)?.is_empty() {
-                newest.claimant = newest.last.replace((*id, line, end));
+                // A line with the same number has lost its race against this one.
+                newest.claimant =
+                    newest.last.replace((*id, line, end)).filter(|it| it.0.number > id.number);
                 break;
             }
             newest.last.get_or_insert((*id, line, end));
@@ -144,13 +160,18 @@ impl Bucket {
     }
 
     /// As [`Bucket::put_line`], for a line that gives the archive to `node`.
-    pub(super) fn put_take_over(&self, ids: &[LineId], node: NodeId) -> Result<Option<LineId>> {
+    pub(super) fn put_take_over(
+        &self,
+        ids: &[LineId],
+        node: NodeId,
+        force: Force,
+    ) -> Result<Option<LineId>> {
         let (time_ms, history) = (self.env.clock.wall_ms(), Vec::new());
         let line = Line {
             kind: Kind::TakeOver,
             store: [0; 16],
             node,
-            epoch: 0,
+            epoch: force as u64,
             time_ms,
             taken_ms: 0,
             parent: None,
@@ -198,7 +219,9 @@ impl Writer {
             }
             bucket.check_root()?;
         }
-        let (newest, mut line) = (bucket.listing_twice().newest(ids)?, self.source.line()?);
+        let newest = bucket.listing_twice().newest(ids, Some(self.source.line()?.node))?;
+        // The line is dated after the requests, which may be slow.
+        let mut line = self.source.line()?;
         let began = (line.time_ms, self.now());
         let (mut tip, mut confirmed) = (None, 0);
         if let Some((.., End { next, last: Some(last) })) = newest.last {
@@ -237,9 +260,13 @@ impl Writer {
         let claimant = newest.claimant.as_ref().map(|(_, claimant, _)| claimant);
         line.taken_ms = match newest.heir {
             // The replaced writers were promoted before their lines began, by their own clocks.
-            Some((_, time_ms)) => {
+            Some((_, Some(time_ms))) => {
                 last.into_iter().chain(claimant).map(|it| it.time_ms).fold(time_ms, u64::max)
             }
+            // The history of a successor's new store refuses all earlier promotions. Only other stores need a time.
+            Some((_, None)) => (last.into_iter().chain(claimant))
+                .map(|it| it.taken_ms.max(if it.store == line.store { 0 } else { it.time_ms }))
+                .fold(0, u64::max),
             None => last.map_or(0, |last| last.taken_ms),
         };
         let claimant = claimant.filter(|it| (it.kind, it.store) == (line.kind, line.store));
@@ -274,7 +301,10 @@ impl Writer {
             }
         };
         if let Some(reason) = refusal {
-            self.state.lock().is_replaced = newest.owner().is_some_and(|it| it != line.node);
+            // Only a clone can put a line with a running store's node. The members of a cluster share theirs.
+            let was_writer = line.kind == Kind::Store && self.state.lock().had_line;
+            self.state.lock().is_replaced =
+                newest.owner().is_some_and(|it| it != line.node || was_writer);
             // Restores may ignore the last times of a replaced writer.
             self.state.lock().restorable_ms = None;
             self.source.release();
@@ -352,7 +382,7 @@ pub fn take_over(bucket: &Bucket, node: NodeId) -> Result<LineId> {
         if !bucket.has_writer()? {
             return Err(Error::Empty { url: bucket.url().to_owned() });
         }
-        if let Some(id) = bucket.put_take_over(&ids, node)? {
+        if let Some(id) = bucket.put_take_over(&ids, node, Force::Binding)? {
             return Ok(id);
         }
     }

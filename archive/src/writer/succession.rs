@@ -4,6 +4,8 @@
 //! 2. Meanwhile it builds its store. The store counts only if the end has not moved since before its plan.
 //! 3. Its take-over follows the lines that it has watched, so it loses against any line that was put since.
 //! 4. It looks once more, and withdraws the take-over if the last writer has uploaded in between.
+//!
+//! The take-over is only an offer until the new store begins its line, so an abandoned one stops no writer.
 
 use crate::bucket::Bucket;
 use crate::error::{Error, Result};
@@ -12,12 +14,13 @@ use crate::objects::Kind;
 use crate::plan::Plan;
 use crate::survey::Survey;
 use crate::writer::Settings;
+use crate::writer::claim::Force;
 use std::time::Duration;
 
 /// How long a successor waits for the end of an outage.
 const OUTAGE_MAX: Duration = Duration::from_secs(300);
 
-/// How often outages, or slow requests, may prolong the watch.
+/// How often outages, or pauses between two looks, may prolong the watch.
 const ATTEMPTS_MAX: usize = 10;
 
 /// More changes than the late puts of a dead writer and a few rivals can cause.
@@ -61,6 +64,10 @@ struct Succession<'a> {
     looked: Duration,
     not_before: Duration,
     delays: usize,
+    /// The duration of the quickest look.
+    quickest: Duration,
+    /// The end of the last step or restore that has succeeded.
+    reached: Duration,
 }
 
 struct Watched {
@@ -91,25 +98,31 @@ pub fn succeed(
         looked: now(),
         not_before: Duration::ZERO,
         delays: 0,
+        quickest: Duration::MAX,
+        reached: now(),
     };
     bucket.check_mounted()?;
     succession.tell("reading the archive")?;
-    let (mut outage, mut failures) = (None, 0);
+    let (mut is_down, mut failures) = (false, 0);
     loop {
-        let began = now();
         match succession.step() {
             Ok(true) => return Ok(()),
-            Ok(false) => outage = None,
+            Ok(false) => (is_down, succession.reached) = (false, now()),
             Err(error @ Error::Unavailable { .. }) => {
-                if outage.is_none() {
+                if !std::mem::replace(&mut is_down, true) {
                     tracing::warn!(%error, "waiting for the archive");
                     failures += 1;
                 }
-                if now() >= *outage.get_or_insert(began) + OUTAGE_MAX || failures > ATTEMPTS_MAX {
+                let outage = now().saturating_sub(succession.reached);
+                if outage >= OUTAGE_MAX || failures > ATTEMPTS_MAX {
                     return Err(error);
                 }
-                // The outage may have silenced the writer too.
-                succession.marks.iter_mut().for_each(|watched| watched.since = now());
+                // The outage may have silenced the writer too, whose pauses between two attempts grow with it.
+                let since = now() + outage.min(settings.idle_interval);
+                succession
+                    .marks
+                    .iter_mut()
+                    .for_each(|watched| watched.since = since.max(watched.since));
                 succession.tell(&format!("waiting for the archive: {error}"))?;
             }
             Err(error) => return Err(error),
@@ -131,12 +144,25 @@ impl Succession<'_> {
 
     /// Looks at the archive, and does the work that is due. Returns whether the archive was taken over.
     fn step(&mut self) -> Result<bool> {
+        let began = self.bucket.env.clock.monotonic();
         let mark = self.bucket.mark()?;
         let (now, margin) = (self.bucket.env.clock.monotonic(), self.settings.margin());
-        // A slow request or a long restore may hide an outage, after which a writer needs time to upload again.
-        let was_blind = now > std::mem::replace(&mut self.looked, now) + margin;
-        if was_blind && !mark.ids.is_empty() && self.delays < ATTEMPTS_MAX {
-            (self.not_before, self.delays) = (now + margin, self.delays + 1);
+        // A back end repeats unanswered requests without an error, so only their time shows such an outage.
+        let took = now.saturating_sub(began);
+        self.quickest = self.quickest.min(took);
+        if took > self.quickest + margin / 3 {
+            return Err(Error::Unavailable {
+                action: "watch",
+                url: self.bucket.url().to_owned(),
+                reason: format!("its answers took {} s", took.as_secs()),
+                advice: "check the connection",
+            });
+        }
+        // A long restore may hide an outage, after which a writer may pause for as long again.
+        let blind = began.saturating_sub(std::mem::replace(&mut self.looked, now));
+        if blind > margin && !mark.ids.is_empty() && self.delays < ATTEMPTS_MAX {
+            self.not_before = self.not_before.max(now + blind.min(self.settings.watch_time()));
+            self.delays += 1;
         }
         let (since, needed) = self.watch(&mark, now)?;
         let left = (since + needed).max(self.not_before).saturating_sub(now);
@@ -147,6 +173,7 @@ impl Succession<'_> {
             None if may_build => {
                 self.built = None;
                 self.built = Some((self.restore()?, mark.data));
+                self.reached = self.bucket.env.clock.monotonic();
                 self.step()
             }
             _ => {
@@ -207,14 +234,16 @@ impl Succession<'_> {
 
     fn take(&self, mark: &Mark, node: NodeId) -> Result<bool> {
         self.tell("taking over the archive")?;
-        // A repeated put would land at the end of an outage, before the writer has had its chance.
-        let Some(id) = self.bucket.put_take_over(&mark.ids, node)? else { return Ok(false) };
+        let Some(id) = self.bucket.put_take_over(&mark.ids, node, Force::Offer)? else {
+            return Ok(false);
+        };
         self.bucket.backend.pause(self.pause());
         let bucket = self.bucket.patient(OUTAGE_MAX);
         let stands = bucket.mark()?.data == mark.data && bucket.is_newest(id)?;
         if stands {
             tracing::info!(url = bucket.url(), line = %id, "this server has taken over the archive");
         } else {
+            // Writers of release 0.2 yield to an offer too.
             bucket.repeat(|| bucket.delete(&[id.object()]))?;
         }
         Ok(stands)
@@ -255,7 +284,7 @@ impl Bucket {
     fn mark(&self) -> Result<Mark> {
         self.check_mounted()?;
         let (ids, mut data) = (self.line_ids()?, None);
-        if let Some((line, head, end)) = self.newest(&ids)?.last {
+        if let Some((line, head, end)) = self.newest(&ids, None)?.last {
             let bases = self.bases_of(line)?.len();
             let confirmed = match end.last.map(|last| self.head_of(last)).transpose() {
                 // The restore reports the loss.
@@ -306,22 +335,23 @@ impl Bucket {
     }
 }
 
-/// Passes an unused take-over from `from` on to `to`. Renews an unused one of `to`, so that other successors keep waiting.
-/// No-op if the archive is empty, or `to` writes it.
+/// Passes an unused take-over from `from` on to `to`, and makes it binding. Renews an unused one of `to`, so that other
+/// successors keep waiting. No-op if the archive is empty, or `to` writes it.
 ///
 /// # Errors
 /// [`Error::Taken`] if the archive belongs to another node; errors of keys, and of the back end.
 pub fn pass_on(bucket: &Bucket, from: Option<NodeId>, to: NodeId) -> Result<()> {
     let bucket = &bucket.listing_twice();
     let ids = bucket.line_ids()?;
-    let newest = bucket.newest(&ids)?;
+    let newest = bucket.newest(&ids, from)?;
     match newest.owner() {
         Some(owner) if newest.heir.is_some() && (owner == to || Some(owner) == from) => {
-            bucket.put_take_over(&ids, to)?.ok_or_else(|| bucket.contested())?;
-            // Renewals must not pile up.
+            bucket.put_take_over(&ids, to, Force::Binding)?.ok_or_else(|| bucket.contested())?;
+            // Renewals should not pile up, but one that stays is harmless.
             let is_replaced =
                 |id: &&LineId| bucket.line(**id).is_ok_and(|it| it.kind == Kind::TakeOver);
-            bucket.delete(ids.last().filter(is_replaced).map(|id| id.object()).as_slice())
+            drop(bucket.delete(ids.last().filter(is_replaced).map(|id| id.object()).as_slice()));
+            Ok(())
         }
         owner => refuse_other(bucket, owner, to),
     }
@@ -333,7 +363,7 @@ pub fn pass_on(bucket: &Bucket, from: Option<NodeId>, to: NodeId) -> Result<()> 
 /// As [`pass_on`].
 pub fn check_owner(bucket: &Bucket, node: NodeId) -> Result<()> {
     let bucket = &bucket.listing_twice();
-    refuse_other(bucket, bucket.newest(&bucket.line_ids()?)?.owner(), node)
+    refuse_other(bucket, bucket.newest(&bucket.line_ids()?, Some(node))?.owner(), node)
 }
 
 fn refuse_other(bucket: &Bucket, owner: Option<NodeId>, node: NodeId) -> Result<()> {

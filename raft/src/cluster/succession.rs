@@ -18,12 +18,14 @@ use slotcask::archive::{self, ArchiveOptions, NodeId};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Maximum wait for the archive of a member that may serve without it.
 const VERDICT_WITHIN: Duration = Duration::from_secs(10);
 /// Pause after a failed request.
 const AGAIN_AFTER: Duration = Duration::from_secs(2);
+/// Time after which a founder no longer repeats failed requests.
+const OUTAGE_MAX: Duration = Duration::from_secs(300);
 /// Interval at which a founder renews its take-over. Other successors wait for more than twice as long.
 const RENEW_EVERY: Duration = Duration::from_secs(30);
 
@@ -142,11 +144,12 @@ impl Member {
         let Some(cluster) = self.peers.cluster.get().copied().map(NodeId) else { return Ok(()) };
         let is_restored = stores::is_plain(&self.env, &self.dir.join(RESTORED))?;
         let (name, address) = (if is_restored { RESTORED } else { ORIGINAL }, self.hello().address);
+        let began = Instant::now();
         loop {
             let (member, options) = (Arc::clone(self), options.clone());
             let pass = move || member.successor(&options)?.pass_on(&member.dir.join(name), cluster);
             match tokio::task::spawn_blocking(pass).await.map_err(|_| Error::Stopped)? {
-                Err(error @ archive::Error::Unavailable { .. }) => {
+                Err(error @ archive::Error::Unavailable { .. }) if began.elapsed() < OUTAGE_MAX => {
                     self.note(&address, &error.to_string(), true);
                 }
                 passed => return passed.map_err(|error| of_archive(&error)),

@@ -52,6 +52,8 @@ pub struct State {
     pub cut_listing: u64,
     /// The next request of this kind gets no answer, and fails when the function returns.
     pub silence: Option<(Operation, Box<dyn FnOnce() + Send>)>,
+    /// The next request gets its answer when the function returns.
+    pub delay: Option<Box<dyn FnOnce() + Send>>,
     /// Number of listings so far.
     pub listings: u64,
     /// The source of faults.
@@ -86,6 +88,7 @@ impl Default for State {
             capacity: None,
             cut_listing: 0,
             silence: None,
+            delay: None,
             listings: 0,
             random: Random(1),
             requests,
@@ -119,6 +122,7 @@ impl State {
     /// Begins a request. Returns whether it has a fault.
     fn begin(&mut self, operation: Operation) -> Result<bool> {
         self.requests += 1;
+        self.delay.take().into_iter().for_each(|wait| wait());
         if let Some((_, wait)) = self.silence.take_if(|(silent, _)| *silent == operation) {
             wait();
             return Err(failure());

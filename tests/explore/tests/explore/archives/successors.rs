@@ -1,10 +1,10 @@
 //! An empty machine replaces the writer of an archive only after its end, and has its newest state.
 
-use super::{archived, count_up, put, refused, value_at};
+use super::{archived, count_up, put, refused, take_over, value_at};
 use slotcask::EncryptionKeys;
 use slotcask::archive::parts::{Report, Successor};
-use slotcask::archive::{Error, Phase, RestoreOptions, Result};
-use slotcask_explore::archives::{Node, Site};
+use slotcask::archive::{Error, NodeId, Phase, RestoreOptions, Result};
+use slotcask_explore::archives::{Node, Operation, Site};
 use slotcask_io::{Clock, Disk, SimDisk};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -50,7 +50,9 @@ fn assert_runs<T>(started: Result<T>) {
 #[test]
 fn a_silent_writer_is_replaced_and_learns_of_it() {
     let (mut site, mut old, _) = archived(2);
-    let new = start(&mut site, |_| {}).unwrap();
+    let mut new = start(&mut site, |_| {}).unwrap();
+    // A server serves from its claim on, before its first upload.
+    new.log.step();
     put(&old, "k", "cut off");
     refused(&site, &mut old, "was given");
     assert!(old.status().is_replaced);
@@ -213,4 +215,149 @@ fn a_take_over_by_hand_drops_no_later_upload() {
     site.restore_to(&disk, options).unwrap();
     let node = site.open(disk).unwrap();
     assert_eq!(served(&mut site, node), "later");
+}
+
+/// The archive as the founder of a cluster sees it, whose store is on `disk`.
+fn founder(site: &mut Site, disk: &SimDisk) -> Successor {
+    let env = site.options().encrypting(site.env(disk));
+    let files = (&env, Path::new("/store"), site.keys.as_ref());
+    Successor::new(&site.archive_options(), files, None).unwrap()
+}
+
+#[test]
+fn an_unused_take_over_yields_to_the_writer() {
+    for restarts in [false, true] {
+        let (mut site, mut old, _) = archived(1);
+        let mut new = start(&mut site, |_| {}).unwrap();
+        if restarts {
+            old = site.open(old.close().unwrap()).unwrap();
+        }
+        // The writer's new line decides, even without data.
+        site.memory.state().refuses = |name| name.starts_with("log");
+        site.pass(1000, &mut [&mut old]);
+        assert!(!old.status().is_replaced);
+        refused(&site, &mut new, "restored or copied");
+        site.memory.state().refuses = |_| false;
+        put(&old, "k", "later");
+        assert_eq!(served(&mut site, old), "later");
+    }
+}
+
+#[test]
+fn an_unused_take_over_does_not_undo_one_by_hand() {
+    let (mut site, mut old, _) = archived(1);
+    site.archive().unwrap().take_over(NodeId([7; 16])).unwrap();
+    start(&mut site, |_| {}).unwrap();
+    refused(&site, &mut old, "was given");
+}
+
+#[test]
+fn the_late_line_of_a_loser_does_not_end_the_winner() {
+    for (place, old_wins) in (0..4).flat_map(|place| [(place, false), (place, true)]) {
+        let (mut site, old, _) = archived(1);
+        let old = site.open(old.close().unwrap()).unwrap();
+        // The place decides the order of two lines with one number.
+        site.place = place;
+        let new = start(&mut site, |_| {}).unwrap();
+        let (mut winner, mut loser) = if old_wins { (old, new) } else { (new, old) };
+        let before = site.memory.state().objects.clone();
+        loser.log.step();
+        let late = std::mem::replace(&mut site.memory.state().objects, before);
+        site.flush(&mut winner).unwrap();
+        site.memory.state().objects.extend(late);
+        assert_eq!(served(&mut site, winner), "first");
+    }
+}
+
+#[test]
+fn a_founder_displaces_the_writer_only_when_it_passes_the_take_over_on() {
+    let (mut site, mut old, _) = archived(1);
+    let writer = site.archive().unwrap().list().unwrap().lines[0].node;
+    let disk = start(&mut site, |_| {}).unwrap().close().unwrap();
+    let founder = founder(&mut site, &disk);
+    founder.check_owner(writer).unwrap();
+    founder.pass_on(Path::new("/store"), NodeId([7; 16])).unwrap();
+    assert!(founder.check_owner(writer).is_err());
+    refused(&site, &mut old, "was given");
+}
+
+#[test]
+fn a_founder_needs_no_deletes() {
+    let (mut site, ..) = archived(1);
+    let disk = start(&mut site, |_| {}).unwrap().close().unwrap();
+    site.memory.state().denies = Some(Operation::Delete);
+    founder(&mut site, &disk).pass_on(Path::new("/store"), NodeId([7; 16])).unwrap();
+}
+
+#[test]
+fn the_watch_outlasts_the_pause_of_a_writer_after_a_silent_outage() {
+    // A second stands for 20 with the default settings.
+    let cases =
+        [("waiting 2 s", 3000, 6000), ("waiting 1 s", 700, 1500), ("restoring", 4000, 3000)];
+    let displaces = |&(moment, outage_ms, pause_ms): &(&'static str, u64, u64)| {
+        let (mut site, mut old, _) = archived(1);
+        let (memory, clock, mut back_ms) = (site.memory.clone(), site.clock.clone(), None);
+        let started = start(&mut site, move |step| {
+            if back_ms.is_none() && step.starts_with(moment) {
+                back_ms = Some(clock.wall_ms() + outage_ms + pause_ms);
+                let (clock, outage) = (clock.clone(), Duration::from_millis(outage_ms));
+                memory.state().delay = Some(Box::new(move || clock.advance(outage)));
+            }
+            if back_ms.is_some_and(|back_ms| clock.wall_ms() >= back_ms) {
+                old.work();
+            }
+        });
+        !started.is_err_and(|error| error.to_string().contains("still runs"))
+    };
+    assert_eq!(Vec::from_iter(cases.into_iter().filter(displaces)), []);
+}
+
+#[test]
+fn one_failed_request_does_not_discard_a_long_restore() {
+    let (mut site, ..) = archived(1);
+    let (memory, clock, mut restores) = (site.memory.clone(), site.clock.clone(), 0);
+    let new = start(&mut site, move |step| {
+        restores += usize::from(step.starts_with("planning"));
+        assert!(restores <= 1);
+        if step.starts_with("restoring") {
+            clock.advance(Duration::from_secs(400));
+            memory.state().silence = Some((Operation::List, Box::new(|| {})));
+        }
+    });
+    assert_eq!(served(&mut site, new.unwrap()), "first");
+}
+
+#[test]
+fn a_restore_under_a_clock_that_is_ahead_refuses_no_promotion() {
+    let (mut site, ..) = archived(1);
+    site.clock.set_wall_ms(site.clock.wall_ms() + 86_400_000);
+    let mut new = start(&mut site, |_| {}).unwrap();
+    site.flush(&mut new).unwrap();
+    site.clock.set_wall_ms(site.clock.wall_ms() - 86_400_000);
+    site.pass(10_000, &mut [&mut new]);
+    let mut promoted = site.promote_follower_of(&new).unwrap();
+    site.flush(&mut promoted).unwrap();
+}
+
+#[test]
+fn a_writer_learns_that_its_clone_has_replaced_it() {
+    let (mut site, mut old, _) = archived(1);
+    site.place += 1;
+    let mut clone = site.open(old.disk.after_kill()).unwrap();
+    site.flush(&mut clone).unwrap();
+    refused(&site, &mut old, "clone");
+    assert!(old.status().is_replaced);
+}
+
+#[test]
+fn two_stores_succeed_one_whose_clock_was_ahead() {
+    let (mut site, ..) = archived(1);
+    site.clock.set_wall_ms(site.clock.wall_ms() - 86_400_000);
+    for value in ["second", "third"] {
+        let mut other = site.create().unwrap();
+        put(&other, "k", value);
+        take_over(&mut site, &mut other);
+    }
+    let new = start(&mut site, |_| {}).unwrap();
+    assert_eq!(served(&mut site, new), "third");
 }
