@@ -204,6 +204,8 @@ pub struct FollowerStatus {
     /// Whether the upstream server has no leader itself: that server either follows this follower, or is a copy that
     /// has not reached a leader since it started.
     pub is_leaderless: bool,
+    /// Whether the upstream server is a copy itself.
+    pub follows_copy: bool,
     /// Directory of the records that were most recently set aside because the leader lacks them, if any.
     pub aside: Option<PathBuf>,
 }

@@ -10,7 +10,7 @@ const CLOCK_OFF_MS: i64 = 5000;
 pub enum Verdict {
     /// No problem is known.
     Healthy,
-    /// The store works, but somebody must act before it fails or loses data.
+    /// The store works, but an operator must act before it fails or loses data.
     Degraded,
     /// Writes fail, or a copy receives none.
     Failing,

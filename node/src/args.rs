@@ -227,7 +227,7 @@ pub enum Command {
     Rekey(rekey::RekeyArgs),
     /// Show role, lag and followers of a store
     Status(status::StatusArgs),
-    /// Say whether a server or cluster is healthy, and what to do
+    /// Show the health of a server or cluster, and the next steps
     Health(health::HealthArgs),
     /// Make a follower's copy writable
     Promote(promote::PromoteArgs),

@@ -33,6 +33,9 @@ pub const ACCEPT_HELP: &str = "while the leader runs, end it with SHUTDOWN, whic
 /// Advice for a refusal that has no more specific advice.
 pub const SEE_THE_LOG: &str = "see the log of the server";
 
+/// End of the error for a port that answers in HTTP.
+pub const SPEAKS_HTTP: &str = "speaks HTTP, as the port of --metrics does";
+
 const ASK_AGAIN: &str = "the server ended, or closed the connection: ask it again";
 const FOREIGN: &str = "does not speak the Redis protocol";
 
@@ -282,7 +285,7 @@ impl Remote {
     pub fn frame(&mut self, help: &str) -> Result<Option<Reply>, Failure> {
         self.received.receive(&mut self.stream, ANSWER_MAX).map_err(|error| {
             if self.received.pending().starts_with(b"HTTP") {
-                wrong_port(&self.address, "speaks HTTP, as the port of --metrics does")
+                wrong_port(&self.address, SPEAKS_HTTP)
             } else if is_foreign(&error) {
                 wrong_port(&self.address, FOREIGN)
             } else {

@@ -1,9 +1,12 @@
 //! Finds the problems of a follower's link to its leader.
 
-use super::{Follower, FollowerState, FollowerStatus};
+use super::{Follower, FollowerShard, FollowerState, FollowerStatus};
 use crate::health::Health;
 use crate::health::Verdict::{Degraded, Failing};
 use std::time::Duration;
+
+/// A copy that has reported no newer state for this time has lost its own leader.
+const SILENT_MAX: Duration = Duration::from_secs(10);
 
 impl Follower {
     /// A longer lag is a problem.
@@ -37,6 +40,13 @@ fn judge(status: &FollowerStatus, has_copy: bool, health: &mut Health) {
     let cause = status.last_error.as_ref().map_or(String::new(), |error| format!(": {error}"));
     let is_connected = shards.iter().any(|shard| shard.connected);
     let lag = shards.iter().map(|shard| shard.behind).max().unwrap_or_default();
+    let has_all = |it: &FollowerShard| {
+        it.connected && it.lag_records() == 0 && it.heard < Some(SILENT_MAX / 2)
+    };
+    let is_orphan = status.follows_copy
+        && lag > SILENT_MAX
+        && status.copy.is_none()
+        && shards.iter().all(has_all);
     if status.is_full {
         health.problems.retain(|problem| problem.code != "disk_low");
         let what = "the disk has no room for the leader's records".to_owned();
@@ -44,7 +54,7 @@ fn judge(status: &FollowerStatus, has_copy: bool, health: &mut Health) {
     } else if status.is_stuck || matches!(state, FollowerState::Failed | FollowerState::Stopped) {
         let what = format!("the copy no longer follows {leader}{cause}");
         health.add(Failing, "not_following", what, "remove the cause, and restart the follower");
-    } else if status.is_leaderless {
+    } else if status.is_leaderless || is_orphan {
         let what = format!("{leader}, which this copy follows, has no leader itself");
         health.add(Failing, "no_leader", what, "check the health of that server");
     } else if *state == FollowerState::Connecting || !is_connected && status.last_error.is_some() {

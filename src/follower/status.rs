@@ -97,6 +97,7 @@ impl Shared {
             last_error: state.trouble.clone().or_else(|| ends.first().map(ToString::to_string)),
             is_stuck: is_stuck || state.trouble.is_some(),
             is_full,
+            follows_copy: self.meter.read(0, shards.first()).upstream.is_some(),
             shard_errors: shards.iter().map(error).collect(),
             is_leaderless: is_circle || all.iter().any(|at| at.connected && !at.is_end_known),
             aside,

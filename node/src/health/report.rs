@@ -138,6 +138,8 @@ pub struct Vitals {
     /// Keys and connections of Redis clients.
     pub keys: u64,
     pub clients: u64,
+    /// `--clients-max` leaves no room for another one.
+    pub at_clients_max: bool,
     /// `--maxmemory` leaves no room for a write.
     pub at_maxmemory: bool,
     /// The server has etcd's API.
@@ -160,6 +162,8 @@ pub struct Vitals {
     pub certificates: BTreeMap<String, i64>,
     /// Their whole validity in seconds.
     pub certificate_lives: BTreeMap<String, i64>,
+    /// The reason why changed TLS files are not in use.
+    pub tls_error: Option<String>,
     /// A member's last applied entry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub applied: Option<u64>,

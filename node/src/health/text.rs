@@ -13,8 +13,8 @@ const COLUMNS: [Column; 9] = [
     ("LAG", lag),
     ("DISK FREE", |it| it.vitals.as_ref()?.disk_free_bytes.map(display_size)),
     ("MEMORY", |it| it.vitals.as_ref()?.memory_bytes.map(display_size)),
-    ("ARCHIVE", |it| it.vitals.as_ref().map(archive)),
-    ("BACKUP", |it| it.vitals.as_ref().map(backup)),
+    ("ARCHIVE", |it| it.vitals.as_ref().filter(|it| it.starting.is_none()).map(archive)),
+    ("BACKUP", |it| it.vitals.as_ref().filter(|it| it.starting.is_none()).map(backup)),
     ("CLOCK", |it| it.vitals.as_ref().map(clock)),
     ("CERTIFICATE", |it| certificate(it.vitals.as_ref()?)),
 ];
@@ -88,6 +88,7 @@ fn lag(server: &Server) -> Option<String> {
     let lag = server.lag.as_ref()?;
     Some(match lag.records.iter().fold(0, |sum: u64, it| sum.saturating_add(*it)) {
         _ if lag.copying => "copying".to_owned(),
+        0 if server.role == Role::Unreachable => return None,
         0 if lag.seconds < 1.0 => "0".to_owned(),
         0 => seconds(lag.seconds),
         records => format!("{records} ({})", seconds(lag.seconds)),

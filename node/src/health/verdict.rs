@@ -82,6 +82,18 @@ impl Found<'_> {
                 next,
             );
         }
+        // All members have the same alarms, but only those with `--etcd` report them.
+        if let Some(alarm) =
+            facts.servers.iter().find_map(|it| it.vitals.as_ref()?.etcd_alarm.as_ref())
+        {
+            let what = format!("etcd's alarm {alarm} is set, so its writes fail");
+            self.add(
+                Failing,
+                "etcd_alarm",
+                what,
+                "remove the cause, and run `etcdctl alarm disarm`",
+            );
+        }
         let confirming = number(&|it| {
             it.role == Role::Follower
                 && it
@@ -113,7 +125,7 @@ impl Found<'_> {
                 // Only a leader can change the members.
                 let next = match facts.servers.iter().any(|it| it.role == Role::Leader) {
                     true => format!(
-                        "start it, with an empty directory if its disk is lost. If it will not return, run `slotcask cluster remove {asked} {}`",
+                        "start it, with an empty directory if its disk is lost. If it will not return, run `slotcask cluster remove {asked} {}`, and add another member",
                         server.address
                     ),
                     false => "start it on its own directory".to_owned(),
@@ -121,20 +133,23 @@ impl Found<'_> {
                 return self.add(
                     Degraded,
                     "unreachable",
-                    format!("the member does not answer{cause}"),
+                    format!("the member is unreachable{cause}"),
                     next,
                 );
             }
             (Role::Unreachable, _) if server.follows.is_some() => {
                 let next = format!(
-                    "start it. If it will not return, run `slotcask health {asked} --forget-lost`"
+                    "check its health, or start it. If it has left on purpose, run `slotcask health {asked} --forget-lost`"
                 );
-                self.add(Degraded, "unreachable", "the follower does not answer", next);
+                self.add(
+                    Degraded,
+                    "unreachable",
+                    "the follower has stopped following this server",
+                    next,
+                );
             }
             (Role::Waiting, _) if !is_member && server.follows.is_none() => {
-                let next = format!(
-                    "start it with --leader-addr, or run `slotcask promote {asked} --accept-loss`"
-                );
+                let next = "restart it with --leader-addr and the replication address of the server that leads. Only if no server leads, fail over (docs/operating/FAILOVER.md)";
                 self.add(Failing, "no_leader", "the store is a copy that follows no leader", next);
             }
             // The library judges the link of a follower that is asked.
@@ -200,16 +215,6 @@ impl Found<'_> {
                 "read the cause in its log, or raise --cluster-log-size",
             );
         }
-        // All members have the same alarms.
-        if let Some(alarm) = vitals.etcd_alarm.as_ref().filter(|_| server.asked) {
-            let what = format!("etcd's alarm {alarm} is set, so its writes fail");
-            self.add(
-                Failing,
-                "etcd_alarm",
-                what,
-                "remove the cause, and run `etcdctl alarm disarm`",
-            );
-        }
         if vitals.at_maxmemory {
             let what =
                 "the keys fill --maxmemory, and its policy evicts none, so writes are refused";
@@ -247,19 +252,28 @@ impl Found<'_> {
                 "synchronize its clock, before a second one goes wrong",
             );
         }
+        // The other members have their own connections and certificates.
+        let refusing = if self.server.is_some_and(|it| it.asked) { Failing } else { Degraded };
+        if vitals.at_clients_max {
+            let next =
+                "close idle connections, or raise --clients-max and the limit on descriptors";
+            self.add(refusing, "clients_max", "it refuses further clients", next);
+        }
+        if let Some(error) = &vitals.tls_error {
+            let what = format!("its TLS files have changed, and cannot be used: {error}");
+            self.add(Degraded, "certificate", what, "correct them, or its next start fails");
+        }
         for (port, left) in &vitals.certificates {
             let life = vitals.certificate_lives.get(port).copied().unwrap_or(i64::MAX);
             let time = seconds(left.unsigned_abs() as f64);
-            // The other members serve their clients with their own certificates.
-            let expired = if self.server.is_some_and(|it| it.asked) { Failing } else { Degraded };
             let (verdict, when) = match *left {
-                ..0 => (expired, format!("ended {time} ago")),
+                ..0 => (refusing, format!("ended {time} ago")),
                 left if left < RENEW_SECONDS.min(life / RENEW_SHARE) => {
                     (Degraded, format!("ends in {time}"))
                 }
                 _ => continue,
             };
-            let what = format!("the certificate of the {port} port {when}");
+            let what = format!("a certificate of the {port} port {when}");
             self.add(
                 verdict,
                 "certificate",

@@ -32,6 +32,7 @@ fn the_command_the_page_and_the_metric_agree() {
         assert_eq!(client.ask(&format!("CONFIG SET maxmemory {limit}")), "OK");
         let verdict = &await_verdict(&server, expected)["verdict"];
         assert_eq!(json(&["health", &address], code)["verdict"], *verdict);
+        assert_eq!(json(&["health", &pages], code)["verdict"], *verdict);
         assert!(get(&pages, "/metrics").contains(&format!("\nslotcask_health {metric}\n")));
         let page = wait_for("the tables", || {
             Some(get(&pages, "/status.json")).filter(|it| it.contains("<b>"))
@@ -105,5 +106,22 @@ fn each_member_reports_on_the_others() {
         trio.servers.iter().for_each(|server| drop(await_verdict(server, expected)));
         let status = run(&["cluster", "status", &trio.servers[0].address.to_string()], 0);
         assert!(status.contains(&format!("\n{} does not answer", trio.members[2])), "{status}");
+    }
+}
+
+#[test]
+fn unusable_files_and_an_ended_intermediate_certificate_are_problems() {
+    let place = Place::new();
+    let files = crate::certificates::Files::new(&place);
+    let server = Server::start(&place.db(), &files.options());
+    let good = std::fs::read_to_string(&files.certificate).unwrap();
+    let ended = files.authority.sign_with(|it| it.not_after = rcgen::date_time_ymd(2001, 1, 1));
+    for (text, expected) in [
+        ("junk", "degraded certificate"),
+        (&format!("{good}{}", ended.certificate), "failing certificate"),
+        (&good, "healthy"),
+    ] {
+        place.file("cert.pem", text);
+        await_verdict(&server, expected);
     }
 }

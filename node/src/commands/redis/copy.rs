@@ -189,7 +189,7 @@ impl CopyArgs {
     }
 }
 
-/// Replaces the advice that suits only an import. Above all, nobody should flush a server that is in use.
+/// Replaces the advice that suits only an import. Above all, it must not suggest a flush of a server in use.
 fn explain(error: &Error, stage: Option<Stage>) -> Failure {
     let failure = super::explain(error, None);
     let advice = match error {

@@ -174,7 +174,7 @@ impl Monitor {
         Facts { servers, sync_replicas, replica_timeout_seconds, ..Facts::default() }
     }
 
-    /// Answers `SLOTCASK HEALTH [FORGET-LOST]`. Returns false for other commands.
+    /// Answers `SLOTCASK HEALTH` and `SLOTCASK FORGET-LOST`. Returns false for other commands.
     pub fn answer(
         monitor: &Weak<Self>,
         command: Admin,
@@ -182,15 +182,13 @@ impl Monitor {
         replies: &mut Replies,
     ) -> bool {
         let Some(monitor) = monitor.upgrade() else { return false };
-        match arguments.len() {
-            _ if command != Admin::Slotcask || !is(arguments.get(1), "HEALTH") => return false,
-            2 => {}
-            3 if is(arguments.get(2), "FORGET-LOST") => {
+        match arguments.get(1) {
+            _ if command != Admin::Slotcask || arguments.len() != 2 => return false,
+            word if is(word, "HEALTH") => {}
+            word if is(word, "FORGET-LOST") => {
                 let present = monitor.last.lock().0.followers.clone();
-                monitor
-                    .followers
-                    .lock()
-                    .retain(|address, _| present.iter().any(|it| it.address == *address));
+                let mut known = monitor.followers.lock();
+                known.retain(|address, _| present.iter().any(|it| it.address == *address));
             }
             _ => return false,
         }

@@ -25,7 +25,7 @@ pub struct Sample {
     pub followers: Vec<Server>,
 }
 
-/// What one sample needs of the earlier ones.
+/// The state that lasts from one sample to the next.
 #[derive(Debug, Default)]
 pub struct Sampler {
     /// The last sequences of the store, and a member's last applied entries.
@@ -136,6 +136,7 @@ impl Sample {
     fn follow(&mut self, status: &FollowerStatus) {
         let address = clients_of_leader(status).unwrap_or_else(|| status.leader.clone());
         let (own, leader) = match status.shards.iter().any(|shard| shard.connected) {
+            true if status.follows_copy => (report::Role::Follower, report::Role::Follower),
             true => (report::Role::Follower, report::Role::Leader),
             false => (report::Role::Waiting, report::Role::Unreachable),
         };
@@ -165,6 +166,7 @@ fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
         problems: health.problems.into_iter().map(Problem::from).collect(),
         etcd: args.etcd.is_on(),
         etcd_alarm: monitor.etcd().and_then(|etcd| etcd.alarm()).map(str::to_owned),
+        tls_error: monitor.certificates.iter().find_map(|(_, tls)| tls.failure()),
         disk_free_bytes: space.map(|space| space.free),
         disk_size_bytes: space.map(|space| space.size),
         memory_bytes: Memory::of_this_process().map(|memory| memory.resident),
@@ -183,6 +185,7 @@ fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
         let limit = &server.clients.maxmemory;
         vitals.keys = server.keyspace.databases().map(|(_, table)| table.len()).sum();
         vitals.clients = server.clients.count() as u64;
+        vitals.at_clients_max = server.clients.count() >= server.clients.max();
         vitals.at_maxmemory =
             matches!(host.role, Role::Leads { .. }) && limit.refuses_writes(&server.keyspace);
         vitals.backup = args.backups.is_some().then(|| Backup {

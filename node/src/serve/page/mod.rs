@@ -158,7 +158,7 @@ fn tables(store: &Store) -> (Vec<Table>, usize) {
             kind: info.kind.name(),
             rows: info.len,
             bytes,
-            memory_bytes: info.memory_bytes as u64,
+            memory_bytes: info.memory_bytes,
             name: info.name,
         })
     };

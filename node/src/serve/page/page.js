@@ -313,7 +313,7 @@ function serversSection(report) {
 
 /** @param {string} text @param {number} used @param {?number} limit */
 const usage = (text, used, limit) =>
-  limit ? [text, meter(used / limit), small(`${rounded((100 * used) / limit)}% of ${size(limit)} used`)] : [text];
+  limit ? [text, meter(used / limit), small(`of ${size(limit)}`)] : [text];
 
 /** The cells of a server by their headings; null if it has no such thing. @type {Record<string, (vitals: Vitals) => ?Child[]>} */
 const RESOURCES = {

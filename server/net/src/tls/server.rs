@@ -32,6 +32,9 @@ pub struct Files {
 /// The [`PemFile::stamp`] of each file.
 type Stamps = Vec<Option<[i64; 4]>>;
 
+/// The validity of a certificate in seconds since 1970, if it is known.
+type Validity = Option<Range<u64>>;
+
 /// Settings of TLS connections.
 #[derive(Debug)]
 pub struct Tls {
@@ -41,8 +44,8 @@ pub struct Tls {
     config: RwLock<Arc<ServerConfig>>,
     /// Expiry time of the certificate in seconds since 1970; 0 if it is unknown.
     pub expiry: Arc<AtomicU64>,
-    /// The start of its validity.
-    start: AtomicU64,
+    validity: RwLock<Validity>,
+    failure: RwLock<Option<String>>,
 }
 
 impl Tls {
@@ -52,9 +55,16 @@ impl Tls {
     /// If a file is unsuitable.
     pub fn new(files: Files) -> Result<Arc<Self>, Error> {
         let first_stamps = files.stamps();
-        let (config, Range { start, end: expiry }) = files.load()?;
+        let (config, expiry, validity) = files.load()?;
         let (config, expiry) = (RwLock::new(config), Arc::new(AtomicU64::new(expiry)));
-        Ok(Arc::new(Self { files, first_stamps, config, expiry, start: start.into() }))
+        Ok(Arc::new(Self {
+            files,
+            first_stamps,
+            config,
+            expiry,
+            validity: validity.into(),
+            failure: None.into(),
+        }))
     }
 
     /// Settings for the next connection.
@@ -72,15 +82,21 @@ impl Tls {
         Some(self.expiry.load(Ordering::Relaxed)).filter(|expiry| *expiry > 0)
     }
 
-    /// As [`Tls::expires`], with the start of the certificate's validity.
-    pub fn validity(&self) -> Option<Range<u64>> {
-        Some(self.start.load(Ordering::Relaxed)..self.expires()?)
+    /// The validity of the certificate that ends first, among the server's and its intermediate ones.
+    pub fn validity(&self) -> Validity {
+        self.validity.read().clone()
+    }
+
+    /// The reason why the changed files are not in use.
+    pub fn failure(&self) -> Option<String> {
+        self.failure.read().clone()
     }
 
     /// Reads the files again for new connections. After an error, the old certificate stays in use.
     fn reload(&self, reason: &str) -> Result<(), Error> {
-        let (config, Range { start, end: expiry }) = self.files.load()?;
-        self.start.store(start, Ordering::Relaxed);
+        let (config, expiry, validity) = self.files.load()?;
+        *self.validity.write() = validity;
+        *self.failure.write() = None;
         *self.config.write() = config;
         self.expiry.store(expiry, Ordering::Relaxed);
         tracing::info!("the TLS files were reloaded for new connections ({reason})");
@@ -123,7 +139,7 @@ impl Renewal {
     /// Reads the files if they have changed, or if `is_asked` is set.
     fn look(mut self, tls: &Tls, is_asked: bool) -> Self {
         let stamps = tls.files.stamps();
-        if !is_asked && stamps == self.loaded {
+        if !is_asked && stamps == self.loaded && tls.failure().is_none() {
             return self;
         }
         match tls.reload(if is_asked { "SIGHUP" } else { "they have changed" }) {
@@ -133,6 +149,7 @@ impl Renewal {
             Err(_) if !is_asked && self.refused.1 => {}
             Err(what) => {
                 self.refused = (stamps, true);
+                *tls.failure.write() = Some(what.to_string());
                 tracing::error!(
                     help = what.help(),
                     "the TLS files were not read again: {what}; the old certificate stays in use"
@@ -150,8 +167,8 @@ impl Files {
         files.into_iter().flatten().map(PemFile::stamp).collect()
     }
 
-    /// Returns the settings for new connections, and the validity of the certificate.
-    fn load(&self) -> Result<(Arc<ServerConfig>, Range<u64>), Error> {
+    /// Returns the settings for new connections, and the values for [`Tls::expiry`] and [`Tls::validity`].
+    fn load(&self) -> Result<(Arc<ServerConfig>, u64, Validity), Error> {
         let identity = identity(&self.certificate, &self.key)?;
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
@@ -170,13 +187,19 @@ impl Files {
                 builder.with_client_cert_verifier(Arc::new(trust))
             }
         };
-        let valid = identity.cert.first().and_then(|first| self.validity_of(first));
+        let expiry = identity.cert.first().and_then(|first| self.end_of(first));
+        let chain = identity
+            .cert
+            .iter()
+            .filter_map(validity)
+            .map(|[begin, end]| begin.seconds..end.seconds);
+        let shortest = chain.min_by_key(|valid| valid.end);
         let config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
-        Ok((Arc::new(config), valid.unwrap_or_default()))
+        Ok((Arc::new(config), expiry.unwrap_or(0), shortest))
     }
 
-    /// Returns the validity of `certificate`. Warns if it is not valid now, because clients will refuse it.
-    fn validity_of(&self, certificate: &CertificateDer<'_>) -> Option<Range<u64>> {
+    /// Returns the expiry time of `certificate`. Warns if it is not valid now, because clients will refuse it.
+    fn end_of(&self, certificate: &CertificateDer<'_>) -> Option<u64> {
         let [begin, end] = validity(certificate)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let file = &self.certificate;
@@ -187,6 +210,6 @@ impl Files {
             let day = &begin.day;
             tracing::warn!("{file} is valid from {day} on, and clients refuse it: check the clock");
         }
-        Some(begin.seconds..end.seconds)
+        Some(end.seconds)
     }
 }
