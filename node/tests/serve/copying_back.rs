@@ -45,6 +45,8 @@ fn chosen_keys_return_to_a_server() {
         (&[&*restored, &to][..], "no keys are chosen"),
         (&[&restored, &to, "--database", "0", "--replace"], "no keys are chosen"),
         (&[&to, &restored, "k"], "name the directory first"),
+        (&[&restored, &format!("redis://{to}"), "k"], "is not an address"),
+        (&[&restored, &server.address.port().to_string(), "k"], "is not an address"),
         (&[&url, &to, "k"], "slotcask restore"),
     ] {
         assert!(refusal(slotcask(&["redis", "copy"]).args(arguments), 2).contains(words));
@@ -69,6 +71,41 @@ fn keys_return_through_any_member() {
     let answers =
         ["LLEN long", "PTTL long", "GET short", "DBSIZE"].map(|it| follower.client().ask(it));
     assert_eq!(answers, [":1001", ":-1", "'old'", ":2"]);
+}
+
+#[test]
+fn a_refusal_names_a_rule_that_suffices() {
+    let place = Place::new();
+    let mut old = Server::start(&place.db(), &PATIENT);
+    eval(old.address, LONG);
+    for command in ["COPY long long2 DB 3", "EXPIRE long 100000", "SETNX little old"] {
+        assert_eq!(old.client().ask(command), ":1");
+    }
+    old.signal("TERM");
+    assert!(old.ended().success());
+    let server = Server::start(&text(&place, "new"), &PATIENT);
+    let (to, mut client) = (server.address.to_string(), server.client());
+    // `Client::ask` turns each tilde into a space.
+    let set_user = |rule: &str| {
+        let (mut stream, mut answer) = (TcpStream::connect(server.address).unwrap(), [0; 3]);
+        stream.write_all(format!("{rule}\r\n").as_bytes()).unwrap();
+        stream.read_exact(&mut answer).unwrap();
+        assert_eq!(&answer, b"+OK");
+    };
+    for (user, rights) in [("shop", "+@all -@dangerous"), ("bare", "-@all")] {
+        let create =
+            format!("ACL SETUSER {user} on >a-long-password-for-tests ~lo* ~little {rights}");
+        set_user(&create);
+        assert_eq!(client.ask("FLUSHALL"), "OK");
+        let mut copy = slotcask(&["redis", "copy", &place.db(), &to, "--match=*", "--user", user]);
+        let message = refusal(copy.env("SLOTCASK_SECRET", "a-long-password-for-tests"), 2);
+        let rule = message.split('`').find(|it| it.starts_with("ACL")).expect(&message);
+        assert!(run(&["redis", "copy", "--help"], 0).contains("+slotcask.extend"));
+        set_user(&rule.replace("NAME", user));
+        refusal(&mut copy, 0);
+        refusal(copy.arg("--replace"), 0);
+        assert_eq!(["LLEN long", "DBSIZE"].map(|it| client.ask(it)), [":1001", ":2"]);
+    }
 }
 
 /// A connection that breaks after a number of bytes, like that of a killed process. It may edit its commands.

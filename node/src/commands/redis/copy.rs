@@ -26,9 +26,14 @@ Examples:
   slotcask redis copy restored 127.0.0.1:6379 cart:17 cart:18 --replace
   slotcask redis copy restored 127.0.0.1:6379 --match '*' --database 3";
 
+/// The permissions of a copy. The server takes `limits`, in the request for its limits, for a key.
+const PERMISSIONS: &str = "a user needs access to the copied keys, and `ACL SETUSER NAME ~limits ~slotcask-import:* \
++command|info +info +time +ping +select +exists +restore +slotcask.extend +pexpireat +persist +rename +renamenx +del \
++multi +exec`";
+
 /// Arguments of `redis copy`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = format!("With --user, {PERMISSIONS}.\n\n{EXAMPLES}"))]
 pub struct CopyArgs {
     /// Directory of a restored store or a backup, which no server has open
     #[arg(value_name = "DIR")]
@@ -65,14 +70,17 @@ impl CopyArgs {
     /// Copies the keys.
     pub fn run(&self, output: &mut Output) -> Result<Exit, Failure> {
         let selection = self.selection(output.is_hex())?;
-        let (Place::Dir(dir), Place::Server(address)) =
-            (Place::of(&self.from), Place::of(&self.to))
-        else {
+        let Place::Dir(dir) = Place::of(&self.from) else {
             let help = "name the directory first, and HOST:PORT second; stop a server that has the directory open";
             return Err(Failure::usage(
                 "keys are copied from a closed store to a running server",
                 help,
             ));
+        };
+        let Place::Server(address) = Place::of(&self.to) else {
+            // The argument is not shown, because a URL may have a password.
+            let help = "give HOST:PORT of a running server without redis://, such as 127.0.0.1:6379, or its Unix socket";
+            return Err(Failure::usage("the second argument is not an address", help));
         };
         if crate::archive::is_archive(&dir) {
             let help = "make a store with `slotcask restore URL DIR --at TIME`, and copy from DIR";
@@ -191,8 +199,12 @@ impl CopyArgs {
 
 /// Replaces the advice that suits only an import. Above all, it must not suggest a flush of a server in use.
 fn explain(error: &Error, stage: Option<Stage>) -> Failure {
-    let failure = super::explain(error, None);
+    let mut failure = super::explain(error, None);
     let advice = match error {
+        Error::Refused { answer, .. } if answer.starts_with("NOPERM") => {
+            failure.exit = Exit::Usage;
+            PERMISSIONS
+        }
         Error::Limit { .. } | Error::Unsplit { .. } => "leave out this key",
         Error::Unable { .. } => "change this at the server, or leave out this key",
         Error::Foreign(_) => "name the address at which a slotcask server answers Redis clients",
