@@ -178,14 +178,15 @@ impl Error {
         matches!(self, Self::KeyNeeded { .. } | Self::WrongKey { .. } | Self::NotEncrypted { .. })
     }
 
-    /// Returns whether the service or the file system has refused a request for lack of a permission.
+    /// Returns whether the service or the file system has refused a request for lack of a permission, or of a link's target.
     pub(crate) fn is_denial(&self) -> bool {
-        const ANSWERS: [&str; 5] = [
+        const ANSWERS: [&str; 6] = [
             "accessdenied",
             "invalidaccesskeyid",
             "signaturedoesnotmatch",
             "403 forbidden",
             "permission denied",
+            "is a broken link",
         ];
         let Self::Unavailable { reason, .. } = self else { return false };
         let reason = reason.to_ascii_lowercase();

@@ -86,9 +86,10 @@ impl Bucket {
         Ok(End { next, last: next.checked_sub(1).filter(|last| *last >= first).and_then(find) })
     }
 
-    /// Returns whether all parts of a base exist.
+    /// Returns whether all parts of a base exist, and none is empty.
     pub(crate) fn has_parts(&self, line: LineId, number: u64, base: &Base) -> Result<bool> {
-        let parts = self.listing_twice().list_of(&line.base(number), names::part)?;
+        let mut parts = self.listing_twice().list(&line.base(number))?;
+        parts.retain(|it| names::part(&it.name).is_some() && it.size > Some(0));
         Ok(parts.len() as u64 >= base.parts.iter().sum())
     }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 /// The directories at the root of an archive.
 pub(crate) const LINES: &str = "lines";
@@ -25,8 +26,10 @@ const NUMBER_MAX: u64 = u64::MAX / 4;
 /// The first 16 bits of an id that has a place; the next higher tag also begins an era. The ids of release 0.2 are random
 /// throughout. These facts lie in the name, because that release refuses a line with more fields.
 const TAG: u64 = 0x51c0;
-/// Masks the place, and the random bits after it.
+/// Masks the place. After it come 4 bits for the interval, and 20 random ones.
 const BITS_24: u64 = (1 << 24) - 1;
+/// No valid interval exceeds 2 to this power, in seconds.
+const EXPONENT_MAX: u64 = 12;
 
 /// Identifies a line: the objects that one run of an archiver has written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -76,9 +79,24 @@ pub(crate) fn padded(number: u64) -> String {
 }
 
 impl LineId {
-    pub(crate) fn new(number: u64, begins_era: bool, place: u64, random: u64) -> Self {
+    pub(crate) fn new(
+        number: u64,
+        begins_era: bool,
+        place: u64,
+        interval: Duration,
+        random: u64,
+    ) -> Self {
         let tag = TAG | u64::from(begins_era);
-        Self { number, random: (tag << 48) | ((place & BITS_24) << 24) | (random & BITS_24) }
+        let exponent = (0..EXPONENT_MAX).find(|it| interval <= Duration::from_secs(1 << it));
+        let last = (exponent.unwrap_or(EXPONENT_MAX) << 20) | (random & (BITS_24 >> 4));
+        Self { number, random: (tag << 48) | ((place & BITS_24) << 24) | last }
+    }
+
+    /// Returns an upper bound of the writer's interval, if the id shows that it exceeds a second.
+    pub(crate) fn long_interval(self) -> Option<Duration> {
+        let exponent = (self.random >> 20) & 0xf;
+        let is_long = self.random >> 49 == TAG >> 1 && (1..=EXPONENT_MAX).contains(&exponent);
+        is_long.then(|| Duration::from_secs(1 << exponent))
     }
 
     /// Returns whether the clock of the line's writer was behind the end of the archive.
@@ -199,7 +217,8 @@ mod tests {
     #[test]
     fn a_line_without_a_place_may_come_from_anywhere() {
         for begins_era in [false, true] {
-            let id = LineId::new(1, begins_era, 7, u64::MAX);
+            let id = LineId::new(1, begins_era, 7, Duration::from_secs(300), u64::MAX);
+            assert_eq!(id.long_interval(), Some(Duration::from_secs(512)));
             assert!(id.is_from(7) && !id.is_from(8));
         }
         assert!(!LineId { number: 1, random: 7 << 24 }.is_from(7));

@@ -21,7 +21,8 @@ pub struct Plan {
     pub base: Base,
     /// Name of the object that completes the base, for messages.
     pub base_name: String,
-    base_line: LineId,
+    pub(crate) base_line: LineId,
+    pub(crate) base_number: u64,
     /// Names and sizes of the base's parts.
     parts: Vec<(String, u64)>,
     chunks: Vec<Chunk>,
@@ -211,6 +212,7 @@ impl Survey {
             base,
             base_name,
             base_line: line,
+            base_number: number,
             parts,
             chunks,
         })
@@ -226,6 +228,9 @@ impl Survey {
             entries.iter().filter_map(|it| Some((names::part(&it.name)?, it.size?))).collect();
         found.sort_unstable();
         let find = |part| match found.binary_search_by_key(&part, |(found, _)| *found) {
+            Ok(at) if found[at].1 == 0 => {
+                Err(self.bucket.damaged(&line.part(number, part), "it is empty"))
+            }
             Ok(at) => Ok((line.part(number, part), found[at].1)),
             Err(_) => Err(self.bucket.missing(&line.part(number, part))),
         };

@@ -83,17 +83,19 @@ impl Bucket {
     /// Retires and deletes old objects. `progress` gets the deleted bytes, and returns whether to go on.
     ///
     /// # Errors
-    /// The errors of a plan for the newest time; [`Error::Options`] if the clock lags; [`Error::Interrupted`].
+    /// The errors of reading the newest state; [`Error::Options`] if the clock lags; [`Error::Interrupted`].
     pub fn prune(&self, options: &PruneOptions, progress: &dyn Fn(u64) -> bool) -> Result<Pruned> {
         let ledger = Ledger::new(self.first_look(false), options.is_dry);
         let (mut bucket, goes_on) = (self.sealing_as_writer()?, || progress(ledger.deleted().1));
         bucket.backend = ledger.clone();
         // Without a grace period, the first pass marks, and the second one deletes. The third one renews the mark if an
         // archiver has withdrawn it meanwhile.
-        let mut passed = Ok(());
-        for _ in 0..if options.grace.is_zero() { 3 } else { 1 } {
+        let (mut passed, mut wanted) = (Ok(()), None);
+        for pass in 0..if options.grace.is_zero() { 3 } else { 1 } {
             let survey = Survey::with_retired(&bucket)?;
-            passed = survey.prune_once(options, &goes_on).map_err(|it| after(it, &ledger))?;
+            passed = survey
+                .prune_once(options, (&mut wanted, pass == 0), &goes_on)
+                .map_err(|it| after(it, &ledger))?;
             if !goes_on() {
                 return Err(Error::Interrupted);
             }
@@ -103,7 +105,8 @@ impl Bucket {
 
         let survey = Survey::of(&bucket)?;
         let (spans, (deleted_objects, deleted_bytes)) = (survey.outline(), ledger.deleted());
-        let [kept_bytes, retired_bytes] = bucket.sizes_around(survey.floor())?;
+        // No run with these options deletes anything from its own floor on.
+        let [kept_bytes, retired_bytes] = bucket.sizes_around(survey.floor().min(wanted))?;
         let mark =
             survey.floors.iter().find(|it| retired_bytes > 0 && Some(it.1) == survey.floor());
         let deletable_at = mark.map(|it| Time::from_ms(it.0.saturating_add(ms(options.grace))));
@@ -156,8 +159,14 @@ fn after(mut error: Error, ledger: &Ledger) -> Error {
 }
 
 impl Survey {
-    /// Runs one pass. The inner error is that of a refused mark, which the next pass may have room for.
-    fn prune_once(&self, options: &PruneOptions, goes_on: &dyn Fn() -> bool) -> Result<Result<()>> {
+    /// Runs one pass. The inner error is that of a refused mark, which the next pass may have room for. The first
+    /// pass chooses the floor in `chosen`, and the later ones may only lower it.
+    fn prune_once(
+        &self,
+        options: &PruneOptions,
+        (chosen, is_first): (&mut Option<Floor>, bool),
+        goes_on: &dyn Fn() -> bool,
+    ) -> Result<Result<()>> {
         // There may be no archiver that replaces a lost object, so the newest time must be restorable.
         let (newest, now_ms) = (self.plan(None, None, None)?.time, self.bucket.env.clock.wall_ms());
         // A mark with an early date would have a short grace period.
@@ -167,7 +176,13 @@ impl Survey {
             return Err(Error::Options { reason, advice: "correct the clock, and prune again" });
         }
         let (PruneOptions { keep, grace, .. }, end_ms) = (*options, newest.ms().min(now_ms));
-        let wanted = self.floor_to_prune(keep.map(|it| end_ms.saturating_sub(ms(it))), now_ms)?;
+        let wanted = match keep {
+            Some(keep) => self.floor_for(end_ms.saturating_sub(ms(keep)), now_ms),
+            None => self.floor_for(now_ms, now_ms).min(self.floor()),
+        };
+        let wanted =
+            if is_first { self.readable_floor(wanted, goes_on)? } else { wanted.min(*chosen) };
+        *chosen = wanted;
         let settings = Settings { keep: keep.unwrap_or_default(), grace, ..Settings::default() };
         let times = (now_ms, if grace.is_zero() { now_ms } else { end_ms });
         let mut retention = Retention::default();
@@ -186,18 +201,36 @@ impl Survey {
         }
     }
 
-    /// Returns the floor that keeps all times from `from_ms` on; by default, the present floor. Its base has all its parts.
-    fn floor_to_prune(&self, from_ms: Option<u64>, now_ms: u64) -> Result<Option<Floor>> {
-        let wanted = match from_ms {
-            Some(from_ms) => self.floor_for(from_ms, now_ms),
-            None => self.floor_for(now_ms, now_ms).min(self.floor()),
-        };
-        let floors = self.bases().map(|base| self.floor_at(base));
-        for floor in Vec::from_iter(floors.filter(|it| Some(*it) <= wanted)).into_iter().rev() {
-            if self.bucket.has_parts(floor.line, floor.base, self.base(floor.line, floor.base))? {
-                return Ok(Some(floor));
-            }
+    /// Lowers `wanted` until its base, and a restore of the newest time, can be read.
+    fn readable_floor(
+        &self,
+        wanted: Option<Floor>,
+        goes_on: &dyn Fn() -> bool,
+    ) -> Result<Option<Floor>> {
+        if self.bases().all(|base| Some(self.floor_at(base)) >= wanted) {
+            return self.whole_floor(wanted, |_| Ok(true));
         }
-        Ok(None)
+        let step = || if goes_on() { Ok(()) } else { Err(Error::Interrupted) };
+        let is_readable = |read: Result<()>| match read {
+            Err(error) if error.is_loss() => {
+                tracing::warn!(%error, "a base cannot be read, so restores need an older one");
+                Ok(false)
+            }
+            read => read.map(|()| true),
+        };
+        let mut plan = self.plan(None, None, None)?;
+        while let Err(error) = plan.read_base(&mut |_, _| step()) {
+            is_readable(Err(error.clone()))?;
+            let before = Time::from_ms(plan.base.time_ms.saturating_sub(1));
+            plan = self.plan(None, None, Some(before)).or(Err(error))?;
+        }
+        plan.read_log(&mut |_, _| step())?;
+        let proven = self.floor_at((plan.base_line, plan.base_number, plan.base.time_ms));
+        let read = |floor: Floor| {
+            let parts = self.parts_of(floor.line, floor.base)?;
+            self.bucket
+                .read_each(&parts, Clone::clone, |_, _, content| content.and_then(|_| step()))
+        };
+        self.whole_floor(wanted.min(Some(proven)), |it| Ok(it == proven || is_readable(read(it))?))
     }
 }

@@ -48,6 +48,7 @@ impl Retention {
         goes_on: &dyn Fn() -> bool,
     ) -> Result<()> {
         let wanted = survey.floor_for(now_ms.saturating_sub(ms(settings.keep)), now_ms);
+        let wanted = survey.whole_floor(wanted, |_| Ok(true))?;
         self.pass_to(wanted, survey, (now_ms, now_ms), settings, goes_on)
     }
 
@@ -158,6 +159,22 @@ impl Survey {
         let first = is_old[..=unneeded].iter().rposition(|is_old| *is_old)?;
         let first = last.min(first + usize::from(mutants::active("retention_drops_needed_base")));
         self.bases().skip(first).min().map(|base| self.floor_at(base))
+    }
+
+    /// Returns the highest floor up to `wanted` whose base has all its parts, and passes `check`.
+    pub(crate) fn whole_floor(
+        &self,
+        wanted: Option<Floor>,
+        check: impl Fn(Floor) -> Result<bool>,
+    ) -> Result<Option<Floor>> {
+        let floors = self.bases().map(|base| self.floor_at(base));
+        for floor in Vec::from_iter(floors.filter(|it| Some(*it) <= wanted)).into_iter().rev() {
+            let base = self.base(floor.line, floor.base);
+            if self.bucket.has_parts(floor.line, floor.base, base)? && check(floor)? {
+                return Ok(Some(floor));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns `wanted`, or the next floor above it that no sweep has touched. A sweep deletes bases before their log.

@@ -110,6 +110,9 @@ impl Archive {
         if options.at.is_none() && options.line.is_none() {
             survey.warn_of_empty_line();
         }
+        if options.takes_over {
+            survey.warn_of_recent_writer()?;
+        }
         if options
             .progress
             .as_ref()

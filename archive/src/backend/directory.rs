@@ -49,6 +49,20 @@ impl Directory {
         Error::Unavailable { action, url: self.url.clone(), reason: error.to_string(), advice }
     }
 
+    /// Refuses a missing directory behind a broken link, whose target may have objects once it is mounted.
+    fn check_links(&self, dir: &str) -> Result<()> {
+        let path: PathBuf = self.root.join(dir).components().collect();
+        let mut missing =
+            path.ancestors().take_while(|it| !self.env.disk.is_simulated() && !it.exists());
+        let Some(link) = missing.find(|it| it.is_symlink()) else { return Ok(()) };
+        Err(Error::Unavailable {
+            action: "list",
+            url: self.url.clone(),
+            reason: format!("{} is a broken link", link.display()),
+            advice: "mount or create its target",
+        })
+    }
+
     /// Creates a directory and its missing parents durably.
     fn make_dir(&self, dir: &Path) -> slotcask_io::Result<()> {
         let Some(parent) = dir.parent() else { return Ok(()) };
@@ -143,7 +157,9 @@ impl Backend for Directory {
 
     fn list(&self, dir: &str) -> Result<Vec<Entry>> {
         let listed = found(self.env.disk.list(&self.root.join(dir)));
-        let entries = listed.map_err(|error| self.failed("list", &error))?.unwrap_or_default();
+        let Some(entries) = listed.map_err(|error| self.failed("list", &error))? else {
+            return self.check_links(dir).map(|()| Vec::new());
+        };
         let whole = entries.into_iter().filter(|entry| !entry.name.ends_with(UNFINISHED));
         Ok(whole
             .map(|it| Entry { size: (!it.stat.is_dir).then_some(it.stat.len), name: it.name })

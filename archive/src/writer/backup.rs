@@ -21,7 +21,7 @@ pub fn back_up(
     if !bucket.list("")?.is_empty() {
         return Err(not_empty());
     }
-    let id = bucket.put_line(&[], line, false)?.ok_or_else(not_empty)?;
+    let id = bucket.put_line(&[], line, false, std::time::Duration::ZERO)?.ok_or_else(not_empty)?;
     let mut upload = Upload::new(id, 1);
     let choose = |reader: &mut dyn BaseReader| {
         let (moment, description) = reader.choose()?;

@@ -140,6 +140,7 @@ impl Bucket {
         ids: &[LineId],
         line: &Line,
         begins_era: bool,
+        interval: Duration,
     ) -> Result<Option<LineId>> {
         // Objects of a line may outlast it.
         let (logs, bases) = (self.lines_in(LOG)?, self.lines_in(BASES)?);
@@ -148,7 +149,7 @@ impl Bucket {
         // A rival that has begun since `ids` was listed must keep a number that this line does not exceed.
         let older = ids.iter().chain(orphans.filter(|id| lines.binary_search(id).is_err()));
         let number = older.map(|id| id.number).max().unwrap_or(0) + 1;
-        let id = LineId::new(number, begins_era, self.place, self.random());
+        let id = LineId::new(number, begins_era, self.place, interval, self.random());
         let object = self.seal(id.object(), &line.encode());
         self.repeat(|| self.put(&object))?;
         if mutants::active("claim_without_listing") || self.is_newest(id)? {
@@ -178,7 +179,7 @@ impl Bucket {
             first: 0,
             history,
         };
-        self.put_line(ids, &line, false)
+        self.put_line(ids, &line, false, Duration::ZERO)
     }
 
     /// The error for a take-over that has lost its race.
@@ -330,7 +331,7 @@ impl Writer {
         };
         // A source that cannot be read must not leave a line at each attempt.
         self.source.moment()?;
-        let id = match bucket.put_line(ids, &line, ahead_ms.is_some()) {
+        let id = match bucket.put_line(ids, &line, ahead_ms.is_some(), self.settings.interval) {
             Ok(Some(id)) => id,
             Ok(None) => return Ok(Claim::Lost),
             Err(error) => return Ok(Claim::Unwritten(error)),

@@ -206,9 +206,8 @@ impl Succession<'_> {
         }
         let mut needed = Duration::ZERO;
         if let Some(line) = mark.ids.last() {
-            let pace = mark.data.map(|data| self.bucket.pace_of(data.line)).transpose()?;
             needed =
-                self.settings.watch_time().max(pace.unwrap_or_default() + self.settings.margin());
+                self.bucket.silence_of(mark.data.map_or(*line, |it| it.line), self.settings)?;
             tracing::info!(
                 url, %line, seconds = needed.as_secs(),
                 "waiting for signs of the archive's last writer: if the archive stays unchanged for this time, this server replaces it"
@@ -260,6 +259,25 @@ impl Mark {
     }
 }
 
+impl Survey {
+    /// Warns, before a take-over by hand, if the last upload is too recent to show that its writer has ended.
+    ///
+    /// # Errors
+    /// Errors of the back end.
+    pub fn warn_of_recent_writer(&self) -> Result<()> {
+        let last = self.lines.iter().rev().find_map(|(id, found)| Some((*id, found.end_ms()?)));
+        let Some((line, end_ms)) = last else { return Ok(()) };
+        let age = Duration::from_millis(self.bucket.env.clock.wall_ms().saturating_sub(end_ms));
+        if age < self.bucket.silence_of(line, &Settings::default())? {
+            tracing::warn!(
+                "the archive's last upload is only {} s old, so its server may still run. Make sure that it has stopped before you serve the new store: otherwise both take writes, and the new store lacks those of the old one",
+                age.as_secs()
+            );
+        }
+        Ok(())
+    }
+}
+
 impl Bucket {
     /// Refuses an archive whose directory does not exist, because a disk that is not mounted looks the same.
     ///
@@ -297,7 +315,16 @@ impl Bucket {
         Ok(Mark { ids, data })
     }
 
-    /// The median time between the last chunks of a line, whose writer may have a longer interval than its successor.
+    /// The silence after which the writer of a line counts as ended. Its interval may exceed that of `settings`.
+    fn silence_of(&self, line: LineId, settings: &Settings) -> Result<Duration> {
+        let pace = match line.long_interval() {
+            Some(interval) => interval + settings.idle_interval,
+            None => self.pace_of(line)?,
+        };
+        Ok(settings.watch_time().max(pace + settings.margin()))
+    }
+
+    /// The median time between the last chunks of a line. Release 0.2 does not record its interval.
     fn pace_of(&self, line: LineId) -> Result<Duration> {
         let mut times = Vec::new();
         for group in self.groups(line)?.into_iter().rev().take(2) {

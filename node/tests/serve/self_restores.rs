@@ -3,7 +3,7 @@
 use crate::addresses::free_address;
 use crate::archives::{options, refusal, text, uploaded};
 use crate::clusters::Trio;
-use crate::common::{Client, FOUND_AT_ONCE, Place, Server, run, serve, wait_for};
+use crate::common::{Client, FOUND_AT_ONCE, Place, Server, run, serve, slotcask, wait_for};
 use crate::pages::get;
 use crate::replicated::{await_answer, lead};
 use std::io::BufReader;
@@ -119,4 +119,30 @@ fn the_first_start_of_a_cluster_begins_its_archive() {
     trio.options = restoring(&url).into_iter().map(str::to_owned).collect();
     trio.start_all();
     uploaded(&trio.servers[trio.leader(0)]);
+}
+
+#[test]
+fn an_archive_behind_broken_links_is_not_empty() {
+    let place = Place::new();
+    std::fs::create_dir(place.path("archive")).unwrap();
+    for name in ["base", "log", "lines"] {
+        let [target, link] = ["unmounted", "archive"].map(|dir| place.path(dir).join(name));
+        std::os::unix::fs::symlink(target, link).unwrap();
+    }
+    let url = text(&place, "archive");
+    let listed = slotcask(&["archive", "list", &url]).output().unwrap();
+    assert!(String::from_utf8_lossy(&listed.stderr).contains("broken link"), "{listed:?}");
+    drop(loading(&place.db(), &url, "cannot list"));
+}
+
+#[test]
+fn a_take_over_warns_of_a_writer_that_may_run() {
+    let place = Place::new();
+    let url = text(&place, "archive");
+    let mut server = Server::start(&place.db(), &["--archive", &url, "--archive-interval", "1h"]);
+    run(&["backup", &server.address.to_string(), &url], 0);
+    server.signal("TERM");
+    assert!(server.ended().success());
+    let mut restore = slotcask(&["restore", &url, &text(&place, "new"), "--take-over"]);
+    assert!(refusal(restore.env("RUST_LOG", "warn"), 0).contains("may still run"));
 }

@@ -12,7 +12,8 @@ use std::time::Duration;
 const EXAMPLES: &str = "\
 The rules are those of `serve --archive-keep`: the newest base older than --keep stays, with all later ones, and at least \
 two. Older objects are retired first, and a run a day later deletes them, so that running restores can end. Until then, a \
-longer --keep brings them back, and so does a running server with a longer --archive-keep. An interrupted run is harmless.
+longer --keep brings them back, and so does a running server with a longer --archive-keep. An interrupted run is harmless. \
+Before it gives up a base, it reads the newest state and the oldest base that stays.
 
 Examples:
   slotcask archive prune s3://bucket/db --keep 2d --dry-run

@@ -215,3 +215,66 @@ fn a_restore_fails_without_a_key_exactly_in_its_spans() {
     let uses = site.archive().unwrap().keys().unwrap();
     assert_eq!((uses[2].need, uses[4].need), (KeyNeed::Retired, KeyNeed::Current));
 }
+
+/// Cuts the parts of the bases in `newest`, which counts from the newest one, to `len` bytes.
+fn cut_bases(site: &Site, newest: std::ops::Range<usize>, len: usize) {
+    let names = site.memory.names("base/");
+    let bases = Vec::from_iter(names.iter().rev().filter_map(|it| it.strip_suffix("done")));
+    for base in &bases[newest] {
+        for part in names.iter().filter(|it| it.starts_with(base) && !it.ends_with("done")) {
+            site.memory.state().objects.get_mut(part).unwrap().truncate(len);
+        }
+    }
+}
+
+#[test]
+fn an_older_base_replaces_one_with_an_empty_part() {
+    let (mut site, ..) = aged();
+    cut_bases(&site, 0..2, 0);
+    assert_eq!(value_at(&mut site, None).unwrap(), "1");
+}
+
+#[test]
+fn the_reported_times_outlast_damaged_bases() {
+    for (bases, len) in [(0..2, 61), (1..2, 61), (0..2, 0)] {
+        let (mut site, ..) = aged();
+        cut_bases(&site, bases, len);
+        let pruned = prune(&mut site, all());
+        assert!(pruned.deleted_bytes > 0);
+        assert_eq!(value_at(&mut site, None).unwrap(), "1");
+        value_at(&mut site, Some(pruned.spans[0].from)).unwrap();
+    }
+}
+
+#[test]
+fn a_damaged_newest_state_is_not_pruned() {
+    let (mut site, mut node, first) = aged();
+    count_up(&site, &mut node, 2);
+    let last = site.memory.names("log/").pop().unwrap();
+    site.memory.state().objects.get_mut(&last).unwrap().pop();
+    assert!(site.archive().unwrap().prune(&all(), &|_| true).unwrap_err().is_loss());
+    assert_eq!(value_at(&mut site, Some(first)).unwrap(), "first");
+}
+
+#[test]
+fn an_archiver_keeps_the_base_before_those_with_empty_parts() {
+    let (mut site, node, _) = aged();
+    cut_bases(&site, 0..2, 0);
+    site.settings.keep = Duration::from_secs(1);
+    let mut node = site.open(node.close().unwrap()).unwrap();
+    site.pass(10_000, &mut [&mut node]);
+    assert_eq!(site.memory.names("base/").iter().filter(|it| it.ends_with("done")).count(), 3);
+    assert_eq!((value_at(&mut site, None).unwrap().as_str(), node.status().gaps), ("1", 0));
+}
+
+#[test]
+fn objects_that_the_time_to_keep_protects_are_not_reported_as_retired() {
+    let (mut site, ..) = aged();
+    // This leaves log before the oldest base.
+    let oldest = site.memory.names("base/").into_iter().find(|it| it.ends_with("done")).unwrap();
+    site.memory.state().objects.remove(&oldest);
+    prune(&mut site, all().grace(DAY));
+    for grace in [DAY, Duration::ZERO] {
+        assert_eq!(prune(&mut site, all().keep(7 * DAY).grace(grace)).deletable_at, None);
+    }
+}

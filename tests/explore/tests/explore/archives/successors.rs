@@ -75,6 +75,19 @@ fn an_idle_writer_stays_whatever_its_interval_and_the_clock() {
 }
 
 #[test]
+fn a_slow_writer_stays_before_its_chunks_show_its_interval() {
+    for interval in [2900, 20_000].map(Duration::from_millis) {
+        let mut site = Site::new(1, 1);
+        site.settings.base_every = super::DAY;
+        let usual = std::mem::replace(&mut site.settings.interval, interval);
+        let mut old = site.create().unwrap();
+        site.pass(500, &mut [&mut old]);
+        site.settings.interval = usual;
+        assert_runs(start(&mut site, move |_| old.work()));
+    }
+}
+
+#[test]
 fn a_writer_that_returns_before_the_take_over_stays() {
     for moment in ["planning", "restoring", "taking over"] {
         let (mut site, old, _) = archived(1);
