@@ -18,13 +18,25 @@ use std::time::Duration;
 /// The most lines in which a claim looks for a base. If they have none, the new line takes one.
 const DEPTH_MAX: usize = 32;
 
-/// The force of a take-over, which its line has in place of an epoch.
+/// The force of a take-over.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Force {
     /// It refuses all other nodes.
-    Binding = 0,
-    /// It binds once its node has begun a line, and is void if another node does so first.
-    Offer = 1,
+    Binding,
+    /// It binds once its node has begun a line. It is void if another node does so first, or if the log no longer ends
+    /// with this line and before this chunk.
+    Offer(Option<(LineId, u64)>),
+}
+
+/// The epoch in the line of an offer.
+const OFFER: u64 = 1;
+
+/// The end of the log, as an offer has it in place of a history.
+fn end_bytes(end: Option<(LineId, u64)>) -> Vec<u8> {
+    end.into_iter()
+        .flat_map(|(id, next)| [id.number, id.random, next])
+        .flat_map(u64::to_le_bytes)
+        .collect()
 }
 
 /// The newest lines of an archive that decide who may write.
@@ -38,6 +50,8 @@ pub(super) struct Newest {
     claimant: Option<(LineId, Line, End)>,
     /// A line cannot be read, so its writer is unknown.
     is_damaged: bool,
+    /// Two nodes have raced for the newest line since an offer, and no data shows the winner yet.
+    is_tied: bool,
 }
 
 impl Newest {
@@ -63,7 +77,9 @@ pub(super) enum Claim {
 impl Bucket {
     /// Reads the newest lines. Skips the unused offers to other nodes than `own`.
     pub(super) fn newest(&self, ids: &[LineId], own: Option<NodeId>) -> Result<Newest> {
-        let mut newest = Newest::default();
+        let (mut newest, mut has_rival) = (Newest::default(), false);
+        // The end of the log that the unused offer to `own` names, and the real one.
+        let (mut offered, mut data) = (None, None);
         for id in ids.iter().rev() {
             let line = match self.line(*id) {
                 Ok(line) => line,
@@ -76,10 +92,12 @@ impl Bucket {
                 Err(error) => return Err(error),
             };
             if line.kind == Kind::TakeOver {
-                let binds = line.epoch != Force::Offer as u64;
+                let binds = line.epoch != OFFER;
+                newest.is_tied |= has_rival && !binds;
                 let next = newest.last.as_ref().map(|(_, next, _)| next.node).or(own);
-                if binds || next == Some(line.node) {
-                    newest.heir.get_or_insert((line.node, binds.then_some(line.time_ms)));
+                if newest.heir.is_none() && (binds || next == Some(line.node)) {
+                    newest.heir = Some((line.node, binds.then_some(line.time_ms)));
+                    offered = (!binds && newest.last.is_none()).then_some(line.history);
                 }
                 continue;
             }
@@ -88,9 +106,15 @@ impl Bucket {
                 // A line with the same number has lost its race against this one.
                 newest.claimant =
                     newest.last.replace((*id, line, end)).filter(|it| it.0.number > id.number);
+                data = Some((*id, end.next));
                 break;
             }
-            newest.last.get_or_insert((*id, line, end));
+            let node = line.node;
+            let (first, theirs, _) = newest.last.get_or_insert((*id, line, end));
+            has_rival |= first.number == id.number && theirs.node != node;
+        }
+        if offered.is_some_and(|offered| offered != end_bytes(data)) {
+            return self.newest(ids, None);
         }
         Ok(newest)
     }
@@ -167,13 +191,16 @@ impl Bucket {
         node: NodeId,
         force: Force,
     ) -> Result<Option<LineId>> {
-        let (time_ms, history) = (self.env.clock.wall_ms(), Vec::new());
+        let (epoch, history) = match force {
+            Force::Binding => (0, Vec::new()),
+            Force::Offer(end) => (OFFER, end_bytes(end)),
+        };
         let line = Line {
             kind: Kind::TakeOver,
             store: [0; 16],
             node,
-            epoch: force as u64,
-            time_ms,
+            epoch,
+            time_ms: self.env.clock.wall_ms(),
             taken_ms: 0,
             parent: None,
             first: 0,
@@ -221,6 +248,13 @@ impl Writer {
             bucket.check_root()?;
         }
         let newest = bucket.listing_twice().newest(ids, Some(self.source.line()?.node))?;
+        if let Some((id, _, end)) = newest.claimant.as_ref().or(newest.last.as_ref())
+            && newest.is_tied
+            && let Sign::Unknown(left) =
+                Watch::look(watch, (*id, end.next, 0), &self.settings, self.now())
+        {
+            return Ok(Claim::Waits(left));
+        }
         // The line is dated after the requests, which may be slow.
         let mut line = self.source.line()?;
         let began = (line.time_ms, self.now());

@@ -233,7 +233,8 @@ impl Succession<'_> {
 
     fn take(&self, mark: &Mark, node: NodeId) -> Result<bool> {
         self.tell("taking over the archive")?;
-        let Some(id) = self.bucket.put_take_over(&mark.ids, node, Force::Offer)? else {
+        let offer = Force::Offer(mark.data.map(|data| (data.line, data.next)));
+        let Some(id) = self.bucket.put_take_over(&mark.ids, node, offer)? else {
             return Ok(false);
         };
         self.bucket.backend.pause(self.pause());
@@ -390,7 +391,13 @@ pub fn pass_on(bucket: &Bucket, from: Option<NodeId>, to: NodeId) -> Result<()> 
 /// As [`pass_on`].
 pub fn check_owner(bucket: &Bucket, node: NodeId) -> Result<()> {
     let bucket = &bucket.listing_twice();
-    refuse_other(bucket, bucket.newest(&bucket.line_ids()?, Some(node))?.owner(), node)
+    let ids = bucket.line_ids()?;
+    let newest = bucket.newest(&ids, Some(node))?;
+    // An empty cluster serves before it has a line, so only the last offer may admit one.
+    let offer =
+        ids.last().filter(|_| newest.last.is_none() && matches!(newest.heir, Some((_, None))));
+    let offer = offer.map(|id| bucket.line(*id)).transpose()?;
+    refuse_other(bucket, offer.map(|line| line.node).or(newest.owner()), node)
 }
 
 fn refuse_other(bucket: &Bucket, owner: Option<NodeId>, node: NodeId) -> Result<()> {

@@ -374,3 +374,48 @@ fn two_stores_succeed_one_whose_clock_was_ahead() {
     let new = start(&mut site, |_| {}).unwrap();
     assert_eq!(served(&mut site, new), "third");
 }
+
+#[test]
+fn an_offer_is_void_once_the_writer_has_archived_more() {
+    let (mut site, mut old, _) = archived(1);
+    let before = site.memory.state().objects.clone();
+    let mut new = start(&mut site, |_| {}).unwrap();
+    // The writer uploads, and ends before it has seen the offer.
+    let offered = std::mem::replace(&mut site.memory.state().objects, before);
+    put(&old, "k", "later");
+    site.flush(&mut old).unwrap();
+    site.memory.state().objects.extend(offered);
+    refused(&site, &mut new, "restored or copied");
+    assert_eq!(value_at(&mut site, None).unwrap(), "later");
+}
+
+#[test]
+fn only_the_last_offer_of_an_empty_archive_admits_its_cluster() {
+    let mut site = Site::new(1, 1);
+    let disks = [(); 2].map(|()| start(&mut site, |_| {}).unwrap().close().unwrap());
+    let (lines, founder) =
+        (site.archive().unwrap().list().unwrap().lines, founder(&mut site, &disks[0]));
+    assert_eq!(
+        Vec::from_iter(lines.iter().map(|it| founder.check_owner(it.node).is_ok())),
+        [false, true]
+    );
+}
+
+#[test]
+fn a_loser_does_not_win_by_its_line_before_the_first_upload() {
+    for (place, old_wins) in (0..4).flat_map(|place| [(place, false), (place, true)]) {
+        let (mut site, old, _) = archived(1);
+        let old = site.open(old.close().unwrap()).unwrap();
+        site.place = place;
+        let new = start(&mut site, |_| {}).unwrap();
+        let (mut winner, mut loser) = if old_wins { (old, new) } else { (new, old) };
+        let before = site.memory.state().objects.clone();
+        loser.log.step();
+        let mut loser = site.open(loser.close().unwrap()).unwrap();
+        let late = std::mem::replace(&mut site.memory.state().objects, before);
+        winner.log.step();
+        site.memory.state().objects.extend(late);
+        loser.log.step();
+        assert_eq!((winner.status().line.is_some(), loser.status().line), (true, None));
+    }
+}
