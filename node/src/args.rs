@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 const EXIT_CODES: &str = "\
 Exit codes:
   0    done
-  1    the answer is no: key not found, damage found, repair has work to do
+  1    the answer is no: key not found, damage found, repair has work to do, not healthy
   2    usage or bad input: options, lengths, a line, no such store or table
   3    stored bytes are damaged and the command could not go on
   4    out of space, quota, file size, descriptors, memory or slots
@@ -221,7 +221,7 @@ pub enum Command {
     Backup(backup::BackupArgs),
     /// Create a store from a backup, or from an archive at any time, in a new directory
     Restore(restore::RestoreArgs),
-    /// List, verify or take over a continuous archive, or print its changes
+    /// List, verify, prune or take over an archive, or print its changes or keys
     Archive(archive::ArchiveArgs),
     /// Change the key of an encrypted store
     Rekey(rekey::RekeyArgs),
@@ -235,7 +235,7 @@ pub enum Command {
     Switchover(switchover::SwitchoverArgs),
     /// Show, compare or change the members of a cluster
     Cluster(cluster::ClusterArgs),
-    /// Import the keys of Redis or Valkey, or export a dump for them
+    /// Import from Redis or Valkey, export a dump, or copy keys to a server
     Redis(Box<redis::RedisArgs>),
     /// Import the keys of an etcd server, or benchmark a server of etcd's API
     Etcd(etcd::EtcdVerbArgs),
