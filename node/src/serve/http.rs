@@ -7,7 +7,6 @@ use crate::serve::descriptors::{self, Port};
 use crate::serve::metrics::{self as names, Restarting};
 use crate::serve::monitor::{Monitor, Scene};
 use crate::serve::page::{HEADERS, StatusPage};
-use crate::serve::process::{Memory, Space};
 use crate::serve::replication;
 use crate::serve::serving::Serving;
 use http_body_util::Full;
@@ -168,12 +167,13 @@ impl Page {
     }
 
     fn gather_process(&self) {
-        if let Some(memory) = Memory::of_this_process() {
-            gauge!("slotcask_server_memory_bytes").set(memory.resident as f64);
+        let vitals = self.monitor.vitals();
+        if let Some(resident) = vitals.memory_bytes {
+            gauge!("slotcask_server_memory_bytes").set(resident as f64);
         }
-        if let Some(space) = Space::of(&self.monitor.args.dir) {
-            gauge!("slotcask_disk_free_bytes").set(space.free as f64);
-            gauge!("slotcask_disk_size_bytes").set(space.size as f64);
+        if let Some((free, size)) = vitals.disk_free_bytes.zip(vitals.disk_size_bytes) {
+            gauge!("slotcask_disk_free_bytes").set(free as f64);
+            gauge!("slotcask_disk_size_bytes").set(size as f64);
         }
         for (port, tls) in &self.monitor.certificates {
             let Some(expires) = tls.expires() else { continue };

@@ -3,7 +3,6 @@
 use crate::serve::admin::cluster_info::MEMBER;
 use crate::serve::admin::replication::shuts_down_now;
 use crate::serve::admin::role_info::{self, Position};
-use crate::serve::archiving::Archiving;
 use crate::serve::leader_address;
 use crate::serve::member::Member;
 use crate::serve::monitor::Monitor;
@@ -26,7 +25,6 @@ pub struct Starting {
     pub has_etcd: bool,
     /// The leader that `ROLE` and `INFO` report while the store is being opened; `None` for a server that will lead.
     pub leader: Option<String>,
-    pub archiving: Arc<Archiving>,
     pub order: Arc<Order>,
 }
 
@@ -143,7 +141,7 @@ impl LoadingHost for Starting {
     fn refusal(&self) -> CommandError {
         let obstacle =
             self.member.as_ref().filter(|_| self.role.is_none()).and_then(|it| it.obstacle());
-        let obstacle = self.archiving.restoring().or(obstacle);
+        let obstacle = self.monitor.upgrade().and_then(|it| it.archiving.restoring()).or(obstacle);
         let reason = match self.role {
             None => obstacle.as_deref().unwrap_or("the store is being opened"),
             Some(Role::Leads { leader: None, .. }) => "the server ends",

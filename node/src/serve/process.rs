@@ -1,6 +1,4 @@
-//! Memory of this process and space for its store, as the system reports them.
-
-use std::path::Path;
+//! Memory and processor time of this process, as the system reports them.
 
 /// Bytes of memory.
 #[derive(Debug, Clone, Copy)]
@@ -21,24 +19,6 @@ impl Memory {
             Some(kibibytes << 10)
         };
         Some(Self { resident: bytes("VmRSS:")?, peak: bytes("VmHWM:")? })
-    }
-}
-
-/// Space of a file system in bytes.
-#[derive(Debug, Clone, Copy)]
-pub struct Space {
-    /// Free bytes for this user.
-    pub free: u64,
-    /// Total bytes.
-    pub size: u64,
-}
-
-impl Space {
-    /// Returns the space of the file system of `dir`; `None` if the directory does not exist.
-    pub fn of(dir: &Path) -> Option<Self> {
-        let stat = rustix::fs::statvfs(dir).ok()?;
-        let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-        Some(Self { free: bytes(stat.f_bavail), size: bytes(stat.f_blocks) })
     }
 }
 

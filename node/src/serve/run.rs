@@ -115,7 +115,6 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         member: member.clone(),
         has_etcd,
         leader,
-        archiving: Arc::clone(&archiving),
         monitor: Arc::downgrade(&monitor),
         ..Starting::default()
     };

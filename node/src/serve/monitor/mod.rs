@@ -48,6 +48,7 @@ pub struct Monitor {
     etcd: Option<watch::Receiver<Option<Etcd>>>,
     /// The address for clients, as the operator would give it to a command.
     address: String,
+    disk: Arc<dyn slotcask_io::Disk>,
     began: Instant,
     scene: Mutex<Scene>,
     sampler: Mutex<Sampler>,
@@ -78,6 +79,7 @@ impl Monitor {
             certificates: certificates.filter_map(|(port, tls)| Some((port, tls?))).collect(),
             etcd: etcd.map(Port::server),
             address: address_of(args),
+            disk: crate::opening::environment().disk,
             began: Instant::now(),
             scene: Mutex::default(),
             sampler: Mutex::default(),
@@ -139,7 +141,7 @@ impl Monitor {
     }
 
     /// The vitals of the last sample. A sample that does not end counts as a store that hangs.
-    fn vitals(&self) -> Vitals {
+    pub fn vitals(&self) -> Vitals {
         let (sample, began) = &*self.last.lock();
         let waited = began.map_or(0, |began| began.elapsed().as_secs());
         Vitals { stuck_seconds: sample.vitals.stuck_seconds + waited, ..sample.vitals.clone() }

@@ -3,7 +3,7 @@
 use super::marks::Marks;
 use super::{Monitor, Scene, members};
 use crate::health::report::{self, Backup, Lag, Problem, Server, Verdict, Vitals};
-use crate::serve::process::{Memory, Space};
+use crate::serve::process::Memory;
 use crate::serve::role::Role;
 use crate::serve::status::clients_of_leader;
 use slotcask::{FollowerState, FollowerStatus, ShardStats};
@@ -158,7 +158,6 @@ fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
         (_, Some((_, host))) => host.store.health(),
         _ => slotcask::Health::default(),
     };
-    let space = Space::of(&args.dir);
     let mut vitals = Vitals {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         uptime_seconds: monitor.began.elapsed().as_secs(),
@@ -167,8 +166,8 @@ fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
         etcd: args.etcd.is_on(),
         etcd_alarm: monitor.etcd().and_then(|etcd| etcd.alarm()).map(str::to_owned),
         tls_error: monitor.certificates.iter().find_map(|(_, tls)| tls.failure()),
-        disk_free_bytes: space.map(|space| space.free),
-        disk_size_bytes: space.map(|space| space.size),
+        disk_free_bytes: monitor.disk.free_bytes(&args.dir),
+        disk_size_bytes: monitor.disk.size_bytes(&args.dir),
         memory_bytes: Memory::of_this_process().map(|memory| memory.resident),
         memory_limit_bytes: slotcask_io::resident_limit(),
         clock_offset_ms: health.clock_offset_ms,
