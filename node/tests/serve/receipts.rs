@@ -38,7 +38,11 @@ fn stall(server: &Server, commands: &[&str], last: &str) -> Client {
     let mut client = server.client();
     SockRef::from(&client.stream).set_recv_buffer_size(64 << 10).unwrap();
     ["GET filler"].iter().chain(commands).for_each(|command| client.send(command));
-    await_answer(&mut server.client(), &format!("EXISTS {last}"), ":0");
+    // A member can apply a pop before it gets the leader's answer. The next command runs only after that answer.
+    client.send(&format!("CLIENT SETNAME {last}"));
+    let (mut other, name) = (server.client(), format!(" name={last} "));
+    wait_for("the answers", || other.ask("CLIENT LIST").contains(&name).then_some(()));
+    await_answer(&mut other, &format!("EXISTS {last}"), ":0");
     client
 }
 
