@@ -23,18 +23,18 @@ const DEPTH_MAX: usize = 32;
 pub(super) enum Force {
     /// It refuses all other nodes.
     Binding,
-    /// It binds once its node has begun a line. It is void if another node does so first, or if the log no longer ends
-    /// with this line and before this chunk.
-    Offer(Option<(LineId, u64)>),
+    /// It binds once its node has begun a line. It is void if another node does so first, or if the data no longer ends
+    /// with this line, next chunk and number of bases.
+    Offer(Option<(LineId, u64, usize)>),
 }
 
 /// The epoch in the line of an offer.
 const OFFER: u64 = 1;
 
-/// The end of the log, as an offer has it in place of a history.
-fn end_bytes(end: Option<(LineId, u64)>) -> Vec<u8> {
+/// The end of the data, as an offer has it in place of a history.
+fn end_bytes(end: Option<(LineId, u64, usize)>) -> Vec<u8> {
     end.into_iter()
-        .flat_map(|(id, next)| [id.number, id.random, next])
+        .flat_map(|(id, next, bases)| [id.number, id.random, next, bases as u64])
         .flat_map(u64::to_le_bytes)
         .collect()
 }
@@ -44,6 +44,8 @@ fn end_bytes(end: Option<(LineId, u64)>) -> Vec<u8> {
 pub(super) struct Newest {
     /// The node and the time of a take-over that is newer than all data. An offer has no time.
     pub heir: Option<(NodeId, Option<u64>)>,
+    /// The end of the data that the heir's offer names, if the heir has not begun a line.
+    pub offered: Option<Vec<u8>>,
     /// The newest line with data. Without one, the newest line.
     pub last: Option<(LineId, Line, End)>,
     /// A newer line that has no data yet. Its writer may be about to upload.
@@ -78,8 +80,7 @@ impl Bucket {
     /// Reads the newest lines. Skips the unused offers to other nodes than `own`.
     pub(super) fn newest(&self, ids: &[LineId], own: Option<NodeId>) -> Result<Newest> {
         let (mut newest, mut has_rival) = (Newest::default(), false);
-        // The end of the log that the unused offer to `own` names, and the real one.
-        let (mut offered, mut data) = (None, None);
+        let (mut heir_number, mut data) = (None, None);
         for id in ids.iter().rev() {
             let line = match self.line(*id) {
                 Ok(line) => line,
@@ -97,23 +98,27 @@ impl Bucket {
                 let next = newest.last.as_ref().map(|(_, next, _)| next.node).or(own);
                 if newest.heir.is_none() && (binds || next == Some(line.node)) {
                     newest.heir = Some((line.node, binds.then_some(line.time_ms)));
-                    offered = (!binds && newest.last.is_none()).then_some(line.history);
+                    newest.offered = (!binds && newest.last.is_none()).then_some(line.history);
+                    heir_number = Some(id.number);
                 }
                 continue;
             }
             let end = self.end_of(*id, line.first)?;
             if end.next > line.first || !self.bases_of(*id)?.is_empty() {
-                // A line with the same number has lost its race against this one.
+                // A line or take-over with the same number has lost its race against this one.
+                newest.heir.take_if(|_| heir_number == Some(id.number));
                 newest.claimant =
                     newest.last.replace((*id, line, end)).filter(|it| it.0.number > id.number);
-                data = Some((*id, end.next));
+                if newest.offered.is_some() {
+                    data = Some((*id, end.next, self.bases_of(*id)?.len()));
+                }
                 break;
             }
             let node = line.node;
             let (first, theirs, _) = newest.last.get_or_insert((*id, line, end));
             has_rival |= first.number == id.number && theirs.node != node;
         }
-        if offered.is_some_and(|offered| offered != end_bytes(data)) {
+        if newest.offered.as_ref().is_some_and(|offered| *offered != end_bytes(data)) {
             return self.newest(ids, None);
         }
         Ok(newest)

@@ -233,7 +233,7 @@ impl Succession<'_> {
 
     fn take(&self, mark: &Mark, node: NodeId) -> Result<bool> {
         self.tell("taking over the archive")?;
-        let offer = Force::Offer(mark.data.map(|data| (data.line, data.next)));
+        let offer = Force::Offer(mark.data.map(|data| (data.line, data.next, data.bases)));
         let Some(id) = self.bucket.put_take_over(&mark.ids, node, offer)? else {
             return Ok(false);
         };
@@ -394,8 +394,7 @@ pub fn check_owner(bucket: &Bucket, node: NodeId) -> Result<()> {
     let ids = bucket.line_ids()?;
     let newest = bucket.newest(&ids, Some(node))?;
     // An empty cluster serves before it has a line, so only the last offer may admit one.
-    let offer =
-        ids.last().filter(|_| newest.last.is_none() && matches!(newest.heir, Some((_, None))));
+    let offer = ids.last().filter(|_| newest.offered.is_some());
     let offer = offer.map(|id| bucket.line(*id)).transpose()?;
     refuse_other(bucket, offer.map(|line| line.node).or(newest.owner()), node)
 }

@@ -390,15 +390,46 @@ fn an_offer_is_void_once_the_writer_has_archived_more() {
 }
 
 #[test]
-fn only_the_last_offer_of_an_empty_archive_admits_its_cluster() {
-    let mut site = Site::new(1, 1);
-    let disks = [(); 2].map(|()| start(&mut site, |_| {}).unwrap().close().unwrap());
-    let (lines, founder) =
-        (site.archive().unwrap().list().unwrap().lines, founder(&mut site, &disks[0]));
-    assert_eq!(
-        Vec::from_iter(lines.iter().map(|it| founder.check_owner(it.node).is_ok())),
-        [false, true]
-    );
+fn an_offer_is_void_once_the_writer_has_completed_a_base() {
+    let (mut site, ..) = archived(1);
+    let before = site.memory.state().objects.clone();
+    site.memory.state().objects.retain(|name, _| !name.ends_with("done"));
+    let mut empty = start(&mut site, |_| {}).unwrap();
+    site.memory.state().objects.extend(before);
+    refused(&site, &mut empty, "another store");
+    assert_eq!(value_at(&mut site, None).unwrap(), "first");
+}
+
+#[test]
+fn only_the_last_offer_of_an_archive_without_a_base_admits_its_cluster() {
+    for mut site in [Site::new(1, 1), archived(1).0] {
+        site.memory.state().objects.retain(|name, _| !name.ends_with("done"));
+        let disks = [(); 2].map(|()| start(&mut site, |_| {}).unwrap().close().unwrap());
+        let (lines, founder) =
+            (site.archive().unwrap().list().unwrap().lines, founder(&mut site, &disks[0]));
+        let offers = lines.last_chunk::<2>().unwrap().each_ref();
+        assert_eq!(offers.map(|it| founder.check_owner(it.node).is_ok()), [false, true]);
+    }
+}
+
+#[test]
+fn the_late_take_over_of_a_losing_founder_does_not_end_the_winner() {
+    for place in 0..8 {
+        let (mut site, old, _) = archived(1);
+        let mut old = site.open(old.close().unwrap()).unwrap();
+        site.place = place;
+        let disk = start(&mut site, |_| {}).unwrap().close().unwrap();
+        let founder = founder(&mut site, &disk);
+        let pass_on = || founder.pass_on(Path::new("/store"), NodeId([7; 16]));
+        let before = site.memory.state().objects.clone();
+        pass_on().unwrap();
+        let late = std::mem::replace(&mut site.memory.state().objects, before);
+        put(&old, "k", "later");
+        site.flush(&mut old).unwrap();
+        site.memory.state().objects.extend(late);
+        assert!(matches!(pass_on(), Err(Error::Taken { .. })), "{place}");
+        assert_eq!(served(&mut site, old), "later");
+    }
 }
 
 #[test]
