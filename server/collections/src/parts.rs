@@ -162,12 +162,14 @@ pub struct Parts {
     trunk: u32,
     /// New parts without their stamps, and `None` for deleted ones.
     changed: BTreeMap<u32, Option<Vec<u8>>>,
+    /// Bytes of the parts in `changed`.
+    changed_size: usize,
 }
 
 impl Parts {
     pub(crate) fn new(source: Rc<dyn Source>) -> Self {
         let (summary, stored, free, changed) = Default::default();
-        Self { source, summary, stored, stamp: 0, free, trunk: 0, changed }
+        Self { source, summary, stored, stamp: 0, free, trunk: 0, changed, changed_size: 0 }
     }
 
     pub(crate) fn decode(source: Rc<dyn Source>, input: &mut Input<'_>) -> Result<Self> {
@@ -206,6 +208,12 @@ impl Parts {
     #[must_use]
     pub const fn id(&self) -> u64 {
         self.summary.id
+    }
+
+    /// Bytes of the changed parts with their stamps, in constant time. A deleted part counts as an empty one.
+    #[must_use]
+    pub fn changed_size(&self) -> usize {
+        self.changed_size + self.changed.len() * size_of::<u64>()
     }
 
     /// Returns whether the collection may have parts.
@@ -284,7 +292,12 @@ impl Parts {
 
     /// Replaces a part.
     pub fn put(&mut self, number: u32, part: Vec<u8>) {
-        self.changed.insert(number, Some(part));
+        self.set(number, Some(part));
+    }
+
+    fn set(&mut self, number: u32, part: Option<Vec<u8>>) {
+        self.changed_size += part.as_ref().map_or(0, Vec::len);
+        self.changed_size -= self.changed.insert(number, part).flatten().map_or(0, |old| old.len());
     }
 
     /// Adds a part, and returns its number.
@@ -312,7 +325,7 @@ impl Parts {
         self.summary.count = self.summary.count.saturating_sub(1);
         if self.free.len() < FREE_MAX {
             self.free.push(number);
-            self.changed.insert(number, None);
+            self.set(number, None);
         } else {
             let mut trunk = Vec::new();
             encode_free(&mut trunk, self.trunk, &std::mem::take(&mut self.free));
@@ -338,7 +351,7 @@ impl Parts {
 
     pub(crate) fn remove_bucket(&mut self, index: u32) {
         self.summary.count = self.summary.count.saturating_sub(1);
-        self.changed.insert(Self::bucket(index), None);
+        self.set(Self::bucket(index), None);
     }
 
     /// Returns a part for a check, which must not have reached it before.
