@@ -48,6 +48,37 @@ impl Version {
     }
 }
 
+/// A format for hashes whose fields expire. Neither server reads that of the other.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Dialect {
+    /// Version 12, for Redis 7.4 and later.
+    #[default]
+    Redis,
+    /// Version 80, for Valkey 9 and later.
+    Valkey,
+}
+
+impl Dialect {
+    /// The number of the version. All other values are written as in [`Version::V11`].
+    #[must_use]
+    pub const fn number(self) -> u16 {
+        match self {
+            Self::Redis => 12,
+            Self::Valkey => VALKEY_VERSION,
+        }
+    }
+
+    /// Returns the format with this number.
+    #[must_use]
+    pub fn of(number: u16) -> Option<Self> {
+        [Self::Redis, Self::Valkey].into_iter().find(|dialect| dialect.number() == number)
+    }
+}
+
+/// The latest expiry time of a field that Redis loads.
+pub const REDIS_FIELD_TIME_MAX: u64 = (1 << 48) - 1;
+
 // First bytes of lengths and strings.
 pub const LEN_32: u8 = 0x80;
 pub const LEN_64: u8 = 0x81;

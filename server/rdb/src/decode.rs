@@ -9,10 +9,15 @@ use std::io::Read;
 /// The receiver of items.
 pub type Sink<'s, E> = &'s mut dyn FnMut(Item<'_>) -> Result<(), E>;
 
+/// The receiver of items and their expiry times.
+pub type TimedSink<'s, E> = &'s mut dyn FnMut(Item<'_>, Option<u64>) -> Result<(), E>;
+
 type Parser = for<'a> fn(&'a [u8]) -> Option<Vec<Packed<'a>>>;
 
 /// A kind of block: its name in errors, and its parser.
 type Block = (&'static str, Parser);
+
+const FIELD_TIME: &str = "expiry time of a field";
 
 const ZIPLIST: Block = ("ziplist", packed::ziplist);
 const LISTPACK: Block = ("listpack", listpack::parse);
@@ -40,12 +45,14 @@ pub fn kind(input: &mut Input<impl Read>, code: u8) -> Result<Kind, Error> {
     })
 }
 
-/// Decodes a value whose code [`kind`] has accepted.
+/// Decodes a value whose code [`kind`] has accepted. Without `has_times`, an expiring field is an error.
 pub fn value<E: From<Error>>(
     input: &mut Input<impl Read>,
     code: u8,
-    sink: Sink<'_, E>,
+    has_times: bool,
+    timed: TimedSink<'_, E>,
 ) -> Result<(), E> {
+    let sink: Sink<'_, E> = &mut |item| timed(item, None);
     match code {
         STRING => sink(Item::String(&input.string()?)),
         LIST | SET => (0..input.number()?).try_for_each(|_| sink(Item::Element(&input.string()?))),
@@ -64,14 +71,14 @@ pub fn value<E: From<Error>>(
         }),
         ZSET_ZIPLIST => scored(input, ZIPLIST, sink),
         ZSET_LISTPACK => scored(input, LISTPACK, sink),
-        HASH | HASH_EXPIRING_DRAFT | HASH_EXPIRING => plain_fields(input, code, sink),
-        HASH_ZIPMAP => fields(input, ("zipmap", packed::zipmap), 2, sink),
-        HASH_ZIPLIST => fields(input, ZIPLIST, 2, sink),
-        HASH_LISTPACK => fields(input, LISTPACK, 2, sink),
-        HASH_LISTPACK_EXPIRING_DRAFT => fields(input, LISTPACK, 3, sink),
+        HASH | HASH_EXPIRING_DRAFT | HASH_EXPIRING => plain_fields(input, code, has_times, timed),
+        HASH_ZIPMAP => fields(input, ("zipmap", packed::zipmap), 2, has_times, timed),
+        HASH_ZIPLIST => fields(input, ZIPLIST, 2, has_times, timed),
+        HASH_LISTPACK => fields(input, LISTPACK, 2, has_times, timed),
+        HASH_LISTPACK_EXPIRING_DRAFT => fields(input, LISTPACK, 3, has_times, timed),
         HASH_LISTPACK_EXPIRING => {
             input.time()?;
-            fields(input, LISTPACK, 3, sink)
+            fields(input, LISTPACK, 3, has_times, timed)
         }
         HASH_NAMES_LISTPACK..=HASH_TEMPLATE_STRINGS => template::decode(input, code, sink),
         _ => stream::decode(input, code, sink),
@@ -113,35 +120,50 @@ fn fields<E: From<Error>>(
     input: &mut Input<impl Read>,
     block: Block,
     width: usize,
-    sink: Sink<'_, E>,
+    has_times: bool,
+    sink: TimedSink<'_, E>,
 ) -> Result<(), E> {
     in_block(input, block, width, |input, group| {
-        if group.get(2).is_some_and(|expiry| expiry.integer() != Some(0)) {
-            return Err(input.fail(Cause::FieldExpiry).into());
-        }
-        sink(Item::Field(&group[0].bytes(), &group[1].bytes()))
+        let at = group.get(2).map_or(Some(0), |at| u64::try_from(at.integer()?).ok());
+        let at = Some(input.valid(FIELD_TIME, at)?).filter(|at| *at != 0);
+        sink(Item::Field(&group[0].bytes(), &group[1].bytes()), accepted(input, at, has_times)?)
     })
 }
 
-/// Redis writes an expiry time before each field (0 for none), and Valkey after each value (-1 for none).
+/// Redis writes an expiry time before each field: 0 for none, or 1 more than its distance from a base. Valkey writes it after
+/// each value: -1 for none.
 fn plain_fields<E: From<Error>>(
     input: &mut Input<impl Read>,
     code: u8,
-    sink: Sink<'_, E>,
+    has_times: bool,
+    sink: TimedSink<'_, E>,
 ) -> Result<(), E> {
-    if code == HASH_EXPIRING {
-        input.time()?;
-    }
+    let base = if code == HASH_EXPIRING { input.time()? as u64 } else { 1 };
     for _ in 0..input.number()? {
-        let mut expires = code != HASH && !input.is_valkey && input.number()? != 0;
-        let (field, value) = (input.string()?, input.string()?);
-        expires |= code != HASH && input.is_valkey && input.time()? != -1;
-        if expires {
-            return Err(input.fail(Cause::FieldExpiry).into());
+        let mut at = None;
+        if code != HASH && !input.is_valkey {
+            at = input.number()?.checked_sub(1).map(|distance| base.saturating_add(distance));
         }
-        sink(Item::Field(&field, &value))?;
+        let (field, value) = (input.string()?, input.string()?);
+        if code != HASH && input.is_valkey {
+            at = Some(input.time()?).filter(|at| *at != -1).map(|at| at as u64);
+        }
+        sink(Item::Field(&field, &value), accepted(input, at, has_times)?)?;
     }
     Ok(())
+}
+
+/// Checks the expiry time of a field.
+fn accepted(
+    input: &Input<impl Read>,
+    at: Option<u64>,
+    has_times: bool,
+) -> Result<Option<u64>, Error> {
+    match at {
+        Some(at) if i64::try_from(at).is_err() => Err(input.damaged(FIELD_TIME)),
+        Some(_) if !has_times => Err(input.fail(Cause::FieldExpiry)),
+        _ => Ok(at),
+    }
 }
 
 fn score(input: &mut Input<impl Read>, code: u8) -> Result<f64, Error> {

@@ -1,8 +1,11 @@
 //! Encodes items. Collections get the plain encodings, which every release reads and packs by its own settings.
 
-use crate::codes::{ENTRY_SAME_FIELDS, INT_8, INT_16, INT_32, LEN_32, LEN_64};
+use crate::codes::{
+    ENTRY_SAME_FIELDS, HASH_EXPIRING, HASH_EXPIRING_DRAFT, INT_8, INT_16, INT_32, LEN_32, LEN_64,
+    REDIS_FIELD_TIME_MAX,
+};
 use crate::listpack::Builder;
-use crate::{Group, Item, Kind, Pending, StreamId, StreamState, Version};
+use crate::{Dialect, Group, Item, Kind, Pending, StreamId, StreamState, Version};
 
 /// Entries in each node of a stream but the last. The number is fixed, because the count of nodes precedes them.
 pub const NODE_LEN: u64 = 100;
@@ -58,6 +61,8 @@ struct Node {
 #[derive(Debug)]
 pub struct Body {
     pub version: Version,
+    /// Set for a hash whose fields have times.
+    pub dialect: Option<Dialect>,
     /// The encoded items. The owner may remove them at any time.
     pub bytes: Vec<u8>,
     /// Number of strings, elements, members, fields or entries.
@@ -74,6 +79,7 @@ impl Body {
     pub fn new(version: Version) -> Self {
         Self {
             version,
+            dialect: None,
             bytes: Vec::new(),
             len: 0,
             last_id: StreamId::default(),
@@ -88,7 +94,29 @@ impl Body {
         self.bytes.len() + self.node.entries.size()
     }
 
-    pub fn push(&mut self, item: Item<'_>) {
+    /// The type code of the value.
+    pub const fn code(&self, kind: Kind) -> u8 {
+        match self.dialect {
+            None => self.version.code(kind),
+            Some(Dialect::Redis) => HASH_EXPIRING,
+            Some(Dialect::Valkey) => HASH_EXPIRING_DRAFT,
+        }
+    }
+
+    /// Encodes the count that precedes `len` items of a type.
+    pub fn count(&self, out: &mut Vec<u8>, kind: Kind, len: u64) {
+        if self.dialect == Some(Dialect::Redis) {
+            // With this base, each time is written as it is.
+            out.extend(1_u64.to_le_bytes());
+        }
+        match kind {
+            Kind::String => {}
+            Kind::Stream => number(out, len.div_ceil(NODE_LEN)),
+            _ => number(out, len),
+        }
+    }
+
+    pub fn push(&mut self, item: Item<'_>, expires_at_ms: Option<u64>) {
         let out = &mut self.bytes;
         match item {
             Item::String(bytes) | Item::Element(bytes) => string(out, bytes),
@@ -97,8 +125,18 @@ impl Body {
                 out.extend(score.to_le_bytes());
             }
             Item::Field(field, value) => {
+                if self.dialect == Some(Dialect::Redis) {
+                    number(out, expires_at_ms.map_or(0, |at| at.clamp(1, REDIS_FIELD_TIME_MAX)));
+                }
                 string(out, field);
                 string(out, value);
+                if self.dialect == Some(Dialect::Valkey) {
+                    out.extend(
+                        expires_at_ms
+                            .map_or(-1, |at| at.try_into().unwrap_or(i64::MAX))
+                            .to_le_bytes(),
+                    );
+                }
             }
             Item::Entry(id, words) => self.entry(id, words),
             Item::State(state) => return self.state(state),
@@ -190,14 +228,5 @@ pub fn group(out: &mut Vec<u8>, group: &Group, version: Version) {
         }
         number(out, consumer.pending.len() as u64);
         consumer.pending.iter().for_each(|pending| out.extend(pending.id.to_bytes()));
-    }
-}
-
-/// Encodes the count that precedes `len` items of a type.
-pub fn count(out: &mut Vec<u8>, kind: Kind, len: u64) {
-    match kind {
-        Kind::String => {}
-        Kind::Stream => number(out, len.div_ceil(NODE_LEN)),
-        _ => number(out, len),
     }
 }

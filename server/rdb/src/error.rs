@@ -38,8 +38,8 @@ pub enum Cause {
     /// The value has the type with this name, which a module defines.
     #[error("the type {0} belongs to a module, and modules are not supported")]
     Module(String),
-    /// A field of a hash has a time to live.
-    #[error("a field of the hash has a time to live, and only keys can expire")]
+    /// A field of a hash has a time to live, and the caller has asked for items without times.
+    #[error("a field of the hash has a time to live")]
     FieldExpiry,
     /// The input uses the named feature.
     #[error("{0} are not supported")]

@@ -10,7 +10,7 @@
 use crate::codes::{CHECKSUM, REDIS_VERSION_MAX, UNCHECKED_SINCE, VALKEY_VERSION};
 use crate::encode::{self, Body};
 use crate::input::Input;
-use crate::{Cause, Error, Item, Kind, StreamState, Version, decode};
+use crate::{Cause, Dialect, Error, Item, Kind, StreamState, Version, decode};
 
 /// A payload whose version, checksum and type are acceptable.
 #[derive(Debug, Clone, Copy)]
@@ -71,9 +71,30 @@ impl<'a> Payload<'a> {
         string_len_max: usize,
         mut each: impl FnMut(Item<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
+        self.decode(string_len_max, false, &mut |item, _| each(item))
+    }
+
+    /// As [`Payload::items`], but accepts fields that expire.
+    ///
+    /// # Errors
+    /// As [`Payload::items`].
+    pub fn timed_items<E: From<Error>>(
+        &self,
+        string_len_max: usize,
+        mut each: impl FnMut(Item<'_>, Option<u64>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.decode(string_len_max, true, &mut each)
+    }
+
+    fn decode<E: From<Error>>(
+        &self,
+        string_len_max: usize,
+        has_times: bool,
+        sink: decode::TimedSink<'_, E>,
+    ) -> Result<(), E> {
         let mut input = Input::new(self.value, string_len_max);
         (input.is_valkey, input.offset) = (self.is_valkey, 1);
-        decode::value(&mut input, self.code, &mut each)?;
+        decode::value(&mut input, self.code, has_times, sink)?;
         Ok(input.end()?)
     }
 }
@@ -103,8 +124,24 @@ impl PayloadWriter {
                 encode::group(&mut self.group_bytes, group, self.body.version);
                 self.groups += 1;
             }
-            item => self.body.push(item),
+            item => self.body.push(item, None),
         }
+    }
+
+    /// As [`PayloadWriter::push`]. The first field with a time gives the payload the version of [`Dialect::Redis`].
+    pub fn push_timed(&mut self, item: Item<'_>, expires_at_ms: Option<u64>) {
+        if expires_at_ms.is_none() || self.kind != Kind::Hash {
+            return self.push(item);
+        }
+        if self.body.dialect.replace(Dialect::Redis).is_none() {
+            let earlier = std::mem::take(&mut self.body.bytes);
+            let mut input = Input::new(&earlier[..], usize::MAX);
+            self.body.len = 0;
+            while let (Ok(field), Ok(value)) = (input.string(), input.string()) {
+                self.body.push(Item::Field(&field, &value), None);
+            }
+        }
+        self.body.push(item, expires_at_ms);
     }
 
     /// Approximate bytes of the payload so far.
@@ -123,15 +160,17 @@ impl PayloadWriter {
             let (last_id, entries_added) = (self.body.last_id, self.body.len);
             let counted = StreamState { last_id, entries_added, ..StreamState::default() };
             let state = StreamState { groups: self.groups, ..self.state.unwrap_or(counted) };
-            self.body.push(Item::State(state));
+            self.body.push(Item::State(state), None);
         }
         assert!(!self.body.has_overflowed, "a node of a stream exceeds 4 GiB");
         let mut bytes = Vec::with_capacity(self.size() + 20);
-        bytes.push(self.body.version.code(self.kind));
-        encode::count(&mut bytes, self.kind, self.body.len);
+        bytes.push(self.body.code(self.kind));
+        self.body.count(&mut bytes, self.kind, self.body.len);
         bytes.extend_from_slice(&self.body.bytes);
         bytes.extend_from_slice(&self.group_bytes);
-        bytes.extend((self.body.version as u16).to_le_bytes());
+        bytes.extend(
+            self.body.dialect.map_or(self.body.version as u16, Dialect::number).to_le_bytes(),
+        );
         bytes.extend(CHECKSUM.checksum(&bytes).to_le_bytes());
         bytes
     }

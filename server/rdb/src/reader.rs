@@ -99,7 +99,7 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// If the file is damaged, or the key's type is not supported.
     pub fn next_key(&mut self) -> Result<Option<Key>, Error> {
-        self.items(|_| Ok::<(), Error>(()))?;
+        self.timed_items(|_, _| Ok::<(), Error>(()))?;
         self.input.key = None;
         let mut expires_at_ms = None;
         loop {
@@ -155,7 +155,22 @@ impl<R: Read> Reader<R> {
         &mut self,
         mut each: impl FnMut(Item<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.unread.take().map_or(Ok(()), |code| decode::value(&mut self.input, code, &mut each))
+        self.unread.take().map_or(Ok(()), |code| {
+            decode::value(&mut self.input, code, false, &mut |item, _| each(item))
+        })
+    }
+
+    /// As [`Reader::items`], but accepts fields that expire.
+    ///
+    /// # Errors
+    /// As [`Reader::items`].
+    pub fn timed_items<E: From<Error>>(
+        &mut self,
+        mut each: impl FnMut(Item<'_>, Option<u64>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.unread
+            .take()
+            .map_or(Ok(()), |code| decode::value(&mut self.input, code, true, &mut each))
     }
 
     /// Skips the data of a module: values that are tagged with their types, and then a zero.

@@ -2,7 +2,7 @@
 
 use crate::codes::{CHECKSUM, END, EXPIRES_AT_MS, SELECT};
 use crate::encode::{self, Body};
-use crate::{Item, Key, Version};
+use crate::{Dialect, Item, Key, Kind, Version};
 use crc::{Digest, Table};
 use std::io::{Error, ErrorKind, Result, Write};
 
@@ -14,6 +14,8 @@ pub struct Writer<W> {
     target: W,
     digest: Digest<'static, u64, Table<16>>,
     database: Option<u64>,
+    /// Set if the file may have fields with times.
+    dialect: Option<Dialect>,
     /// The current value. Its bytes follow those of earlier keys that are not written yet.
     body: Body,
     /// Number of items that the current value must have.
@@ -25,7 +27,17 @@ impl<W: Write> Writer<W> {
     pub fn new(target: W, version: Version) -> Self {
         let mut body = Body::new(version);
         body.bytes = format!("REDIS{:04}", version as u16).into_bytes();
-        Self { target, digest: CHECKSUM.digest(), database: None, body, len: 0 }
+        Self { target, digest: CHECKSUM.digest(), database: None, dialect: None, body, len: 0 }
+    }
+
+    /// Begins a file whose hashes may have fields that expire.
+    pub fn timed(target: W, dialect: Dialect) -> Self {
+        let mut writer = Self { dialect: Some(dialect), ..Self::new(target, Version::V11) };
+        writer.body.bytes = match dialect {
+            Dialect::Redis => format!("REDIS{:04}", dialect.number()).into_bytes(),
+            Dialect::Valkey => format!("VALKEY{:03}", dialect.number()).into_bytes(),
+        };
+        writer
     }
 
     /// Begins a key whose value has `len` elements, members, fields or entries. A string has the length 1.
@@ -33,6 +45,14 @@ impl<W: Write> Writer<W> {
     /// # Errors
     /// If the previous value had another number of items than announced.
     pub fn key(&mut self, key: &Key, len: u64) -> Result<()> {
+        self.timed_key(key, len, false)
+    }
+
+    /// As [`Writer::key`]. With `has_times`, the fields of a hash may have expiry times.
+    ///
+    /// # Errors
+    /// As [`Writer::key`].
+    pub fn timed_key(&mut self, key: &Key, len: u64, has_times: bool) -> Result<()> {
         self.check_value()?;
         let mut bytes = std::mem::take(&mut self.body.bytes);
         if self.database.replace(key.database) != Some(key.database) {
@@ -43,20 +63,33 @@ impl<W: Write> Writer<W> {
             bytes.push(EXPIRES_AT_MS);
             bytes.extend(expires_at_ms.to_le_bytes());
         }
-        bytes.push(self.body.version.code(key.kind));
-        encode::string(&mut bytes, &key.name);
-        encode::count(&mut bytes, key.kind, len);
         (self.body, self.len) = (Body::new(self.body.version), len);
+        self.body.dialect = self.dialect.filter(|_| has_times && key.kind == Kind::Hash);
+        bytes.push(self.body.code(key.kind));
+        encode::string(&mut bytes, &key.name);
+        self.body.count(&mut bytes, key.kind, len);
         self.body.bytes = bytes;
         Ok(())
     }
 
-    /// Adds the next item of the current key, in the order that [`Kind`](crate::Kind) describes.
+    /// Adds the next item of the current key, in the order that [`Kind`] describes.
     ///
     /// # Errors
     /// Errors of the target.
     pub fn item(&mut self, item: Item<'_>) -> Result<()> {
-        self.body.push(item);
+        self.timed_item(item, None)
+    }
+
+    /// As [`Writer::item`].
+    ///
+    /// # Errors
+    /// Also if there is a time, and the file or the key was begun without times.
+    pub fn timed_item(&mut self, item: Item<'_>, expires_at_ms: Option<u64>) -> Result<()> {
+        if expires_at_ms.is_some() && self.body.dialect.is_none() {
+            let reason = "a hash has fields that expire, which need RDB version 12 (Redis 7.4) or 80 (Valkey 9)";
+            return Err(Error::new(ErrorKind::InvalidData, reason));
+        }
+        self.body.push(item, expires_at_ms);
         if self.body.bytes.len() >= BUFFER_LEN { self.write() } else { Ok(()) }
     }
 
