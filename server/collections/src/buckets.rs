@@ -7,9 +7,9 @@
 mod visit;
 
 use crate::UNSPLIT_MAX;
-use crate::encoding::{Input, put_bytes, put_number};
+use crate::encoding::{Input, encode, put_bytes, put_number};
 use crate::error::{Error, Result, require};
-use crate::node::{self, entries, replaced};
+use crate::node::{self, entries};
 use crate::parts::{Census, Parts};
 use siphasher::sip::SipHasher13;
 use std::borrow::Cow;
@@ -65,13 +65,13 @@ impl<'a> Stored<'a> {
 
     /// Encodes the entry of a key.
     fn entry(&self, key: &[u8]) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.value.map_or(0, <[u8]>::len) + 16);
-        put_number(&mut bytes, (self.ordinal as u64) << 1 | u64::from(self.value.is_err()));
-        match self.value {
-            Ok(value) => bytes.extend_from_slice(value),
-            Err(number) => put_number(&mut bytes, number.into()),
-        }
-        node::entry(key, &bytes)
+        let buffer = &mut Default::default();
+        let (numbers, value) = match self.value {
+            Ok(value) => (encode(buffer, [self.ordinal << 1]), value),
+            Err(number) => (encode(buffer, [self.ordinal << 1 | 1, number as usize]), &[][..]),
+        };
+        let lengths = [key.len(), numbers.len() + value.len()];
+        [encode(&mut Default::default(), lengths), key, numbers, value].concat()
     }
 
     #[inline]
@@ -149,6 +149,22 @@ impl Buckets {
         if self.count == 0 { Ok(Cow::from(&self.small)) } else { parts.get(Parts::bucket(index)) }
     }
 
+    /// As [`Parts::take`].
+    fn take(&mut self, parts: &mut Parts, index: u32) -> Result<Vec<u8>> {
+        match self.count {
+            0 => Ok(std::mem::take(&mut self.small)),
+            _ => parts.take(Parts::bucket(index)),
+        }
+    }
+
+    /// As [`Parts::restore`].
+    fn restore(&mut self, parts: &mut Parts, index: u32, bucket: Vec<u8>) {
+        match self.count {
+            0 => self.small = bucket,
+            _ => parts.restore(Parts::bucket(index), bucket),
+        }
+    }
+
     /// Calls `f` with the value of a key.
     pub fn get<T>(
         &self,
@@ -157,25 +173,28 @@ impl Buckets {
         f: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>> {
         let bucket = self.bucket(parts, self.index_of(key))?;
-        let Some(entry) = entries(&bucket).find(|entry| entry.key == key) else { return Ok(None) };
+        let Some(entry) = entries(&bucket).find(|entry| entry.has_key(key)) else {
+            return Ok(None);
+        };
         Ok(Some(f(&Stored::decode(entry.value)?.read(parts)?)))
     }
 
     /// Returns whether a key has an entry. It does not read a long value.
     pub fn contains(&self, parts: &Parts, key: &[u8]) -> Result<bool> {
-        Ok(entries(&self.bucket(parts, self.index_of(key))?).any(|entry| entry.key == key))
+        Ok(entries(&self.bucket(parts, self.index_of(key))?).any(|entry| entry.has_key(key)))
     }
 
     /// Sets the value of a key. Returns whether the key is new.
     pub fn put(&mut self, parts: &mut Parts, key: &[u8], value: &[u8]) -> Result<bool> {
         let index = self.index_of(key);
-        let bucket = self.bucket(parts, index)?.into_owned();
+        let mut bucket = self.take(parts, index)?;
         let mut width = 1;
-        let old = entries(&bucket).inspect(|_| width += 1).find(|entry| entry.key == key);
+        let old = entries(&bucket).inspect(|_| width += 1).find(|entry| entry.has_key(key));
         let stored = old.map(|old| Stored::decode(old.value)).transpose()?;
         if let Some(Stored { value: Err(number), .. }) = stored {
             parts.remove(number);
         } else if stored.as_ref().is_some_and(|stored| stored.value == Ok(value)) {
+            self.restore(parts, index, bucket);
             return Ok(false);
         }
         if stored.is_none() {
@@ -184,25 +203,35 @@ impl Buckets {
             let is_ordered = self.is_ordered() && self.len <= ORDERED_MAX;
             self.ordinal = if is_ordered { self.ordinal + 1 } else { 0 };
         }
-        let ordinal = stored.map_or(self.ordinal, |stored| stored.ordinal);
+        let ordinal = stored.as_ref().map_or(self.ordinal, |stored| stored.ordinal);
         let is_apart = self.count > 0 && value.len() > VALUE_MAX;
-        let value = if is_apart { Err(parts.add(value.to_vec())?) } else { Ok(value) };
-        let place = old.map_or(bucket.len()..bucket.len(), |old| old.place());
-        let new = replaced(&bucket, place, &Stored { ordinal, value }.entry(key));
-        self.store(parts, (index, bucket.len()), new)?;
-        Ok(old.is_none())
+        let (old_size, is_new) = (bucket.len(), old.is_none());
+        let place = old.map_or(old_size..old_size, |old| old.place());
+        if !is_apart && stored.is_some_and(|it| it.value.map(<[u8]>::len) == Ok(value.len())) {
+            bucket[place.end - value.len()..place.end].copy_from_slice(value);
+        } else {
+            let value = if is_apart { Err(parts.add(value.to_vec())?) } else { Ok(value) };
+            node::replace(&mut bucket, place, &Stored { ordinal, value }.entry(key));
+        }
+        self.store(parts, (index, old_size), bucket)?;
+        Ok(is_new)
     }
 
     /// Removes a key. Returns whether it existed.
     pub fn remove(&mut self, parts: &mut Parts, key: &[u8]) -> Result<bool> {
         let index = self.index_of(key);
-        let bucket = self.bucket(parts, index)?.into_owned();
-        let Some(old) = entries(&bucket).find(|entry| entry.key == key) else { return Ok(false) };
+        let mut bucket = self.take(parts, index)?;
+        let Some(old) = entries(&bucket).find(|entry| entry.has_key(key)) else {
+            self.restore(parts, index, bucket);
+            return Ok(false);
+        };
         if let Err(number) = Stored::decode(old.value)?.value {
             parts.remove(number);
         }
         self.len = self.len.checked_sub(1).ok_or(Error::Damaged(WRONG_COUNT))?;
-        self.store(parts, (index, bucket.len()), replaced(&bucket, old.place(), &[]))?;
+        let (old_size, place) = (bucket.len(), old.place());
+        node::replace(&mut bucket, place, &[]);
+        self.store(parts, (index, old_size), bucket)?;
         Ok(true)
     }
 
@@ -286,14 +315,17 @@ impl Buckets {
 
     fn split(&mut self, parts: &mut Parts) -> Result<()> {
         let (new, origin) = (self.count, Self::origin(self.count));
-        let (bucket, mut halves) =
-            (self.bucket(parts, origin)?.into_owned(), [const { Vec::new() }; 2]);
+        let bucket = self.take(parts, origin)?;
+        let mut halves = [(); 2].map(|()| Vec::with_capacity(bucket.len().min(LOAD_MAX)));
         self.count += 1;
         for entry in entries(&bucket) {
             halves[usize::from(self.index_of(entry.key) == new)].extend(&bucket[entry.place()]);
         }
         let [stay, moved] = halves;
-        parts.put(Parts::bucket(origin), stay);
+        match moved.is_empty() {
+            true => self.restore(parts, origin, bucket),
+            false => parts.put(Parts::bucket(origin), stay),
+        }
         parts.add_bucket(new, moved)?;
         self.measure_few(parts)
     }

@@ -14,6 +14,21 @@ pub fn put_number(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
+/// Encodes one or two numbers without an allocation.
+#[inline]
+pub(crate) fn encode<const N: usize>(buffer: &mut [u8; 20], numbers: [usize; N]) -> &[u8] {
+    let mut len = 0;
+    for mut number in numbers {
+        while number >= 0x80 {
+            buffer[len] = number as u8 | 0x80;
+            (len, number) = (len + 1, number >> 7);
+        }
+        buffer[len] = number as u8;
+        len += 1;
+    }
+    &buffer[..len]
+}
+
 /// Appends a length and bytes.
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_number(out, bytes.len() as u64);

@@ -40,11 +40,14 @@ impl Edge {
     /// Replaces the items at some positions by one or none.
     fn splice(&mut self, positions: Range<usize>, item: Option<&[u8]>) {
         let place = match positions.start {
+            0 if positions.is_empty() => 0..0,
             start if start == self.len => self.node.len()..self.node.len(),
             _ => node::place_of(&self.node, positions.clone()),
         };
-        let entry = item.map(|item| node::entry(&[], item)).unwrap_or_default();
-        self.node = node::replaced(&self.node, place, &entry);
+        match item {
+            Some(item) => node::replace_by_item(&mut self.node, place, item),
+            None => node::replace(&mut self.node, place, &[]),
+        }
         self.len = self.len - positions.len() + usize::from(item.is_some());
     }
 }
@@ -153,7 +156,10 @@ impl List {
             return Ok(());
         }
         let position = if end == End::Head { 0 } else { self.tree.len() };
-        self.tree.insert(&mut self.parts, position, &std::mem::take(edge).node)
+        self.tree.insert(&mut self.parts, position, &edge.node)?;
+        edge.node.clear();
+        edge.len = 0;
+        Ok(())
     }
 
     /// Removes and returns the item at an end.

@@ -9,6 +9,7 @@
 use crate::encoding::{Input, put_number};
 use crate::error::{Error, Result, require};
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -22,6 +23,12 @@ const FREE_MAX: usize = 32;
 
 /// Number of parts by which [`Parts::fetch_if_cold`] judges the others.
 const SAMPLE: usize = 8;
+
+/// Number of unchanged parts that stay in memory: enough for a bucket and a path through a large tree.
+const KEPT_MAX: usize = 4;
+
+/// Maximum bytes of such a part. A caller that wants to own it must copy it.
+const KEPT_LEN_MAX: usize = 2048;
 
 /// The stored parts of all collections.
 pub trait Source {
@@ -164,12 +171,14 @@ pub struct Parts {
     changed: BTreeMap<u32, Option<Vec<u8>>>,
     /// Bytes of the parts in `changed`.
     changed_size: usize,
+    /// Parts as they were read, because a command often changes what it has just looked up. `changed` overrides them.
+    kept: [OnceCell<(u32, Vec<u8>)>; KEPT_MAX],
 }
 
 impl Parts {
     pub(crate) fn new(source: Rc<dyn Source>) -> Self {
-        let (summary, stored, free, changed) = Default::default();
-        Self { source, summary, stored, stamp: 0, free, trunk: 0, changed, changed_size: 0 }
+        let (summary, stored, free, changed, kept) = Default::default();
+        Self { source, summary, stored, stamp: 0, free, trunk: 0, changed, changed_size: 0, kept }
     }
 
     pub(crate) fn decode(source: Rc<dyn Source>, input: &mut Input<'_>) -> Result<Self> {
@@ -228,17 +237,62 @@ impl Parts {
 
     /// Returns a part.
     pub fn get(&self, number: u32) -> Result<Cow<'_, [u8]>> {
-        let stored = match self.changed.get(&number) {
-            Some(Some(part)) => return Ok(part.into()),
-            None if self.summary.id != 0 => self.source.read(self.summary.id, number)?,
-            _ => None,
+        if let Some(part) = self.changed.get(&number) {
+            return part.as_ref().map(Cow::from).ok_or(Error::Outdated(number));
+        }
+        let mut vacant = None;
+        for cell in &self.kept {
+            match cell.get() {
+                Some((kept, part)) if *kept == number => return Ok(part.into()),
+                Some(_) => {}
+                None => vacant = Some(cell),
+            }
+        }
+        self.read(number).map(|part| match vacant.filter(|_| part.len() <= KEPT_LEN_MAX) {
+            Some(cell) => Cow::from(&cell.get_or_init(|| (number, part)).1),
+            None => part.into(),
+        })
+    }
+
+    /// Takes a part out for a change in place. The caller must then put, restore or remove it.
+    pub(crate) fn take(&mut self, number: u32) -> Result<Vec<u8>> {
+        if let Some(part) = self.changed.get_mut(&number) {
+            let Some(part) = part.take() else { return Err(Error::Outdated(number)) };
+            self.changed_size -= part.len();
+            return Ok(part);
+        }
+        let cell = self.kept.iter_mut().find(|cell| cell.get().is_some_and(|it| it.0 == number));
+        if let Some((_, part)) = cell.and_then(OnceCell::take) {
+            return Ok(part);
+        }
+        if self.kept.iter().all(|cell| cell.get().is_some()) {
+            // Earlier lookups have led to no change. The next ones need their room.
+            self.kept = Default::default();
+        }
+        self.read(number)
+    }
+
+    /// Hands back a part with the bytes that [`Parts::take`] has returned.
+    pub(crate) fn restore(&mut self, number: u32, part: Vec<u8>) {
+        if let Some(changed @ None) = self.changed.get_mut(&number) {
+            self.changed_size += part.len();
+            *changed = Some(part);
+        }
+    }
+
+    /// Returns a stored part without its stamp.
+    #[inline]
+    fn read(&self, number: u32) -> Result<Vec<u8>> {
+        let stored = match self.summary.id {
+            0 => None,
+            id => self.source.read(id, number)?,
         };
         let is_older = |stamp: &[u8; 8]| u64::from_le_bytes(*stamp) <= self.stamp;
         let Some(mut part) = stored.filter(|part| part.last_chunk().is_some_and(is_older)) else {
             return Err(Error::Outdated(number));
         };
         part.truncate(part.len() - size_of::<u64>());
-        Ok(part.into())
+        Ok(part)
     }
 
     /// Returns a range within a part of `len` bytes. It reads no stamp, so no later part with this number may have

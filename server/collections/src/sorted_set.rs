@@ -145,11 +145,12 @@ impl SortedSet {
         if old == Some(score) {
             return Ok(());
         }
-        if let Some(old) = old {
-            let is_found = self.tree.remove(&mut self.parts, &key_of(sortable(old), member))?;
-            require(is_found, DISAGREE)?;
+        let mut key = key_of(sortable(old.unwrap_or(score)), member);
+        if old.is_some() {
+            require(self.tree.remove(&mut self.parts, &key)?, DISAGREE)?;
+            key[..8].copy_from_slice(&sortable(score).to_be_bytes());
         }
-        self.tree.put(&mut self.parts, &key_of(sortable(score), member), &[])?;
+        self.tree.put(&mut self.parts, &key, &[])?;
         if !self.scores.is_empty() {
             self.scores.put(&mut self.parts, member, &sortable(score).to_be_bytes())?;
         }

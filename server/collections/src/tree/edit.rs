@@ -1,11 +1,11 @@
-//! Changes of a tree. A change descends to a leaf and rewrites it. On the way back, each parent splits, merges or drops the
+//! Changes of a tree. A change descends to a leaf and edits it in place. On the way back, each parent splits, merges or drops the
 //! changed child, and updates its count.
 
 use super::{Child, HEIGHT_MAX, Tree, WRONG_COUNT, child_for};
 use crate::UNSPLIT_MAX;
-use crate::encoding::put_number;
+use crate::encoding::encode;
 use crate::error::{Error, Result};
-use crate::node::{self, entries, replaced};
+use crate::node::{self, entries, entries_near};
 use crate::parts::Parts;
 use std::ops::Range;
 
@@ -46,14 +46,27 @@ pub enum Edit<'a> {
     Remove(usize),
 }
 
-/// A changed node, which may be empty or too large.
+/// The change of a node, which may now be empty or too large.
 struct Changed {
-    node: Vec<u8>,
     /// The change of its count.
     added: isize,
     /// The place at which it should split, after an insertion at an end of the tree. Sequential insertions then leave full
     /// nodes behind.
     cut: Option<usize>,
+    /// The place of its old bytes, if it has only grown at an end.
+    old: Option<Range<usize>>,
+}
+
+/// Replaces the bytes at a place of a node, whose count changes by `added`.
+fn replace(node: &mut Vec<u8>, place: Range<usize>, new: &[u8], added: isize) -> Changed {
+    let (len, replaced) = (node.len(), &node[place.clone()]);
+    let begin = match place {
+        Range { end, .. } if end == len && new.starts_with(replaced) => Some(0),
+        Range { start: 0, end } if new.ends_with(replaced) => Some(new.len() - end),
+        _ => None,
+    };
+    node::replace(node, place, new);
+    Changed { added, cut: None, old: begin.map(|begin| begin..begin + len) }
 }
 
 impl Tree {
@@ -63,12 +76,11 @@ impl Tree {
         target: Target<'_>,
         edit: Edit<'_>,
     ) -> Result<()> {
-        let root = (&self.root[..], self.height);
+        let root = (&mut self.root, self.height);
         let Some(changed) = edit_node(parts, root, (target, edit), (true, true))? else {
             return Ok(());
         };
         self.len = self.len.checked_add_signed(changed.added).ok_or(WRONG_COUNT)?;
-        self.root = changed.node;
         if changed.added < 0 {
             self.lower(parts)?;
         }
@@ -124,65 +136,79 @@ impl Tree {
     }
 }
 
-/// Changes a node, and returns it unless it stays the same. The flags tell whether it is the first and the last of its level.
+/// Changes a node, or returns `None` if it stays the same. The flags tell whether it is the first and the last of its level.
 fn edit_node(
     parts: &mut Parts,
-    (node, height): (&[u8], usize),
+    (node, height): (&mut Vec<u8>, usize),
     (target, edit): (Target<'_>, Edit<'_>),
     (is_first, is_last): (bool, bool),
 ) -> Result<Option<Changed>> {
     if height == 0 {
         return Ok(edit_leaf(node, (target, edit), (is_first, is_last)));
     }
-    let (child, before) = child_for(node, target)?;
-    let target = target.after(before);
+    let (child, before) = match target {
+        Target::Key(key) => (child_with(node, key)?, 0),
+        Target::Position(_) => child_for(node, target)?,
+    };
+    let (target, place) = (target.after(before), child.entry.place());
     if let (Target::Position(0), Edit::Remove(count)) = (target, edit)
         && child.count <= count
     {
-        return drop_children(parts, (node, height), child.entry.begin, count).map(Some);
+        return drop_children(parts, (node, height), place.start, count).map(Some);
     }
-    let ends = (is_first && child.entry.begin == 0, is_last && child.entry.end == node.len());
-    let old = parts.get(child.number)?.into_owned();
-    let Some(Changed { node: new, added, cut }) =
-        edit_node(parts, (&old, height - 1), (target, edit), ends)?
-    else {
-        return Ok(None);
+    let ends = (is_first && place.start == 0, is_last && place.end == node.len());
+    let mut new = parts.take(child.number)?;
+    let old_len = new.len();
+    let edited = edit_node(parts, (&mut new, height - 1), (target, edit), ends);
+    let Ok(Some(Changed { added, cut, old })) = edited else {
+        parts.restore(child.number, new);
+        return edited;
     };
-    let count = child.count.checked_add_signed(added).ok_or(WRONG_COUNT)?;
-    let place = child.entry.place();
-    let changed = |node| Ok(Some(Changed { node, added, cut: None }));
+    let Some(count) = child.count.checked_add_signed(added) else { return Err(WRONG_COUNT) };
     if new.is_empty() {
         parts.remove(child.number);
-        return changed(replaced(node, place, &[]));
+        return Ok(Some(replace(node, place, &[], added)));
     }
     if new.len() > NODE_MAX && can_split(&new, height - 1) {
-        let reused = Some((child.number, &old[..]));
+        let reused = Some((child.number, &new[old.unwrap_or_default()]));
         let children = store(parts, (&new, height - 1), cut, (child.entry.key, reused))?;
-        let node = replaced(node, place, &children);
+        let changed = replace(node, place, &children, added);
         let next = |it: node::Entry<'_>| if ends.1 { it.begin } else { it.end };
-        let outer = if ends.1 { entries(&node).last() } else { entries(&node).next() };
-        let cut = cut.and(outer).map(next);
-        return Ok(Some(Changed { node, added, cut }));
+        let outer = |_| if ends.1 { entries(node).last() } else { entries(node).next() };
+        return Ok(Some(Changed { cut: cut.and_then(outer).map(next), ..changed }));
     }
-    if new.len() < NODE_MIN.min(old.len())
-        && let Some(node) = merge(parts, (node, height), Child { count, ..child }, &new)?
+    if new.len() < NODE_MIN.min(old_len)
+        && let Some((place, entry)) = merge(parts, (node, height), Child { count, ..child }, &new)?
     {
-        return changed(node);
+        return Ok(Some(replace(node, place, &entry, added)));
     }
     parts.put(child.number, new);
     if added == 0 {
         return Ok(None);
     }
-    changed(replaced(node, place, &child_entry(child.entry.key, child.number, count)))
+    let buffer = &mut Default::default();
+    let value = encode(buffer, [count, child.number as usize]);
+    if value.len() == child.entry.value.len() {
+        node[place.end - value.len()..place.end].copy_from_slice(value);
+        return Ok(Some(Changed { added, cut: None, old: None }));
+    }
+    let entry = node::entry(child.entry.key, value);
+    Ok(Some(replace(node, place, &entry, added)))
+}
+
+/// As [`child_for`], without counting the entries before the child.
+fn child_with<'a>(node: &'a [u8], key: &[u8]) -> Result<Child<'a>> {
+    let found = entries_near(node, key).take_while(|it| it.begin == 0 || it.key <= key).last();
+    found.map_or_else(|| Err(WRONG_COUNT), Child::of)
 }
 
 fn edit_leaf(
-    leaf: &[u8],
+    leaf: &mut Vec<u8>,
     (target, edit): (Target<'_>, Edit<'_>),
     (is_first, is_last): (bool, bool),
 ) -> Option<Changed> {
     let place = match (target, edit) {
-        (Target::Key(key), _) => match entries(leaf).find(|entry| entry.key >= key) {
+        (Target::Key(key), _) => match entries_near(leaf, key).find(|entry| entry.key >= key) {
             Some(next) if next.key == key => next.place(),
             Some(next) => next.begin..next.begin,
             None => leaf.len()..leaf.len(),
@@ -201,13 +227,13 @@ fn edit_leaf(
         _ => None,
     };
     let added = entries(new).count() as isize - entries(old).count() as isize;
-    (old != new).then(|| Changed { node: replaced(leaf, place, new), added, cut })
+    (old != new).then(|| Changed { cut, ..replace(leaf, place, new, added) })
 }
 
 /// Drops whole children from the byte `begin` on, with at most `count` entries.
 fn drop_children(
     parts: &mut Parts,
-    (node, height): (&[u8], usize),
+    (node, height): (&mut Vec<u8>, usize),
     begin: usize,
     count: usize,
 ) -> Result<Changed> {
@@ -219,12 +245,12 @@ fn drop_children(
         (left, end) = (rest, begin + entry.end);
     }
     let added = left as isize - count as isize;
-    Ok(Changed { node: replaced(node, begin..end, &[]), added, cut: None })
+    Ok(replace(node, begin..end, &[], added))
 }
 
 fn drop_subtree(parts: &mut Parts, number: u32, height: usize) -> Result<()> {
     if height > 0 {
-        let node = parts.get(number)?.into_owned();
+        let node = parts.take(number)?;
         for entry in entries(&node) {
             drop_subtree(parts, Child::of(entry)?.number, height - 1)?;
         }
@@ -233,13 +259,14 @@ fn drop_subtree(parts: &mut Parts, number: u32, height: usize) -> Result<()> {
     Ok(())
 }
 
-/// Joins the new bytes of a child with a neighbour, if they fit into one node. Returns the new parent.
+/// Joins the new bytes of a child with a neighbour, if they fit into one node. Returns their place in the parent,
+/// and its new entry.
 fn merge(
     parts: &mut Parts,
     (node, height): (&[u8], usize),
     child: Child<'_>,
     new: &[u8],
-) -> Result<Option<Vec<u8>>> {
+) -> Result<Option<(Range<usize>, Vec<u8>)>> {
     let touches = |it: &node::Entry<'_>| it.end == child.entry.begin || it.begin == child.entry.end;
     for neighbour in entries(node).filter(touches) {
         let neighbour = Child::of(neighbour)?;
@@ -262,7 +289,7 @@ fn merge(
         parts.put(left.number, joined);
         parts.remove(right.number);
         let entry = child_entry(left.entry.key, left.number, left.count + right.count);
-        return Ok(Some(replaced(node, left.entry.begin..right.entry.end, &entry)));
+        return Ok(Some((left.entry.begin..right.entry.end, entry)));
     }
     Ok(None)
 }
@@ -273,7 +300,7 @@ fn can_split(node: &[u8], height: usize) -> bool {
 }
 
 /// Stores a node as one or more parts, and returns their entries for the parent. `key` is the key of the first entry, and
-/// `reused` the number and old bytes of the part that the node replaces.
+/// `reused` the number and old bytes of the part that the node replaces. The bytes are empty unless the node still has them.
 fn store(
     parts: &mut Parts,
     (node, height): (&[u8], usize),
@@ -286,13 +313,18 @@ fn store(
     let unchanged = pieces.iter().position(|piece| reused.is_some_and(|(_, old)| old == *piece));
     let (mut children, mut previous) = (Vec::new(), None::<&[u8]>);
     for (at, piece) in pieces.into_iter().enumerate() {
+        let mut part = Vec::with_capacity(piece.len() + size_of::<u64>());
+        part.extend_from_slice(piece);
         let number = match reused.take_if(|_| at == unchanged.unwrap_or(0)) {
-            Some((number, _)) if unchanged.is_some() => number,
-            Some((number, _)) => {
-                parts.put(number, piece.to_vec());
+            Some((number, _)) if unchanged.is_some() => {
+                parts.restore(number, part);
                 number
             }
-            None => parts.add(piece.to_vec())?,
+            Some((number, _)) => {
+                parts.put(number, part);
+                number
+            }
+            None => parts.add(part)?,
         };
         let first = entries(piece).next().ok_or(WRONG_COUNT)?.key;
         let key = match previous {
@@ -330,8 +362,5 @@ fn split<'a>((node, height): (&'a [u8], usize), cut: Option<usize>, pieces: &mut
 }
 
 fn child_entry(key: &[u8], number: u32, count: usize) -> Vec<u8> {
-    let mut value = Vec::with_capacity(16);
-    put_number(&mut value, count as u64);
-    put_number(&mut value, number.into());
-    node::entry(key, &value)
+    node::entry(key, encode(&mut Default::default(), [count, number as usize]))
 }

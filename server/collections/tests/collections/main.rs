@@ -2,4 +2,5 @@
 
 mod growth;
 mod models;
+mod rounds;
 mod streams;
