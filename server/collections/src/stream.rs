@@ -5,6 +5,7 @@
 //! | `entries` | a tree by id, and the newest entries in the head |
 //! | `blocks` | the units of approximate trimming |
 //! | `groups` | a tree of groups by name, and one tree with the consumers and pending entries of all groups |
+//! | `references` | removals that consider the groups |
 //!
 //! To copy a stream, read [`Stream::visit`], [`Stream::progress`], [`Stream::groups`], [`Stream::consumers`] and
 //! [`Stream::visit_pending`]. Then call [`Stream::append`], [`Stream::set_progress`], [`Stream::create_group`],
@@ -14,11 +15,13 @@ mod blocks;
 mod entries;
 mod groups;
 mod id;
+mod references;
 
 pub use blocks::BlockLimits;
 pub use entries::Words;
 pub use groups::{Consumer, Group, Pending};
 pub use id::Id;
+pub use references::References;
 
 use crate::collection::{Collection, Kind};
 use crate::encoding::{Input, put_bytes, put_number};
@@ -159,24 +162,36 @@ impl Stream {
 
     /// Deletes an entry. Returns whether it existed.
     pub fn delete(&mut self, id: Id) -> Result<bool> {
+        let has_existed = self.remove(id)?;
+        if has_existed {
+            self.progress.max_deleted_id = self.progress.max_deleted_id.max(id);
+        }
+        Ok(has_existed)
+    }
+
+    /// As [`Stream::delete`], but leaves the history unchanged, as trimming does.
+    fn remove(&mut self, id: Id) -> Result<bool> {
         if !self.entries.remove(&mut self.parts, id)? {
             return Ok(false);
         }
         self.blocks.delete(&mut self.parts, id)?;
-        self.progress.max_deleted_id = self.progress.max_deleted_id.max(id);
         if id == self.first_id {
             self.first_id = self.id_at(0)?;
         }
         Ok(true)
     }
 
+    /// Number of all other entries than `keep`.
+    fn excess(&self, keep: Keep) -> Result<usize> {
+        match keep {
+            Keep::Newest(len) => Ok(self.len().saturating_sub(len)),
+            Keep::From(id) => Ok(self.positions(id..=Id::MAX)?.start),
+        }
+    }
+
     /// Removes all other entries than `keep`, and returns their number.
     pub fn trim(&mut self, keep: Keep) -> Result<usize> {
-        let count = match keep {
-            Keep::Newest(len) => self.len().saturating_sub(len),
-            Keep::From(id) => self.positions(id..=Id::MAX)?.start,
-        };
-        self.remove_first(count)
+        self.remove_first(self.excess(keep)?)
     }
 
     /// As [`Stream::trim`], but removes only whole blocks, with at most `count_max` entries.

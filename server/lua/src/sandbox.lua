@@ -166,6 +166,8 @@ outside.string.gfind = outside.string.gmatch
 libraries.coroutine = coroutine
 for _, name in pairs { "math", "string", "table" } do libraries[name] = outside[name] end
 for name, library in pairs(libraries) do globals[name] = protect(library) end
+-- Valkey's name for the same library.
+globals.server = globals.redis
 globals._G = environment
 getmetatable("").__metatable = protect { __index = globals.string }
 

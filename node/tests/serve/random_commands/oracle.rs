@@ -12,7 +12,7 @@ pub type Contents = BTreeMap<(&'static str, Vec<u8>), Vec<Answer>>;
 pub struct Oracle {
     pub redis: Wire,
     pub address: SocketAddr,
-    /// Whether this is Redis 7.0.
+    /// Whether this Redis is older than 8.8.
     pub is_old: bool,
 }
 
@@ -77,7 +77,9 @@ impl Oracle {
         // Redis ends the waits of blocking commands at this rate.
         assert!(!redis.ask(words("CONFIG SET hz 500")).is_error());
         let info = redis.ask(words("INFO server"));
-        let is_old = String::from_utf8_lossy(info.bytes()).contains("redis_version:7.0.");
+        let info = String::from_utf8_lossy(info.bytes());
+        let (_, version) = info.split_once("redis_version:").expect("Redis has a version");
+        let is_old = version.split('.').map_while(|it| it.parse::<u32>().ok()).lt([8, 8]);
         Self { redis, address, is_old }
     }
 

@@ -9,12 +9,13 @@
 //! | `N` `Q` `P` `O` `F` | a small number, a count, a position in a string, a position of a bit, a score |
 //! | `R` `E` `T` | a bound of scores, a bound of elements, a time to expire |
 //! | `I` `J` `D` `C` | a new id of an entry, an earlier one, a group, a consumer |
+//! | `HASH` | the digest of a short value |
 //! | `LON` `LAT` | coordinates |
 //! | `a\|b` | one of the words; `_` is none |
 //! | `a,b+` | the words, a few or hundreds of times |
 //!
 //! A template may begin with marks: `!` is never given wrong arguments, `@` runs only outside of transactions and
-//! scripts, `?` runs a tenth as often, and `^` is new or changed in Redis 7.2.
+//! scripts, `?` runs a tenth as often, and `^` runs only beside Redis 8.8 or later.
 
 pub const TYPES: [(&str, &str); 11] = [
     ("string", STRINGS),
@@ -39,6 +40,8 @@ const STRINGS: &str = "
     BITPOS K 0|1 N|P|_; BITPOS K 0|1 N|P N|P; BITPOS K 0|1 N|O N|O BIT
     BITOP AND|OR|XOR K K K K|_; BITOP NOT K K; BITFIELD K GET u8 O INCRBY i5 O N; BITFIELD_RO K GET u63 O
     BITFIELD K OVERFLOW SAT SET u7 O N INCRBY u3 O N GET i64 O; BITFIELD K OVERFLOW FAIL INCRBY i4 O N SET i9 #0|#3|#8 N
+    ^SET K W IFEQ|IFNE W GET|_ KEEPTTL|_; ^SET K W IFDEQ|IFDNE HASH PXAT T; ^DIGEST K; ^DELEX K IFEQ|IFNE W; ^DELEX K IFDEQ|IFDNE HASH
+    ^?DELEX A; ^MSETEX 2 K V K W NX|XX|_ KEEPTTL|_; ^MSETEX 2 K W K W PXAT T NX|XX|_; ^!MSETEX 1 K V EX 10000
     !SET B W; !APPEND B W; ?DEL B; LCS B B LEN|_; LCS B B IDX WITHMATCHLEN";
 
 const KEYS: &str = "
@@ -95,6 +98,8 @@ const STREAMS: &str = "
     ^XREADGROUP GROUP D C COUNT Q NOACK|_|_ STREAMS X >; ^XREADGROUP GROUP D C STREAMS X X > >
     XREADGROUP GROUP D C COUNT Q STREAMS X 0|J; XACK X D J+; XPENDING X D; XPENDING X D J|- J|+ Q C|_
     ^XCLAIM X D C 0 J J J FORCE|_ JUSTID|_; ^XCLAIM X D C 0 J RETRYCOUNT Q; ^XAUTOCLAIM X D C 0 J|0 COUNT Q JUSTID|_
+    ^XDELEX X KEEPREF|DELREF|ACKED|_ IDS 3 J J J; ^XACKDEL X D KEEPREF|DELREF|ACKED|_ IDS 4 J J J J; ^XREAD STREAMS X X + J|+
+    ^XTRIM X MAXLEN Q KEEPREF|DELREF|ACKED; ^XTRIM X DELREF|ACKED MINID J; ^XADD X KEEPREF|DELREF|ACKED MAXLEN Q I W W
     XINFO STREAM X; ^XINFO STREAM X FULL COUNT Q; ^XINFO GROUPS X; ^XINFO CONSUMERS X D";
 
 const PLACES: &str = "

@@ -21,7 +21,8 @@ const USERS: [&str; 4] = [
 ];
 
 /// Calls whose keys or channels the arity does not tell.
-const MOVABLE: [&str; 19] = [
+const MOVABLE: [&str; 20] = [
+    "msetex 1 k v",
     "lmpop 1 k left",
     "blmpop 0 1 k left",
     "zmpop 1 k min",

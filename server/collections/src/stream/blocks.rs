@@ -133,6 +133,15 @@ impl Blocks {
         found.ok_or(Error::Damaged(DISAGREE))
     }
 
+    /// Calls `f` with the number of entries of each block, until it returns false.
+    pub fn visit_lens(
+        &self,
+        parts: &Parts,
+        mut f: impl FnMut(usize) -> Result<bool>,
+    ) -> Result<()> {
+        self.visit(parts, 0..self.len(), |block| f(block.len))
+    }
+
     fn put_older(&mut self, parts: &mut Parts, block: &Block) -> Result<()> {
         let mut value = Vec::new();
         block.encode(&mut value);

@@ -76,6 +76,7 @@ fn access(command: &Command, arguments: Arguments<'_>) -> (Access, Access) {
         | "slotcask.extend" | "unlink" | "xack" | "xadd" | "xautoclaim" | "xclaim" | "xdel"
         | "xgroup" | "xsetid" | "xtrim" | "zadd" | "zrem" | "zremrangebylex"
         | "zremrangebyrank" | "zremrangebyscore" => write,
+        "delex" | "delifeq" | "msetex" | "xackdel" | "xdelex" => write,
         "xreadgroup" => read,
         "eval" | "evalsha" => both,
         "blmove" | "brpoplpush" | "lmove" | "rename" | "renamenx" | "rpoplpush" | "smove" => {

@@ -5,6 +5,7 @@ pub mod acl;
 mod bitfield;
 mod bits;
 pub mod command;
+mod conditions;
 mod config;
 mod counters;
 pub mod databases;

@@ -1,17 +1,19 @@
 //! Commands for streams. This file has those that add, list and remove entries.
 
 mod claiming;
+mod deleting;
 mod groups;
 mod ids;
 mod info;
 mod reading;
 
 use crate::commands::command::{Command, commands};
+use crate::commands::elements::expect_work;
 use crate::commands::options::{integer, is};
 use crate::commands::{CommandError, Context, Done};
 use ids::{NewId, interval, strict};
 use slotcask_collections::Stream;
-use slotcask_collections::stream::{BlockLimits, Id, Keep, Words};
+use slotcask_collections::stream::{BlockLimits, Id, Keep, References, Words};
 use slotcask_resp::{Arguments, Replies};
 use std::ops::Range;
 
@@ -22,6 +24,8 @@ pub static COMMANDS: &[Command] = commands! { STREAM:
     "xrange" -4 READ_PART ONE xrange[false], "Returns the entries within ids";
     "xrevrange" -4 READ_PART ONE xrange[true], "Returns the entries within ids, from the newest";
     "xdel" -3 TAKE_FAST ONE xdel, "Deletes entries of a stream";
+    "xdelex" -5 TAKE_FAST ONE deleting::delete[false], "Deletes entries, and considers the groups that need them";
+    "xackdel" -6 TAKE_FAST ONE deleting::delete[true], "Acknowledges pending entries of a group, and deletes them";
     "xtrim" -4 TAKE ONE xtrim, "Removes the oldest entries of a stream";
     "xsetid" -3 PUT_FAST ONE xsetid, "Sets the last id and the counters of a stream";
     "xread" -4 READ_BLOCKS NONE reading::xread[false], "Returns the entries after an id, or waits for them",
@@ -78,6 +82,7 @@ struct Options {
     keep: Option<Keep>,
     is_approximate: bool,
     limit: Option<usize>,
+    references: Option<References>,
     /// `NOMKSTREAM`.
     needs_stream: bool,
     /// The id of `XADD`, and the position of its first field.
@@ -106,6 +111,10 @@ impl Options {
             } else if left > 0 && is(word, "LIMIT") {
                 at += 1;
                 options.limit = Some(not_negative(arguments.get(at), "LIMIT")?);
+            } else if options.references.is_none()
+                && let Some(references) = deleting::references(word)
+            {
+                options.references = Some(references);
             } else if !adds {
                 return Err(CommandError::Syntax);
             } else if is(word, "NOMKSTREAM") {
@@ -133,13 +142,20 @@ impl Options {
     fn trim(&self, stream: &mut Stream, blocks: BlockLimits) -> Result<usize, CommandError> {
         let Some(keep) = self.keep else { return Ok(0) };
         let count_max = match (self.limit, blocks.entries) {
-            _ if !self.is_approximate => return Ok(stream.trim(keep)?),
+            _ if !self.is_approximate => usize::MAX,
             (Some(0), _) => usize::MAX,
             (Some(limit), _) => limit,
             (None, 0) => 10_000,
             (None, entries) => 100 * entries.min(10_000),
         };
-        Ok(stream.trim_blocks(keep, count_max)?)
+        Ok(match self.references.unwrap_or_default() {
+            References::Keep if self.is_approximate => stream.trim_blocks(keep, count_max)?,
+            References::Keep => stream.trim(keep)?,
+            references => {
+                expect_work(stream.trim_work(keep, references)?.min(count_max))?;
+                stream.trim_with(keep, references, count_max)?
+            }
+        })
     }
 }
 
@@ -153,7 +169,7 @@ fn block_limits(context: &Context<'_>) -> BlockLimits {
     BlockLimits { entries: limit("stream-node-max-entries"), size: limit("stream-node-max-bytes") }
 }
 
-/// `XADD key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] id field value ...`.
+/// `XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] id field value ...`.
 fn xadd(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (key, options) = (arguments.get(1), Options::parse(arguments, true)?);
     let has_pairs = |at: usize| at < arguments.len() && (arguments.len() - at).is_multiple_of(2);
@@ -195,7 +211,7 @@ fn xadd(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     context.view.wake(key)
 }
 
-/// `XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count]`.
+/// `XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]`.
 fn xtrim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (key, options) = (arguments.get(1), Options::parse(arguments, false)?);
     let mut stream = context.view.open_or_new::<Stream>(key)?;

@@ -1,7 +1,8 @@
 //! Commands that read and write values.
 
 use crate::commands::command::{Command, Route, commands};
-use crate::commands::options::{Clock, is};
+use crate::commands::conditions::{self, Comparison};
+use crate::commands::options::{Clock, integer, is};
 use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, prefetch, ranges};
 use crate::keyspace::Until;
 use crate::keyspace::view::View;
@@ -22,6 +23,11 @@ pub static COMMANDS: &[Command] = commands! { STRING:
     "setnx" 3 PUT_FAST ONE setnx, "Sets a value if the key does not exist";
     "getset" 3 PUT_FAST ONE getset, "Sets a new value and returns the old value";
     "msetnx" -3 PUT PAIRS msetnx, "Sets several values if none of the keys exists";
+    "msetex" -4 PUT_MOVABLE NONE msetex, "Sets several values with one expiry time",
+        more_keys: Some(|arguments| (2..end_of_pairs(arguments).unwrap_or(0)).step_by(2).collect());
+    "delex" -2 TAKE_FAST ONE conditions::delex, "Deletes a key if its value meets a condition";
+    "delifeq" 3 TAKE_FAST ONE conditions::delifeq, "Deletes a key if it has the given value";
+    "digest" 2 READ ONE conditions::digest, "Returns the XXH3 hash of a value";
     "getrange" 4 READ_PART ONE ranges::getrange, "Returns a substring of a value";
     "substr" 4 READ_PART ONE ranges::getrange, "Returns a substring of a value";
     "setrange" 4 PUT ONE ranges::setrange, "Overwrites part of a value";
@@ -115,34 +121,43 @@ impl<'a> Time<'a> {
     }
 }
 
-/// Options of `SET`.
+/// Options of `SET` and `MSETEX`.
 #[derive(Debug, Default)]
-struct SetOptions {
+struct SetOptions<'a> {
     /// `Some(true)`: write only if the key exists. `Some(false)`: write only if it does not.
     exists: Option<bool>,
+    condition: Option<(Comparison, &'a [u8])>,
     get: bool,
     keep: bool,
     until: Option<Until>,
 }
 
-impl SetOptions {
-    fn parse(arguments: Arguments<'_>) -> Result<Self, CommandError> {
+impl<'a> SetOptions<'a> {
+    fn parse(
+        mut words: impl Iterator<Item = &'a [u8]>,
+        command: &'static str,
+    ) -> Result<Self, CommandError> {
         let (mut options, mut time) = (Self::default(), None);
-        let mut words = arguments.from(3);
+        let is_set = command == "set";
         while let Some(word) = words.next() {
-            if is(word, "GET") {
+            if is_set && is(word, "GET") {
                 options.get = true;
             } else if is(word, "NX") && options.exists != Some(true) {
                 options.exists = Some(false);
             } else if is(word, "XX") && options.exists != Some(false) {
                 options.exists = Some(true);
+            } else if let Some(new) = Comparison::of_option(word).filter(|_| is_set) {
+                let is_free =
+                    options.exists.is_none() && options.condition.is_none_or(|(old, _)| old == new);
+                options.condition =
+                    Some((new, words.next().filter(|_| is_free).ok_or(CommandError::Syntax)?));
             } else {
                 Time::add(&mut time, word, "KEEPTTL", &mut words)?;
             }
         }
         match time {
             Some(Time::At(clock, number)) => {
-                options.until = Some(clock.positive_deadline(number, "set")?);
+                options.until = Some(clock.positive_deadline(number, command)?);
             }
             Some(Time::Word) => options.keep = true,
             None => {}
@@ -151,7 +166,8 @@ impl SetOptions {
     }
 }
 
-/// `SET key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]`.
+/// `SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET]
+/// [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]`.
 pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (key, value) = (arguments.get(1), arguments.get(2));
     if arguments.len() == 3 {
@@ -159,26 +175,20 @@ pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         context.replies.ok();
         return Ok(());
     }
-    let options = SetOptions::parse(arguments)?;
+    let options = SetOptions::parse(arguments.from(3), "set")?;
     let view = &mut context.view;
     let old = if options.get { view.value(key)? } else { None };
-    let may = match options.exists {
+    let mut may = match options.exists {
         None => true,
         Some(expected) => expected == if options.get { old.is_some() } else { view.exists(key)? },
     };
-    if may {
-        match options.until {
-            None if options.keep && value.len() > VALUE_LEN_MAX => {
-                let mut text = Text::default();
-                text.write(view, 0, value)?;
-                view.save_text(key, text, "set")?;
-            }
-            None if options.keep => {
-                view.replace(key, value)?;
-                view.notify(b'$', "set", key);
-            }
-            until => put_last(view, key, value, until.unwrap_or(Until::Forever))?,
-        }
+    if may && let Some((comparison, operand)) = options.condition {
+        may = comparison.holds(view, key, operand)?.unwrap_or(!comparison.wants_equal);
+    }
+    if may && options.keep {
+        replace(view, key, value)?;
+    } else if may {
+        put_last(view, key, value, options.until.unwrap_or(Until::Forever))?;
     }
     if options.get {
         context.tally.read(old.is_some());
@@ -206,13 +216,28 @@ fn put_last(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done
     Ok(())
 }
 
-/// Writes a string without an expiry time, and records the keyspace event.
-fn put(view: &mut View<'_>, key: &[u8], value: &[u8]) -> Done {
+/// Writes a string, and records the keyspace events.
+fn put(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done {
     view.notify(b'$', "set", key);
-    match value.len() > VALUE_LEN_MAX {
-        true => view.put_any(key, value, Until::Forever),
-        false => view.put(key, value, Until::Forever),
+    if until != Until::Forever {
+        view.notify(b'g', "expire", key);
     }
+    match value.len() > VALUE_LEN_MAX {
+        true => view.put_any(key, value, until),
+        false => view.put(key, value, until),
+    }
+}
+
+/// As [`put`], but keeps the expiry time.
+fn replace(view: &mut View<'_>, key: &[u8], value: &[u8]) -> Done {
+    if value.len() > VALUE_LEN_MAX {
+        let mut text = Text::default();
+        text.write(view, 0, value)?;
+        return view.save_text(key, text, "set");
+    }
+    view.replace(key, value)?;
+    view.notify(b'$', "set", key);
+    Ok(())
 }
 
 /// `SETNX key value`.
@@ -220,7 +245,7 @@ pub fn setnx(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let key = arguments.get(1);
     let free = !context.view.exists(key)?;
     if free {
-        put(&mut context.view, key, arguments.get(2))?;
+        put(&mut context.view, key, arguments.get(2), Until::Forever)?;
     }
     context.replies.integer(i64::from(free));
     Ok(())
@@ -245,7 +270,7 @@ pub fn mset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     // The commit finds the entries of a short command in the processor's cache.
     prefetch::keys(context.server, context.view.db(), pairs.clone().map(|(key, _)| (key, false)));
     for (key, value) in pairs {
-        put(&mut context.view, key, value)?;
+        put(&mut context.view, key, value, Until::Forever)?;
     }
     context.replies.ok();
     Ok(())
@@ -259,9 +284,41 @@ pub fn msetnx(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         free = free && !context.view.exists(key)?;
     }
     for (key, value) in pairs.filter(|_| free) {
-        put(&mut context.view, key, value)?;
+        put(&mut context.view, key, value, Until::Forever)?;
     }
     context.replies.integer(i64::from(free));
+    Ok(())
+}
+
+/// The position after the keys and values of `MSETEX`.
+fn end_of_pairs(arguments: Arguments<'_>) -> Result<usize, CommandError> {
+    match integer(arguments.get(1)).map(i32::try_from) {
+        Ok(Ok(count @ 1..)) if count as usize <= (arguments.len() - 2) / 2 => {
+            Ok(2 + 2 * count as usize)
+        }
+        Ok(Ok(1..)) => Err(CommandError::text("ERR wrong number of key-value pairs")),
+        _ => Err(CommandError::text("ERR invalid numkeys value")),
+    }
+}
+
+/// `MSETEX count key value ... [NX | XX]`, with the expiry options of `SET`: writes all keys or none.
+fn msetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (end, view) = (end_of_pairs(arguments)?, &mut context.view);
+    let options = SetOptions::parse(arguments.from(end), "msetex")?;
+    let pairs = (2..end).step_by(2).map(|at| (arguments.get(at), arguments.get(at + 1)));
+    let mut may = true;
+    if let Some(expected) = options.exists {
+        for (key, _) in pairs.clone() {
+            may = may && view.exists(key)? == expected;
+        }
+    }
+    for (key, value) in pairs.filter(|_| may) {
+        match options.keep {
+            true => replace(view, key, value)?,
+            false => put(view, key, value, options.until.unwrap_or(Until::Forever))?,
+        }
+    }
+    context.replies.count(may.into());
     Ok(())
 }
 
@@ -281,7 +338,7 @@ pub fn pairs<'a>(
 pub fn getset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let key = arguments.get(1);
     let value = context.view.value(key)?;
-    put(&mut context.view, key, arguments.get(2))?;
+    put(&mut context.view, key, arguments.get(2), Until::Forever)?;
     context.tally.read(value.is_some());
     context.replies.bulk_or_null(value.as_deref());
     Ok(())

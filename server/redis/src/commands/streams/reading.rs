@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// The positions of the keys.
 pub fn keys(arguments: Arguments<'_>) -> Vec<usize> {
-    Read::parse(arguments, is(arguments.get(0), "xreadgroup"), false)
+    Read::parse(arguments, is(arguments.get(0), "xreadgroup"))
         .map_or(Vec::new(), |read| read.keys.collect())
 }
 
@@ -43,11 +43,7 @@ fn timeout(word: &[u8]) -> Result<Option<Duration>, CommandError> {
 }
 
 impl<'a> Read<'a> {
-    fn parse(
-        arguments: Arguments<'a>,
-        has_group: bool,
-        is_in_script: bool,
-    ) -> Result<Self, CommandError> {
+    fn parse(arguments: Arguments<'a>, has_group: bool) -> Result<Self, CommandError> {
         let mut read = Self {
             count: usize::MAX,
             timeout: None,
@@ -65,11 +61,6 @@ impl<'a> Read<'a> {
             let has = |name, values| at + values < arguments.len() && is(arguments.get(at), name);
             at += if has("STREAMS", 1) {
                 break;
-            } else if has("BLOCK", 1) && is_in_script {
-                let name = text(arguments.get(0));
-                return refuse(&format!(
-                    "{name} command is not allowed with BLOCK option from scripts"
-                ));
             } else if has("BLOCK", 1) {
                 read.timeout = Some(timeout(arguments.get(at + 1))?);
                 2
@@ -91,9 +82,10 @@ impl<'a> Read<'a> {
         }
         let words = arguments.len() - at - 1;
         if !words.is_multiple_of(2) {
-            let (name, symbol) = if has_group { ("xreadgroup", '>') } else { ("xread", '$') };
+            let (name, others) =
+                if has_group { ("xreadgroup", " or '>'") } else { ("xread", ", '+', or '$'") };
             return refuse(&format!(
-                "Unbalanced '{name}' list of streams: for each stream key an ID or '{symbol}' must be specified."
+                "Unbalanced '{name}' list of streams: for each stream key an ID{others} must be specified."
             ));
         }
         if has_group && read.member.is_none() {
@@ -122,9 +114,18 @@ impl<'a> Read<'a> {
         let after = match (id, &group) {
             (b"$", None) => stream.progress().last_id,
             (b">", Some(_)) => Id::MAX,
-            (b"$", Some(_)) => refuse(
-                "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.",
-            )?,
+            (b"+", None) => {
+                let mut after = Id::MIN;
+                stream.visit(0..stream.len(), true, |last, _| {
+                    after = last.previous().unwrap_or(Id::MIN);
+                    false
+                })?;
+                after
+            }
+            (b"$" | b"+", Some(_)) => refuse(&format!(
+                "The {0} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The {0} ID would just return an empty result set.",
+                text(id)
+            ))?,
             (b">", None) => refuse(
                 "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
             )?,
@@ -210,7 +211,7 @@ fn begin_stream(context: &mut Context<'_>, key: &[u8]) {
 
 /// `XREAD [COUNT count] [BLOCK ms] STREAMS key ... id ...`. `XREADGROUP` also has `GROUP group consumer [NOACK]`.
 pub fn xread(context: &mut Context<'_>, arguments: Arguments<'_>, has_group: bool) -> Done {
-    let read = Read::parse(arguments, has_group, context.session.is_in_script)?;
+    let read = Read::parse(arguments, has_group)?;
     let (begin, mut served, mut last_ids) = (context.replies.len(), 0, Vec::new());
     for at in read.keys.clone() {
         let (key, id) = (arguments.get(at), arguments.get(at + read.keys.len()));
@@ -222,7 +223,7 @@ pub fn xread(context: &mut Context<'_>, arguments: Arguments<'_>, has_group: boo
                 write_entries(context, &stream, positions, false)?;
                 served += 1;
             }
-            last_ids.push(after);
+            last_ids.push((id, after));
             continue;
         };
         let mut visit = Visit::begin(context, (key, stream, group), consumer)?;
@@ -244,7 +245,10 @@ pub fn xread(context: &mut Context<'_>, arguments: Arguments<'_>, has_group: boo
     // `$` must keep the value of the first attempt, or later ones would skip entries.
     let again = arguments.from(read.keys.end).any(|id| id == b"$").then(|| {
         let words = arguments.from(0).take(read.keys.end).map(<[u8]>::to_vec);
-        words.chain(last_ids.iter().map(|id| id.to_string().into_bytes())).collect()
+        let fixed = |(id, after): (&[u8], Id)| {
+            if id == b"$" { after.to_string().into_bytes() } else { id.to_vec() }
+        };
+        words.chain(last_ids.into_iter().map(fixed)).collect()
     });
     let keys = read.keys.map(|at| arguments.get(at).to_vec()).collect();
     context.wait(Wait { keys, timeout, takes: has_group, again })
