@@ -19,7 +19,7 @@ const VERBS: &Groups = &[
 
 /// Groups of the options of `serve`. An option belongs to the first group that names it.
 const OPTIONS: &Groups = &[
-    ("Basics", "listen unixsocket* table config"),
+    ("Basics", "listen unixsocket* table config notify-keyspace-events server-name"),
     ("Secrets, users and encryption", "secret-file other-secret-file acl-* key-file"),
     ("TLS", "tls-*"),
     ("Monitoring", "metrics* log-*"),

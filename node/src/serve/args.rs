@@ -5,7 +5,7 @@ use crate::serve::ports::AuthClients;
 use crate::text::{parse_duration, parse_size, parse_time_limit};
 use slotcask::Options;
 use slotcask_io::{CachePool, FreeMemory, resident_limit};
-use slotcask_redis::Policy;
+use slotcask_redis::{Notifications, Policy};
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -149,6 +149,12 @@ pub struct ServeArgs {
     /// volatile-random or volatile-ttl. With noeviction, writes are refused
     #[arg(long, env = "SLOTCASK_MAXMEMORY_POLICY", value_name = "NAME", default_value_t = Policy::default())]
     pub maxmemory_policy: Policy,
+    /// Classes of keyspace events, in the letters of Redis; empty: none
+    #[arg(long, env = "SLOTCASK_NOTIFY_KEYSPACE_EVENTS", value_name = "CLASSES", default_value_t = Notifications::default().to_string(), value_parser = parse_events)]
+    pub notify_keyspace_events: String,
+    /// Name of the server in HELLO. The cache of redis-py demands redis
+    #[arg(long, env = "SLOTCASK_SERVER_NAME", value_name = "NAME", default_value = "slotcask", value_parser = ["slotcask", "redis"])]
+    pub server_name: String,
     /// Maximum number of connections
     #[arg(long, env = "SLOTCASK_CLIENTS_MAX", value_name = "N", default_value = "10000", value_parser = parse_count)]
     pub clients_max: NonZeroUsize,
@@ -315,4 +321,8 @@ fn parse_founding_delay(text: &str) -> Result<Duration, String> {
 fn parse_log_size(text: &str) -> Result<u64, String> {
     let size = parse_size(text)?;
     if size >= 256 << 20 { Ok(size) } else { Err("a size of at least 256M".to_owned()) }
+}
+
+fn parse_events(text: &str) -> Result<String, &'static str> {
+    Notifications::default().set(text.as_bytes()).map(|()| text.to_owned())
 }

@@ -105,7 +105,11 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let loops = Loops::start(threads, !args.no_io_uring).map_err(no_threads)?;
     let settings = ports::settings(args, &listeners);
     let clients = Clients::new(settings, secret.clone(), clients_max()).with_users(users);
-    let clients = Arc::new(clients.on(loops));
+    clients
+        .notifications
+        .set(args.notify_keyspace_events.as_bytes())
+        .expect("the option was checked");
+    let clients = Arc::new(clients.named(args.server_name.clone()).on(loops));
     Box::leak(Box::new(Arc::clone(&clients)));
     // A member does not know its role yet. Report it as a replica, so that load balancers do not take it for the
     // leader.

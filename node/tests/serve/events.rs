@@ -3,7 +3,7 @@
 use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run};
 
-/// Commands, and the events that Redis 7.2 sends for them, as `database:key name`.
+/// Commands, and the events that Redis sends for them, as `database:key name`.
 const SCRIPT: &[(&str, &[&str])] = &[
     ("SET s 1", &["0:s set"]),
     ("INCR s", &["0:s incrby"]),
@@ -11,6 +11,15 @@ const SCRIPT: &[(&str, &[&str])] = &[
     ("SET s 2 KEEPTTL", &["0:s set"]),
     ("APPEND s x", &["0:s append"]),
     ("PERSIST s", &["0:s persist"]),
+    ("MSETEX 2 a 1 b 2 EX 100", &["0:a set", "0:a expire", "0:b set", "0:b expire"]),
+    ("SET a 3 IFEQ 2", &[]),
+    ("DELEX a IFEQ 1", &["0:a del"]),
+    ("DELIFEQ b 2", &["0:b del"]),
+    ("XADD x ACKED MAXLEN 0 1 f v", &["0:x xadd", "0:x xtrim"]),
+    ("XADD x 2 f v", &["0:x xadd"]),
+    ("XDELEX x IDS 1 1", &[]),
+    ("XDELEX x IDS 1 2", &["0:x xdel"]),
+    ("DELEX x", &["0:x del"]),
     ("HSET h f 1", &["0:h hset"]),
     ("HDEL h none", &[]),
     ("HDEL h f", &["0:h hdel", "0:h del"]),

@@ -159,6 +159,6 @@ fn commands_have_the_flags_keys_and_categories_of_redis() {
         client.ask("COMMAND LIST FILTERBY ACLCAT transaction")
     );
     assert_eq!(client.ask("COMMAND GETKEYS ZUNIONSTORE a 2 b c WEIGHTS 1 2"), "['a' 'b' 'c']");
-    assert_eq!(client.ask("COMMAND LIST FILTERBY PATTERN MSET*"), "['mset' 'msetnx']");
+    assert_eq!(client.ask("COMMAND LIST FILTERBY PATTERN MSET*"), "['mset' 'msetnx' 'msetex']");
     assert_eq!([client.ask("SET a 1"), client.ask("WAITAOF 1 0 0")], ["OK", "[:1 :0]"]);
 }

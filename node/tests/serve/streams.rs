@@ -3,9 +3,11 @@
 use crate::clusters::Trio;
 use crate::common::{Client, Place, Server};
 
-/// Sends the commands of `streams.tsv`, and compares their answers.
-fn check_table(client: &mut Client) {
-    for line in include_str!("streams.tsv").lines().filter(|line| !line.starts_with('#')) {
+const TABLE: &str = include_str!("streams.tsv");
+
+/// Sends the commands of a table, and compares their answers.
+pub fn check_table(table: &str, client: &mut Client) {
+    for line in table.lines().filter(|line| !line.starts_with('#')) {
         let (command, expected) = line.split_once('\t').expect("a command, a tab, an answer");
         client.raw(format!("{command}\r\n").as_bytes());
         assert_eq!(client.receive().unwrap(), expected, "{command}");
@@ -15,7 +17,7 @@ fn check_table(client: &mut Client) {
 #[test]
 fn a_server_answers_as_redis_does() {
     let place = Place::new();
-    check_table(&mut Server::start(&place.db(), &[]).client());
+    check_table(TABLE, &mut Server::start(&place.db(), &[]).client());
 }
 
 #[test]
@@ -23,7 +25,7 @@ fn a_member_of_a_cluster_answers_as_redis_does() {
     let trio = Trio::new();
     let leader = trio.leader(0);
     assert_eq!(trio.client(leader).ask("CONFIG SET stream-node-max-entries 2"), "OK");
-    check_table(&mut trio.client((leader + 1) % 3));
+    check_table(TABLE, &mut trio.client((leader + 1) % 3));
 }
 
 #[test]

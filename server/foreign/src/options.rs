@@ -41,12 +41,7 @@ const REDIS: Equivalents = &[
     (&["proto-max-bulk-len", "client-query-buffer-limit"], "use --request-max SIZE"),
     (&["client-output-buffer-limit"], "use --answers-max SIZE"),
     (
-        &[
-            "notify-keyspace-events",
-            "slowlog-log-slower-than",
-            "slowlog-max-len",
-            "latency-monitor-threshold",
-        ],
+        &["slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold"],
         "set it with CONFIG SET on the running server",
     ),
     (&["loglevel"], "use --log-filter LEVEL"),

@@ -11,8 +11,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Version of Redis as a number: 7.2.11.
-const VERSION_NUMBER: u32 = 0x0007_020b;
+/// Version of Redis as a number: 7.4.6.
+const VERSION_NUMBER: u32 = 0x0007_0406;
 
 /// Maximum bytes of a line of `redis.log`. The rest is cut off.
 const LOG_LINE_MAX: usize = 16 << 10;

@@ -57,6 +57,7 @@ pub use host::{Admin, Deferred, Host, LoadingHost, Section};
 pub use keyspace::Keyspace;
 pub use keyspace::maxmemory::Policy;
 pub use pubsub::event::WatchEvent;
+pub use pubsub::notifications::Notifications;
 pub use selection::Selection;
 pub use server::{Backend, Server};
 pub use settings::Settings;

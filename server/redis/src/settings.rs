@@ -55,7 +55,6 @@ impl Settings {
             ("port", self.ports[0].to_string()),
             ("proto-max-bulk-len", self.request.size.to_string()),
             ("save", String::new()),
-            ("timeout", self.patience.idle.as_millis().div_ceil(1000).to_string()),
             ("tls-port", self.ports[1].to_string()),
             ("unixsocket", path.to_owned()),
             ("unixsocketperm", format!("{mode:o}")),

@@ -16,5 +16,5 @@ pub use request::{
     Arguments, FOLLOWER, NAMED_PORT, Next, ProtocolError, Reader, RequestLimits, peek,
 };
 
-/// The Redis version whose commands and errors the server matches. Clients select features by it.
-pub const REDIS_VERSION: &str = "7.2.11";
+/// The Redis version that the server reports. Clients select features by it, and from 8.0 on expect JSON and search.
+pub const REDIS_VERSION: &str = "7.4.6";

@@ -260,7 +260,9 @@ impl Generator {
                     self.last_id.saturating_sub(number.unwrap_or_else(|| self.skewed(30, 300)));
                 format!("{time}{}", self.pick(&["", "-0", "-0", "-1"]))
             }
-            "HASH" => self.pick(&["65cd25028f98f158", "78AF5F94892F3950", "2d06800538d394c2"]).to_owned(),
+            "HASH" => {
+                self.pick(&["65cd25028f98f158", "78AF5F94892F3950", "2d06800538d394c2"]).to_owned()
+            }
             "LON" => format!("{:.6}", 12.0 + self.below(4_000_000) as f64 / 1e6),
             "LAT" => format!("{:.6}", 36.0 + self.below(3_000_000) as f64 / 1e6),
             word => word.to_owned(),

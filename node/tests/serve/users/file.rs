@@ -234,3 +234,23 @@ fn an_open_default_gets_a_warning_unless_the_file_asks_for_it() {
         assert_eq!(counts, expected, "{text}");
     }
 }
+
+#[test]
+fn a_load_keeps_the_connections_of_unchanged_users() {
+    let place = Place::new();
+    let file = place.file("users", "");
+    let (server, trio) =
+        (Server::start(&place.db(), &["--acl-file", &file]), Trio::with(&["--acl-file", &file]));
+    for server in [&server, &trio.servers[(trio.leader(0) + 1) % 3]] {
+        let load = |others: &str| {
+            place.file("users", &format!("user same on >word ~* +@all\n{others}"));
+            server.client().ok("ACL LOAD");
+        };
+        load("user changed on >word\nuser gone on >word");
+        let [mut same, changed, gone] =
+            ["same", "changed", "gone"].map(|name| log_in(server.address, name));
+        load("user changed on >other");
+        same.ok("SET a 1");
+        assert_eq!([changed, gone].map(|mut client| client.receive()), [None, None]);
+    }
+}

@@ -5,6 +5,7 @@ mod copies;
 mod every_command;
 mod file;
 mod logins;
+mod requirepass;
 mod withdrawn;
 
 use crate::common::{Client, encode};

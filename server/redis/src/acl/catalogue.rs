@@ -12,13 +12,12 @@ use std::sync::LazyLock;
 
 /// Commands of Redis 7.2 that this server lacks, and that of the port for Sentinel clients. Rules may name them, so that
 /// the users of a Redis server can be taken over.
-const ABSENT: &str = "bgrewriteaof debug failover fcall fcall_ro lolwut migrate pfselftest psync replconf restore-asking save sentinel sync";
+const ABSENT: &str = "bgrewriteaof debug failover fcall fcall_ro lolwut migrate pfselftest psync replconf restore-asking sentinel sync";
 
 /// As [`ABSENT`], for subcommands.
-const ABSENT_SUBCOMMANDS: [(&str, &str); 5] = [
-    ("command", "getkeysandflags"),
+const ABSENT_SUBCOMMANDS: [(&str, &str); 4] = [
     ("function", "delete dump kill load restore stats"),
-    ("memory", "doctor malloc-stats purge stats"),
+    ("memory", "doctor malloc-stats purge"),
     ("module", "load loadex unload"),
     ("script", "debug"),
 ];
@@ -97,6 +96,7 @@ fn categories(command: &str, word: &str) -> Option<&'static str> {
         ("client", _) => "slow connection",
         ("function", "flush") => "write slow scripting",
         ("function" | "script", _) => "slow scripting",
+        ("memory", "stats") => "slow",
         ("object", "help") => "keyspace slow",
         ("xgroup" | "xinfo", "help") => "stream slow",
         (_, "help") | ("acl", "cat" | "genpass" | "whoami") | ("cluster", _) => "slow",

@@ -62,7 +62,7 @@ fn keys<'a>(command: &Command, arguments: Arguments<'a>) -> Vec<Need<'a>> {
 }
 
 /// The access to the first key, and to the others, as in Redis. A write also counts as a read if its answer shows data.
-fn access(command: &Command, arguments: Arguments<'_>) -> (Access, Access) {
+pub fn access(command: &Command, arguments: Arguments<'_>) -> (Access, Access) {
     let (read, write, both) = (Access::READ, Access::WRITE, Access::all());
     let all = match command.name {
         "set" if arguments.from(3).any(|word| is(word, "GET")) => both,

@@ -21,6 +21,10 @@ const WITH_USER: u8 = 0x41;
 /// Precedes the token of a client that tracks with `NOLOOP`, and then the user, the database or the real kind.
 const WITH_WRITER: u8 = 0x40;
 
+/// The last byte of a transaction with a command that 0.2.0 lacks. A leader of that release would run the other commands;
+/// with this byte, it refuses the request.
+pub const NEWER_COMMANDS: u8 = 1;
+
 /// Adds the token of its client to a request. A leader of an earlier release refuses the result.
 pub fn with_writer(request: &[u8], token: u64) -> Vec<u8> {
     let (resp3, rest) = request.split_at(1);
@@ -272,7 +276,7 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
         found => return Err(Reason::Unknown { what: "kind of a request", found: found.into() }),
     };
     let mut commands = Commands::default();
-    while reader.remaining() > 0 {
+    while !matches!(request[request.len() - reader.remaining()..], [] | [NEWER_COMMANDS]) {
         for _ in 0..reader.count("arguments", 4)? {
             let argument = reader.bytes()?.len();
             let end = request.len() - reader.remaining();

@@ -11,7 +11,7 @@ use crate::commands::command::{Flags, Route, Special};
 use crate::commands::options::is;
 use crate::commands::queue::Queue;
 use crate::commands::waiting::{self, Wait};
-use crate::commands::{Command, Session, acl, databases, gate, monitor};
+use crate::commands::{Command, Session, acl, databases, gate, monitor, newer};
 use crate::connection::client::Client;
 use crate::host::Deferred;
 use crate::receipts::member::Held;
@@ -41,6 +41,9 @@ const UNKNOWN: &str = "-UNKNOWN the outcome is unknown: the leader was lost, or 
 
 /// The answer if the leader has only one database.
 const OLDER_LEADER: &str = "-ERR databases other than 0 need this release on all members, and the leader runs an earlier one\r\n";
+
+/// The answer if the leader lacks a command of a transaction.
+const OLDER_COMMANDS: &str = "-EXECABORT Transaction discarded because one of its commands needs this release, and the leader runs an earlier one\r\n";
 
 /// Commands of a connection for the leader.
 #[derive(Default)]
@@ -129,7 +132,7 @@ pub fn take(
     if let Some(queue) = session.queue.as_mut().filter(|queue| queue.size() > COMMAND_MAX) {
         queue.abort();
     }
-    let changes_users = command.special == Special::Acl && acl::is_change(arguments);
+    let changes_users = acl::is_change(command, arguments);
     // The leader gets the text of this member's file. The local dispatcher has the errors.
     let loaded = (changes_users && !is_queued && is(arguments.get(1), "LOAD"))
         .then(|| acl::with_file(&server.clients.users, arguments));
@@ -236,12 +239,21 @@ pub fn take(
     let route = queue.commands().map(Route::of).max().unwrap_or_default();
     asked.route = if asked.kind.watches() { Route::Batch } else { route };
     asked.ends.extend(queue.commands().map(|command| add_command(&mut asked.request, command)));
+    if queue.commands().any(newer::is_newer) {
+        asked.request.push(format::NEWER_COMMANDS);
+    }
     Taken::Yes
 }
 
 /// Returns whether the leader could not decode the request, and ran nothing.
 fn is_refused(answer: &Answer) -> bool {
     answer.replies.get(1..).is_some_and(|it| it.starts_with(OTHER_VERSION.as_bytes()))
+}
+
+fn has_newer_transaction(request: &[u8]) -> bool {
+    format::decode(request).is_ok_and(|(head, commands)| {
+        matches!(head.kind, Kind::Exec(_)) && commands.iter(request).any(newer::is_newer)
+    })
 }
 
 /// Runs a request in a batch of the leader. A leader of an earlier release gets it again without the token of its `writer`.
@@ -370,7 +382,9 @@ async fn ask(
     });
     match answer {
         Ok(Ok(mut answer)) => {
-            if head.db.is_some() && is_refused(&answer) {
+            if is_refused(&answer) && has_newer_transaction(&request) {
+                answer.replies = OLDER_COMMANDS.into();
+            } else if head.db.is_some() && is_refused(&answer) {
                 answer.replies = OLDER_LEADER.into();
             }
             (replied.waiting, replied.has_run) = (answer.waiting, true);

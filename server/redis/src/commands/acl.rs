@@ -6,12 +6,13 @@ use crate::acl::rows::{self, Change};
 use crate::acl::selector::Selector;
 use crate::acl::user::{self, DEFAULT, User};
 use crate::acl::{TOO_MANY_USERS, USERS_MAX, Users, file, initial};
-use crate::commands::command::Flags;
+use crate::commands::command::{Command, Flags, Special};
 use crate::commands::describe::CATEGORIES;
 use crate::commands::options::{integer, is, text};
 use crate::commands::queue::Queue;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, find, gate};
+use crate::commands::{CommandError, Context, Done, config, find, gate};
+use crate::lanes::may_block;
 use crate::server::Server;
 use slotcask_io::{Entropy, OsEntropy};
 use slotcask_resp::{Arguments, Replies};
@@ -46,9 +47,15 @@ fn refusal(reason: impl Display) -> CommandError {
     CommandError::Text(format!("ERR {reason}"))
 }
 
-/// Returns whether a call of `ACL` changes the users.
-pub fn is_change(arguments: Arguments<'_>) -> bool {
-    ["SETUSER", "DELUSER", "LOAD"].iter().any(|word| is(arguments.get(1), word))
+/// Returns whether a call changes the users.
+pub fn is_change(command: &Command, arguments: Arguments<'_>) -> bool {
+    match command.special {
+        Special::Acl => {
+            ["SETUSER", "DELUSER", "LOAD"].iter().any(|word| is(arguments.get(1), word))
+        }
+        Special::Config => config::sets_password(arguments),
+        _ => false,
+    }
 }
 
 /// `ACL` and one of its subcommands.
@@ -263,6 +270,33 @@ fn set(users: &Users, arguments: Arguments<'_>) -> Result<Change, CommandError> 
     Ok(change)
 }
 
+/// `CONFIG SET requirepass password`: runs as `ACL SETUSER default resetpass >password`, or `nopass` if it is empty.
+pub fn set_password(context: &mut Context<'_>, password: &[u8]) -> Done {
+    let rule = if password.is_empty() {
+        "nopass".to_owned()
+    } else {
+        format!("#{}", user::hex(&user::hash(password)))
+    };
+    let line = format!("ACL SETUSER default resetpass {rule}");
+    let places = [(0, 3), (4, 11), (12, 19), (20, 29), (30, line.len())];
+    let (arguments, server) = (Arguments::new(line.as_bytes(), &places), context.server);
+    // The permission to change settings must not be enough to become `default`.
+    gate::admit(context.client, find(b"acl"), arguments)?;
+    let users = &server.clients.users;
+    if users.has_secret() {
+        return Err(refusal(
+            "CONFIG SET failed (possibly related to argument 'requirepass') - the server's secret would stay a password: change --secret-file instead",
+        ));
+    }
+    if !may_block() {
+        return Err(slotcask::Error::WouldBlock.into());
+    }
+    change(context, |_| match password.is_empty() && users.is_default_open() {
+        true => Ok(Change::default()),
+        false => set(users, arguments),
+    })
+}
+
 /// `ACL DELUSER name ..`.
 fn delete(
     users: &Users,
@@ -298,9 +332,15 @@ fn read_file(users: &Users) -> Result<Vec<u8>, CommandError> {
     file::read(path).map_err(|error| refusal(format_args!("{}: {error}", path.display())))
 }
 
-/// `ACL LOAD`.
+/// `ACL LOAD`. An unchanged user keeps its id, and so its connections.
 fn load(users: &Users, text: &[u8]) -> Result<Change, CommandError> {
-    replace(users, file::parse(text, users.parsing()))
+    let mut loaded = file::parse(text, users.parsing());
+    for new in loaded.iter_mut().flat_map(BTreeMap::values_mut) {
+        if let Some(old) = users.find(new.name.as_bytes()).filter(|old| old.line() == new.line()) {
+            new.id = old.id;
+        }
+    }
+    replace(users, loaded)
 }
 
 /// As [`load`], for the file at a server's start. Changes nothing if the store has users.

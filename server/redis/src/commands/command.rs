@@ -144,6 +144,7 @@ pub enum Special {
     ReadWrite,
     Script,
     Acl,
+    Config,
     /// The commands that run a script.
     Eval,
     /// The commands that begin and end subscriptions.

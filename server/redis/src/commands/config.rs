@@ -2,18 +2,19 @@
 
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, encodings};
+use crate::commands::{CommandError, Context, Done, acl, encodings};
 use crate::glob::Pattern;
 use crate::keyspace::maxmemory::parse_redis_size;
 use crate::pubsub::notifications::Notifications;
 use crate::stats::slow_log::{self, SlowLog};
 use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Subcommands of `CONFIG`.
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
     "GET" -3 "GET <pattern>", "Settings whose names match the pattern, and their values.";
-    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events, tracking-table-max-keys and the settings of ACL, SLOWLOG, LATENCY and encodings. Other settings accept only their current value.";
+    "SET" -4 "SET <directive> <value>", "Changes maxmemory, maxmemory-policy, notify-keyspace-events, requirepass, timeout, tracking-table-max-keys and the settings of ACL, SLOWLOG, LATENCY and encodings. Other settings accept only their current value.";
     "RESETSTAT" 2 "RESETSTAT", "Resets the counters of INFO.";
     "REWRITE" 2 "REWRITE", "Refused: settings are options of the command line.";
 };
@@ -21,6 +22,8 @@ pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
 // The settings that can change while the server runs.
 const NOTIFY: &str = "notify-keyspace-events";
 const MAXMEMORY: &str = "maxmemory";
+const TIMEOUT: &str = "timeout";
+const PASSWORD: &str = "requirepass";
 const TRACKED: &str = "tracking-table-max-keys";
 const ACL_LOG: &str = "acllog-max-len";
 const ACL_CHANNELS: &str = "acl-pubsub-default";
@@ -35,6 +38,7 @@ const PERCENTILES_MAX: usize = 100;
 pub fn config(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     match subcommands::find(context, "CONFIG", SUBCOMMANDS, arguments)? {
         Some("GET") => get(context, arguments),
+        Some("SET") if sets_password(arguments) => acl::set_password(context, arguments.get(3)),
         Some("SET") => set(context, arguments),
         Some("RESETSTAT") => {
             context.server.reset_counts();
@@ -49,7 +53,11 @@ pub fn config(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
     let (server, clients) = (context.server, &context.server.clients);
     let mut settings = server.settings.as_redis_names(clients.max());
+    let dir = server.keyspace.store().path();
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     settings.extend([
+        ("dir", dir.display().to_string()),
+        (TIMEOUT, clients.patience().idle.as_millis().div_ceil(1000).to_string()),
         (MAXMEMORY, clients.maxmemory.size().to_string()),
         (POLICY, clients.maxmemory.policy().to_string()),
         (NOTIFY, clients.notifications.to_string()),
@@ -130,6 +138,12 @@ fn change(
             slow_log.set(name, value)?;
         }
         _ if is(value, now) => {}
+        TIMEOUT => {
+            let seconds = encodings::number(value, &(0..=i32::MAX.into()))?.cast_unsigned();
+            if applies {
+                *clients.idle_timeout.lock() = Duration::from_secs(seconds);
+            }
+        }
         MAXMEMORY | POLICY if !context.server.may_evict() => {
             return Err("a cluster evicts no keys".to_owned());
         }
@@ -178,6 +192,11 @@ fn get(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
+/// Returns whether a call of `CONFIG` is `CONFIG SET requirepass password`, which changes a user.
+pub fn sets_password(arguments: Arguments<'_>) -> bool {
+    arguments.len() == 4 && is(arguments.get(1), "SET") && is(arguments.get(2), PASSWORD)
+}
+
 /// `CONFIG SET`. Setting a read-only option to its current value succeeds, because some clients do that to verify it.
 fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if !arguments.len().is_multiple_of(2) {
@@ -191,6 +210,9 @@ fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let settings = settings(context);
     let mut changes: Vec<(&str, &str, &[u8])> = Vec::new();
     for (name, value) in arguments.from(2).step_by(2).zip(arguments.from(3).step_by(2)) {
+        if is(name, PASSWORD) {
+            return Err(failed(PASSWORD, "the store keeps it, so set it in a command of its own"));
+        }
         let Some((known, now)) = settings.iter().find(|(known, _)| is(name, known)) else {
             return Err(CommandError::Text(format!(
                 "ERR Unknown option or number of arguments for CONFIG SET - '{}'",

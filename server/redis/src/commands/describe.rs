@@ -3,7 +3,7 @@
 use crate::commands::command::{Categories, Command, Flags, Route, Special, columns, counted};
 use crate::commands::options::is;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, Pattern, table};
+use crate::commands::{CommandError, Context, Done, Pattern, key_flags, table};
 use crate::connection::loading;
 use slotcask_resp::{Arguments, Replies};
 
@@ -13,6 +13,7 @@ pub const COMMAND: &[Subcommand] = subcommands! {
     "LIST" -2 "LIST [FILTERBY (ACLCAT <category> | PATTERN <pattern> | MODULE <name>)]", "Names of all commands, or of selected ones.";
     "INFO" -2 "INFO [<command-name> ...]", "Arguments, flags and categories of the named commands, or of all commands.";
     "GETKEYS" -3 "GETKEYS <full-command>", "The keys among the arguments of a command.";
+    "GETKEYSANDFLAGS" -3 "GETKEYSANDFLAGS <full-command>", "As GETKEYS, with the way in which the command uses each key.";
     "DOCS" -2 "DOCS [<command-name> ...]", "Summaries of the named commands, or of all commands.";
 };
 
@@ -72,7 +73,7 @@ impl Command {
     }
 }
 
-/// `COMMAND [COUNT | LIST ... | INFO name ... | GETKEYS command ... | DOCS name ... | HELP]`. It needs no store.
+/// `COMMAND [COUNT | LIST ... | INFO name ... | GETKEYS[ANDFLAGS] command ... | DOCS name ... | HELP]`. It needs no store.
 pub fn answer(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
     let word = match arguments.len() {
         1 => Some("INFO"),
@@ -96,8 +97,19 @@ pub fn answer(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
                 }
             }
         }
+        Some("GETKEYSANDFLAGS") => {
+            let (command, keys) = keys_in(arguments.skip(2))?;
+            replies.array(keys.len());
+            for (at, key) in keys.iter().enumerate() {
+                let flags = key_flags::of(command, arguments.skip(2), at == 0);
+                replies.array(2);
+                replies.bulk(key);
+                replies.set(flags.len());
+                flags.iter().for_each(|flag| replies.simple(flag));
+            }
+        }
         Some("GETKEYS") => {
-            let keys = keys_in(arguments.skip(2))?;
+            let (_, keys) = keys_in(arguments.skip(2))?;
             replies.array(keys.len());
             keys.iter().for_each(|key| replies.bulk(key));
         }
@@ -142,8 +154,8 @@ fn list(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// Returns the keys among the words of a command.
-fn keys_in<'a>(words: Arguments<'a>) -> Result<Vec<&'a [u8]>, CommandError> {
+/// Returns the command and the keys of a call.
+fn keys_in<'a>(words: Arguments<'a>) -> Result<(&'static Command, Vec<&'a [u8]>), CommandError> {
     let invalid = |what: &str| CommandError::Text(format!("ERR Invalid {what}"));
     let command = table::find(words.get(0)).ok_or_else(|| invalid("command specified"))?;
     let is_script = command.special == Special::Eval;
@@ -154,10 +166,14 @@ fn keys_in<'a>(words: Arguments<'a>) -> Result<Vec<&'a [u8]>, CommandError> {
         return Err(invalid("number of arguments specified for command"));
     }
     if is_script {
-        return Ok(counted::<2>(words).into_iter().map(|at| words.get(at)).collect());
+        return Ok((command, counted::<2>(words).into_iter().map(|at| words.get(at)).collect()));
     }
     let keys: Vec<_> = command.keys_of(words).collect();
-    if keys.is_empty() { Err(invalid("arguments specified for command")) } else { Ok(keys) }
+    if keys.is_empty() {
+        Err(invalid("arguments specified for command"))
+    } else {
+        Ok((command, keys))
+    }
 }
 
 fn describe(command: &Command, replies: &mut Replies) {

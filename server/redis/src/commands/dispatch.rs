@@ -469,7 +469,7 @@ fn check(
     }
     if transaction::queues(context.session, command) {
         // A transaction may run twice, and the users do not change with its commit.
-        let changes_users = command.special == Special::Acl && acl::is_change(arguments);
+        let changes_users = acl::is_change(command, arguments);
         if changes_users || command.flags.contains(Flags::NO_MULTI) {
             return Err(CommandError::text("ERR Command not allowed inside a transaction"));
         }

@@ -6,6 +6,7 @@ use crate::commands::{CommandError, Context, table};
 use crate::connection::client::Memory;
 use crate::effects::Kind;
 use crate::host::Section;
+use crate::lanes::may_block;
 use crate::server::Server;
 use slotcask_resp::{Arguments, REDIS_VERSION};
 use std::fmt::Write;
@@ -50,6 +51,35 @@ pub fn info(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         }
     }
     context.replies.text(&text);
+    Ok(())
+}
+
+/// `MEMORY STATS`: figures of `INFO` under other names.
+pub fn memory_stats(context: &mut Context<'_>) -> Result<(), CommandError> {
+    if !may_block() {
+        return Err(slotcask::Error::WouldBlock.into());
+    }
+    let (server, mut text) = (context.server, String::new());
+    server.host.info(Section::Memory, server, &mut text);
+    let field = |name| text.lines().find_map(|line| line.strip_prefix(name)?.parse().ok());
+    let mut keys = 0;
+    for (_, table) in server.keyspace.databases() {
+        keys += table.len();
+    }
+    let (keys, size) = (keys as u64, server.keyspace.size());
+    let figures = [
+        ("peak.allocated", field("used_memory_peak:")),
+        ("total.allocated", field("used_memory:")),
+        ("clients.normal", field("mem_clients_normal:")),
+        ("keys.count", Some(keys)),
+        ("keys.bytes-per-key", size.checked_div(keys)),
+        ("dataset.bytes", Some(size)),
+    ];
+    context.replies.map(figures.len());
+    for (name, figure) in figures {
+        context.replies.bulk(name.as_bytes());
+        context.replies.count(figure.unwrap_or(0));
+    }
     Ok(())
 }
 

@@ -22,7 +22,7 @@ pub fn has_type(client: &Client, kind: &str) -> bool {
 }
 
 /// `CLIENT KILL address` and
-/// `CLIENT KILL [ID id] [TYPE type] [ADDR address] [LADDR address] [USER name] [SKIPME yes|no]`.
+/// `CLIENT KILL [ID id] [TYPE type] [ADDR address] [LADDR address] [USER name] [SKIPME yes|no] [MAXAGE seconds]`.
 pub fn kill(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), CommandError> {
     let mut clients = context.server.clients.all();
     let has_address =
@@ -57,6 +57,14 @@ pub fn kill(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
                 let unknown = || CommandError::Text(format!("ERR No such user '{}'", text(value)));
                 let user = context.server.clients.users.find(value).ok_or_else(unknown)?;
                 clients.retain(|client| client.user_name() == user.name);
+            } else if is(word, "MAXAGE") {
+                let refusal = |reason| CommandError::Text(format!("ERR maxage {reason}"));
+                let age = match integer(value) {
+                    Ok(age @ 1..) => age.cast_unsigned(),
+                    Ok(_) => return Err(refusal("should be greater than 0")),
+                    Err(_) => return Err(refusal("is not an integer or out of range")),
+                };
+                clients.retain(|client| context.server.clients.age_of(client) >= age);
             } else if is(word, "SKIPME") && (is(value, "yes") || is(value, "no")) {
                 spares_own = is(value, "yes");
             } else {

@@ -3,7 +3,7 @@
 use crate::commands::elements::expect_work;
 use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, info};
 use crate::keyspace::view::View;
 use crate::types::value::Value;
 use slotcask_collections::{Hash, Kind, Set, SortedSet, Summary};
@@ -121,13 +121,16 @@ fn encoding_of(view: &View<'_>, kind: Kind, stored: &[u8]) -> Result<&'static st
 
 /// Subcommands of `MEMORY`.
 pub const MEMORY: &[Subcommand] = subcommands! {
+    "STATS" 2 "STATS", "The memory of the server, and the number and size of its keys.";
     "USAGE" -3 "USAGE <key> [SAMPLES <count>]", "Size of the key and its value in bytes. The value may be on disk.";
 };
 
-/// `MEMORY USAGE key [SAMPLES count]`, `MEMORY HELP`.
+/// `MEMORY USAGE key [SAMPLES count]`, `MEMORY STATS`, `MEMORY HELP`.
 pub fn memory(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    if subcommands::find(context, "MEMORY", MEMORY, arguments)?.is_none() {
-        return Ok(());
+    match subcommands::find(context, "MEMORY", MEMORY, arguments)? {
+        Some("STATS") => return info::memory_stats(context),
+        Some(_) => {}
+        None => return Ok(()),
     }
     let key = arguments.get(2);
     let looks_max = match arguments.len() {

@@ -14,7 +14,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The group `server`.
 pub static COMMANDS: &[Command] = commands! { SERVER:
-    "memory" -2 READ_PART THIRD object::memory, "Reports the size of a key and its value",
+    "memory" -2 READ_PART THIRD object::memory, "Reports the size of a key, or the memory of the server",
         subcommands: object::MEMORY;
     "dbsize" 1 READ NONE keys::dbsize, "Returns the number of keys",
         categories: Categories::KEYSPACE;
@@ -34,7 +34,7 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
     "latency" -2 ADMIN NONE latency::latency, "Reports spikes of latency, and the durations of commands",
         subcommands: latency::SUBCOMMANDS;
     "config" -2 ADMIN NONE config::config, "Reads and changes settings",
-        subcommands: config::SUBCOMMANDS;
+        special: Special::Config, subcommands: config::SUBCOMMANDS;
     "slowlog" -2 ADMIN NONE slowlog::slowlog, "Reads or clears the log of slow commands",
         subcommands: slowlog::SUBCOMMANDS;
     "time" 1 PLAIN NONE time, "Returns the server's time as seconds since 1970 and microseconds",
@@ -49,6 +49,7 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
         special: Special::Host(Admin::ReplicaOf), lane: Some(Lane::Statistics);
     "slaveof" 3 ADMIN NONE by_host, "The former name of REPLICAOF",
         special: Special::Host(Admin::ReplicaOf), lane: Some(Lane::Statistics);
+    "save" 1 ALONE NONE save, "Answers when the writes of all clients are on disk";
     "bgsave" -1 ADMIN NONE by_host, "Starts a backup in the background",
         special: Special::Host(Admin::BgSave), lane: Some(Lane::Statistics);
     "lastsave" 1 PLAIN NONE by_host, "Returns the start time of the last successful backup",
@@ -103,6 +104,13 @@ fn module(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if subcommands::find(context, "MODULE", MODULE, arguments)?.is_some() {
         context.replies.array(0);
     }
+    Ok(())
+}
+
+/// `SAVE`. It makes no backup, because hooks that run it before each stop would fill the disk.
+fn save(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
+    context.view.touch_all();
+    context.replies.ok();
     Ok(())
 }
 

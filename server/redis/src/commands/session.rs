@@ -184,7 +184,7 @@ pub fn greet(
     replies.resp3 = resp3;
     client.resp3.store(resp3, Ordering::Relaxed);
     replies.map(7);
-    for (name, value) in [("server", "slotcask"), ("version", REDIS_VERSION)] {
+    for (name, value) in [("server", &*clients.server_name), ("version", REDIS_VERSION)] {
         replies.bulk(name.as_bytes());
         replies.bulk(value.as_bytes());
     }

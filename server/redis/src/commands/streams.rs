@@ -159,6 +159,11 @@ impl Options {
     }
 }
 
+/// Returns whether a valid `XADD` or `XTRIM` has `KEEPREF`, `DELREF` or `ACKED`.
+pub fn has_references(arguments: Arguments<'_>, adds: bool) -> bool {
+    Options::parse(arguments, adds).is_ok_and(|options| options.references.is_some())
+}
+
 fn not_negative(word: &[u8], option: &str) -> Result<usize, CommandError> {
     usize::try_from(integer(word)?)
         .or_else(|_| refuse(&format!("The {option} argument must be >= 0.")))

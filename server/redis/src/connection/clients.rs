@@ -6,7 +6,7 @@
 use crate::acl::{UserOptions, Users};
 use crate::commands::encodings::Encodings;
 use crate::commands::{Session, find, last_command};
-use crate::connection::client::{Client, Ended, Phase};
+use crate::connection::client::{Client, Ended, Patience, Phase};
 use crate::connection::registry::Registry;
 use crate::effects::{self, Effects};
 use crate::keyspace::maxmemory::MaxMemory;
@@ -96,6 +96,10 @@ pub struct Clients {
     bell: Notify,
     /// Setting for keyspace notifications.
     pub notifications: Notifications,
+    /// The setting `timeout`, which replaces the one in `settings`.
+    pub(crate) idle_timeout: Mutex<Duration>,
+    /// The name of the server in `HELLO`.
+    pub(crate) server_name: String,
     /// The setting `tracking-table-max-keys`.
     pub(crate) tracked_keys_max: AtomicUsize,
     /// The `maxmemory` settings: the size limit and the eviction policy.
@@ -139,6 +143,8 @@ impl Clients {
             transfers: Mutex::default(),
             bell: Notify::new(),
             notifications: Notifications::default(),
+            idle_timeout: settings.patience.idle.into(),
+            server_name: "slotcask".to_owned(),
             tracked_keys_max: KEYS_MAX_DEFAULT.into(),
             maxmemory: MaxMemory::new(settings.maxmemory, settings.maxmemory_policy),
             scripts: Library::new(settings.script_time, settings.script_memory, |name| {
@@ -164,6 +170,22 @@ impl Clients {
     #[must_use]
     pub fn with_users(self, users: Arc<Users>) -> Self {
         Self { users, ..self }
+    }
+
+    /// Reports this name in `HELLO`.
+    #[must_use]
+    pub fn named(self, server_name: String) -> Self {
+        Self { server_name, ..self }
+    }
+
+    /// The current timeouts.
+    pub(crate) fn patience(&self) -> Patience {
+        Patience { idle: *self.idle_timeout.lock(), ..self.settings.patience }
+    }
+
+    /// The age of a connection in seconds.
+    pub(crate) fn age_of(&self, client: &Client) -> u64 {
+        self.now_ms().saturating_sub(client.since_ms) / 1000
     }
 
     /// The runtime of a connection's task.
@@ -390,7 +412,7 @@ impl Clients {
         }
         self.now_ms.store(now_ms, Ordering::Relaxed);
         self.counters.update_rates(now_ms);
-        let patience = &self.settings.patience;
+        let patience = &self.patience();
         let is_awaited = self.buffers.is_awaited();
         for client in self.all.lock().iter() {
             let address = client.address;
@@ -453,7 +475,7 @@ impl Clients {
             client.id,
             client.address,
             client.name.lock(),
-            now_ms.saturating_sub(client.since_ms) / 1000,
+            self.age_of(client),
             client.flags(),
             client.channels.load(Ordering::Relaxed),
             client.patterns.load(Ordering::Relaxed),

@@ -318,7 +318,7 @@ impl Connection {
 
     /// Handles the server's request to close the connection.
     fn notice(&mut self, ended: Ended) -> Result<(), Gone> {
-        match ended.reason(&self.clients.settings.patience) {
+        match ended.reason(&self.clients.patience()) {
             Some(_) if ended == Ended::Request && (self.room.is_some() || self.lacking() > 0) => {
                 self.refuse(&CommandError::BuffersFull.to_string())
             }
