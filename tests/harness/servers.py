@@ -23,7 +23,7 @@ def wait_for(what: str, look: Callable[[], T | None], seconds: float = 120) -> T
 
 
 class Server:
-    """A process of slotcask, or of Redis if the binary is named `redis-server`."""
+    """A process of slotcask, or of a binary that is named `redis-server` or `valkey-server`."""
 
     def __init__(self, binary: str, directory: Path, *options: str, store: Path | None = None) -> None:
         """Starts the server. The directory `store` is moved to become its store."""
@@ -36,7 +36,7 @@ class Server:
         self.start()
 
     def arguments(self) -> list[str]:
-        if Path(self.binary).name == "redis-server":
+        if Path(self.binary).name in ("redis-server", "valkey-server"):
             return ["--bind", "127.0.0.1", "--port", str(self.port), "--save", ""]
         return ["serve", "db", "--listen", f"127.0.0.1:{self.port}"]
 
