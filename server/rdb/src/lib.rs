@@ -22,6 +22,7 @@ mod listpack;
 mod packed;
 mod payload;
 mod reader;
+mod skip;
 mod stream;
 mod template;
 #[cfg(test)]

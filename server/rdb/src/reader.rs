@@ -2,7 +2,7 @@
 
 use crate::codes::*;
 use crate::input::Input;
-use crate::{Cause, Error, Item, Kind, decode, template};
+use crate::{Cause, Error, Item, Kind, decode, skip, template};
 use std::io::Read;
 
 /// Limits for the auxiliary fields that are kept.
@@ -45,7 +45,7 @@ impl Skipped {
 }
 
 /// Reads a file from start to end. The checksum is at the end, so no key is verified before [`Reader::next_key`] has
-/// returned `None`. After an error, the reader must not be used.
+/// returned `None`. After an error, only [`Reader::skip_unsupported`] may be used.
 pub struct Reader<R> {
     input: Input<R>,
     version: u16,
@@ -139,8 +139,8 @@ impl<R: Read> Reader<R> {
                 code => {
                     let (database, name) = (self.database, input.string()?);
                     input.key = Some((database, name.clone()));
-                    let kind = decode::kind(input, code)?;
                     self.unread = Some(code);
+                    let kind = decode::kind(input, code)?;
                     return Ok(Some(Key { database, name, kind, expires_at_ms }));
                 }
             }
@@ -173,23 +173,26 @@ impl<R: Read> Reader<R> {
             .map_or(Ok(()), |code| decode::value(&mut self.input, code, true, &mut each))
     }
 
-    /// Skips the data of a module: values that are tagged with their types, and then a zero.
+    /// Skips the array or the module's value for which [`Reader::next_key`] has returned `error`, so that the reader can
+    /// continue. Returns false for any other error.
+    ///
+    /// # Errors
+    /// If the value is damaged.
+    pub fn skip_unsupported(&mut self, error: &Error) -> Result<bool, Error> {
+        match (self.unread.take(), &error.cause) {
+            (Some(MODULE), Cause::Module(_)) => skip::module_data(&mut self.input).map(|()| true),
+            (Some(ARRAY), Cause::Unsupported(_)) => skip::array(&mut self.input).map(|()| true),
+            _ => Ok(false),
+        }
+    }
+
     fn skip_module_data(&mut self) -> Result<(), Error> {
         let (input, modules) = (&mut self.input, &mut self.skipped.modules);
         let name = input.module_name()?;
         if modules.len() < FIELDS_MAX && !modules.contains(&name) {
             modules.push(name);
         }
-        loop {
-            match input.number()? {
-                0 => return Ok(()),
-                1 | 2 => _ = input.number()?,
-                3 => _ = input.array::<4>()?,
-                4 => _ = input.array::<8>()?,
-                5 => _ = input.string()?,
-                _ => return Err(input.damaged("data of a module")),
-            }
-        }
+        skip::module_data(input)
     }
 
     fn end(&mut self) -> Result<(), Error> {

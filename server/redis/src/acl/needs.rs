@@ -78,6 +78,7 @@ pub fn access(command: &Command, arguments: Arguments<'_>) -> (Access, Access) {
         | "zremrangebyrank" | "zremrangebyscore" => write,
         "delex" | "delifeq" | "msetex" | "xackdel" | "xdelex" => write,
         "xreadgroup" => read,
+        "xnack" => write,
         "eval" | "evalsha" => both,
         "blmove" | "brpoplpush" | "lmove" | "rename" | "renamenx" | "rpoplpush" | "smove" => {
             return (both, write);

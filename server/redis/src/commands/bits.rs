@@ -183,36 +183,49 @@ pub fn bitpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// `BITOP AND|OR|XOR|NOT destination key ...`. Shorter values are padded with zeros.
+/// Joins each byte of `result` with that of `value`. The shorter one is padded with zeros.
+fn join(result: &mut Vec<u8>, value: &[u8], f: impl Fn(u8, u8) -> u8) {
+    result.resize(result.len().max(value.len()), 0);
+    let others = value.iter().chain(std::iter::repeat(&0));
+    result.iter_mut().zip(others).for_each(|(byte, other)| *byte = f(*byte, *other));
+}
+
+/// `BITOP AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key ...`.
 pub fn bitop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let word = arguments.get(1);
-    let join: Option<fn(u8, u8) -> u8> = match word {
-        _ if is(word, "AND") => Some(|a, b| a & b),
-        _ if is(word, "OR") => Some(|a, b| a | b),
-        _ if is(word, "XOR") => Some(|a, b| a ^ b),
-        _ if is(word, "NOT") => None,
-        _ => return Err(CommandError::Syntax),
-    };
-    if join.is_none() && arguments.len() != 4 {
-        return Err(CommandError::text("ERR BITOP NOT must be called with a single source key."));
+    let names = ["AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"];
+    let name = names.into_iter().find(|it| is(arguments.get(1), it)).ok_or(CommandError::Syntax)?;
+    let needs =
+        |keys| Err(CommandError::Text(format!("ERR BITOP {name} must be called with {keys}.")));
+    match (name, arguments.len()) {
+        ("NOT", 5..) => return needs("a single source key"),
+        ("DIFF" | "DIFF1" | "ANDOR", 4) => return needs("at least two source keys"),
+        _ => {}
     }
-    let mut result: Option<Vec<u8>> = None;
-    for key in arguments.from(3) {
-        let value = context.view.value(key)?.unwrap_or_default();
-        expect_work(value.len().max(result.as_ref().map_or(0, Vec::len)) / 256 * arguments.len())?;
-        result = Some(match (result, join) {
-            (None, Some(_)) => value,
-            (Some(mut result), Some(join)) => {
-                result.resize(result.len().max(value.len()), 0);
-                let rest = std::iter::repeat(&0);
-                let others = value.iter().chain(rest);
-                result.iter_mut().zip(others).for_each(|(byte, other)| *byte = join(*byte, *other));
-                result
+    // `mask` has the bits of the later values; for `ONE`, the bits that several values have.
+    let (destination, mut result, mut mask) = (arguments.get(2), Vec::new(), Vec::new());
+    for (index, key) in arguments.from(3).enumerate() {
+        let mut value = context.view.value(key)?.unwrap_or_default();
+        expect_work(value.len().max(result.len()) / 256 * arguments.len())?;
+        match name {
+            _ if index == 0 => result = value,
+            "AND" => join(&mut result, &value, |a, b| a & b),
+            "OR" => join(&mut result, &value, |a, b| a | b),
+            "XOR" => join(&mut result, &value, |a, b| a ^ b),
+            "ONE" => {
+                join(&mut result, &value, |a, b| a ^ b);
+                join(&mut value, &result, |a, b| a & !b);
+                join(&mut mask, &value, |a, b| a | b);
             }
-            (_, None) => value.iter().map(|byte| !byte).collect(),
-        });
+            _ => join(&mut mask, &value, |a, b| a | b),
+        }
     }
-    let (destination, result) = (arguments.get(2), result.unwrap_or_default());
+    match name {
+        "NOT" => result.iter_mut().for_each(|byte| *byte = !*byte),
+        "DIFF" | "ONE" => join(&mut result, &mask, |a, b| a & !b),
+        "DIFF1" => join(&mut result, &mask, |a, b| !a & b),
+        "ANDOR" => join(&mut result, &mask, |a, b| a & b),
+        _ => {}
+    }
     if !result.is_empty() {
         context.view.put_any(destination, &result, Until::Forever)?;
         context.view.notify(b'$', "set", destination);

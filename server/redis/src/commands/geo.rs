@@ -1,5 +1,6 @@
 //! Commands for places, which are members of sorted sets.
 
+mod polygon;
 mod search;
 
 use crate::commands::command::{Command, commands};

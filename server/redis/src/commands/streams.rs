@@ -6,6 +6,7 @@ mod groups;
 mod ids;
 mod info;
 mod reading;
+mod releasing;
 
 use crate::commands::command::{Command, commands};
 use crate::commands::elements::expect_work;
@@ -37,6 +38,7 @@ pub static COMMANDS: &[Command] = commands! { STREAM:
     "xack" -4 TAKE_FAST ONE groups::xack, "Acknowledges pending entries of a group";
     "xpending" -3 READ_PART ONE groups::xpending, "Returns the pending entries of a group";
     "xclaim" -6 TAKE_FAST ONE claiming::xclaim, "Gives pending entries to another consumer";
+    "xnack" -7 TAKE_FAST ONE releasing::xnack, "Releases pending entries, so that any consumer can claim them";
     "xautoclaim" -6 TAKE_FAST ONE claiming::xautoclaim, "Finds idle pending entries, and gives them to another consumer";
     "xinfo" -2 READ_PART THIRD info::xinfo, "Describes a stream, its groups or their consumers",
         subcommands: info::SUBCOMMANDS;

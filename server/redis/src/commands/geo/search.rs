@@ -1,5 +1,6 @@
 //! `GEOSEARCH`, `GEOSEARCHSTORE`, and the forms of `GEORADIUS`.
 
+use super::polygon::Polygon;
 use super::{point, unit, write_distance, write_point};
 use crate::commands::doubles::double;
 use crate::commands::elements::expect_work;
@@ -40,6 +41,8 @@ struct Search<'a> {
     centre: Option<(Point, bool)>,
     /// The shape, and its unit in metres.
     shape: Option<(Shape, f64)>,
+    /// The area within the shape, if it is not all of it.
+    polygon: Option<Polygon>,
     count: Option<usize>,
     /// The first matches will do, instead of the nearest ones.
     takes_any: bool,
@@ -144,6 +147,7 @@ impl<'a> Search<'a> {
     ) -> Result<usize, CommandError> {
         let has = |name, values| is(arguments.get(at), name) && at + values < arguments.len();
         let is_search = form == Form::Search;
+        let takes_area = is_search && self.polygon.is_none();
         let is_member = self.centre.map(|(_, is_member)| is_member);
         let is_box = self.shape.map(|(shape, _)| matches!(shape, Shape::Box { .. }));
         if has("COUNT", 1) {
@@ -154,18 +158,23 @@ impl<'a> Search<'a> {
             self.destination = Some(arguments.get(at + 1));
             self.stores_distances = has("STOREDIST", 1);
             Ok(1)
-        } else if is_search && has("FROMMEMBER", 1) && is_member != Some(false) {
+        } else if takes_area && has("FROMMEMBER", 1) && is_member != Some(false) {
             self.centre = Some((place_of(set, arguments.get(at + 1))?, true));
             Ok(1)
-        } else if is_search && has("FROMLONLAT", 2) && is_member != Some(true) {
+        } else if takes_area && has("FROMLONLAT", 2) && is_member != Some(true) {
             self.centre = Some((point(arguments, at + 1)?, false));
             Ok(2)
-        } else if is_search && has("BYRADIUS", 2) && is_box != Some(true) {
+        } else if takes_area && has("BYRADIUS", 2) && is_box != Some(true) {
             self.shape = Some(circle(arguments, at + 1)?);
             Ok(2)
-        } else if is_search && has("BYBOX", 3) && is_box != Some(false) {
+        } else if takes_area && has("BYBOX", 3) && is_box != Some(false) {
             self.shape = Some(rectangle(arguments, at + 1)?);
             Ok(3)
+        } else if takes_area && has("BYPOLYGON", 2) && is_member.or(is_box).is_none() {
+            let polygon = self.polygon.insert(Polygon::parse(arguments, at + 1)?);
+            self.centre = Some((polygon.centre(), false));
+            self.shape = Some((polygon.cover(), 1.0));
+            Ok(1 + 2 * polygon.0.len())
         } else if has("ASC", 0) || has("DESC", 0) {
             self.is_descending = Some(has("DESC", 0));
             Ok(0)
@@ -211,14 +220,17 @@ impl<'a> Search<'a> {
             }
             let begin = set.count_below(scores.start, false)?;
             set.visit(begin..set.count_below(scores.end, false)?, false, |member, score| {
-                if let Some(metres) = shape.distance_within(centre, Point::of_score(score)) {
+                let point = Point::of_score(score);
+                if let Some(metres) = shape.distance_within(centre, point)
+                    && self.polygon.as_ref().is_none_or(|it| it.contains(point))
+                {
                     matches.push(Match { member: member.to_vec(), score, distance: metres / unit });
                 }
                 // Memory follows the count, not the number of matches.
                 if matches.len() / 2 > count.max(256) {
                     self.select(&mut matches);
                 }
-                read += 1;
+                read += 1 + self.polygon.as_ref().map_or(0, |it| it.0.len() / 16);
                 may_go_on = expect_work(read);
                 matches.len() < enough && may_go_on.is_ok()
             })?;

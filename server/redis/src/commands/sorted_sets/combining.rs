@@ -71,6 +71,8 @@ struct Combination {
     /// Each with its weight.
     inputs: Vec<(Input, f64)>,
     aggregate: fn(f64, f64) -> f64,
+    /// `AGGREGATE COUNT`: each score counts as 1.
+    counts: bool,
     has_scores: bool,
     /// 0 for no limit.
     limit: usize,
@@ -96,7 +98,8 @@ impl Combination {
         let inputs =
             arguments.from(first).take(count).map(|key| Ok((Input::open(context, key)?, 1.0)));
         let (inputs, sum) = (inputs.collect::<Result<_, CommandError>>()?, |a, b| defined(a + b));
-        let mut parsed = Self { inputs, aggregate: sum, has_scores: false, limit: 0 };
+        let mut parsed =
+            Self { inputs, aggregate: sum, counts: false, has_scores: false, limit: 0 };
         let has_weights = operation != Operation::Difference && output != Output::Count;
         let mut words = arguments.from(first + count);
         while let Some(word) = words.next() {
@@ -114,11 +117,12 @@ impl Combination {
                     "LIMIT can't be negative",
                 )?;
             } else {
-                parsed.aggregate =
+                (parsed.aggregate, parsed.counts) =
                     match words.next().filter(|_| has_weights && is(word, "AGGREGATE")) {
-                        Some(name) if is(name, "SUM") => sum,
-                        Some(name) if is(name, "MIN") => f64::min,
-                        Some(name) if is(name, "MAX") => f64::max,
+                        Some(name) if is(name, "SUM") => (sum as fn(f64, f64) -> f64, false),
+                        Some(name) if is(name, "COUNT") => (sum, true),
+                        Some(name) if is(name, "MIN") => (f64::min, false),
+                        Some(name) if is(name, "MAX") => (f64::max, false),
                         _ => return Err(CommandError::Syntax),
                     };
             }
@@ -142,15 +146,17 @@ impl Combination {
         expect_work(
             visited.iter().map(|it| it.0.len()).sum::<usize>().saturating_mul(1 + others.len()),
         )?;
+        let weighted =
+            |score: f64, weight: &f64| if self.counts { *weight } else { score * weight };
         visited.iter().try_for_each(|(input, weight)| {
             input.visit(|member, score| {
-                let mut score = defined(score * weight);
+                let mut score = defined(weighted(score, weight));
                 for (other, weight) in others {
                     match (other.score(member)?, operation) {
                         (Some(_), Operation::Difference) | (None, Operation::Intersection) => {
                             return Ok(true);
                         }
-                        (Some(own), _) => score = (self.aggregate)(score, own * weight),
+                        (Some(own), _) => score = (self.aggregate)(score, weighted(own, weight)),
                         (None, _) => {}
                     }
                 }
@@ -160,7 +166,7 @@ impl Combination {
     }
 }
 
-/// `ZUNION`, `ZINTER` and `ZDIFF numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX] [WITHSCORES]`, their
+/// `ZUNION`, `ZINTER` and `ZDIFF numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]`, their
 /// `STORE` forms, and `ZINTERCARD numkeys key ... [LIMIT limit]`.
 pub fn combine(
     context: &mut Context<'_>,
