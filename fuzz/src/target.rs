@@ -373,6 +373,7 @@ pub const TARGETS: &[Target] = &[
     listed!("restore", rdb::payload),
     listed!("rdb", rdb::file),
     listed!("redis_stream", rdb::commands),
+    listed!("redis_aof", rdb::append_only),
     listed!("stored_value", server::stored_value),
     listed!("hyperloglog", server::hyperloglog),
     listed!("collection", slotcask_collections::fuzzing::collection),

@@ -20,7 +20,7 @@ class Connection:
 
     def ask(self, *words: object) -> Any:
         """Returns a string, an integer, a list or None. Raises OSError for an error reply and a lost connection."""
-        parts = [str(word).encode() for word in words]
+        parts = [str(word).encode(errors="surrogateescape") for word in words]
         self.socket.sendall(b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(it), it) for it in parts))
         return self.reply()
 
@@ -42,7 +42,7 @@ class Connection:
                 value = self.replies.read(int(text) + 2)
                 if len(value) < int(text) + 2:
                     raise OSError("the connection was closed")
-                return value[:-2].decode()
+                return value[:-2].decode(errors="surrogateescape")
         raise NoEffect(text) if text.startswith("TRYAGAIN") else OSError(text)
 
     def close(self) -> None:

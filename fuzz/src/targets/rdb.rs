@@ -1,6 +1,6 @@
 //! Dumps of Redis, payloads of `RESTORE`, and the commands that an import receives.
 
-use slotcask_import::{Reply, replay};
+use slotcask_import::{Reply, aof, replay};
 use slotcask_rdb::{Error, Item, Payload, PayloadWriter, Reader, Version, Writer};
 
 /// Limit for strings.
@@ -75,4 +75,21 @@ pub fn commands(mut data: &[u8]) -> bool {
         assert!(words.iter().map(Vec::len).sum::<usize>() < len + 32);
     }
     true
+}
+
+/// A manifest, whose files must lie in its directory, or a log. The whole part of any log has the same transactions alone.
+pub fn append_only(data: &[u8]) -> bool {
+    if let Ok(names) = aof::manifest(data) {
+        assert!(names.iter().all(|name| !name.contains(&b'/') && name != b".."));
+        return true;
+    }
+    let read = |data: &[u8]| {
+        let mut log = aof::Log::new(data);
+        let all: Vec<_> = std::iter::from_fn(|| log.transaction().ok().flatten()).collect();
+        (all, log.whole() as usize)
+    };
+    let (all, whole) = read(data);
+    let is_accepted = whole == data.len() && !all.is_empty();
+    assert_eq!(read(&data[..whole]), (all, whole));
+    is_accepted
 }

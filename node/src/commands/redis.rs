@@ -3,6 +3,7 @@
 mod append_only;
 mod copy;
 mod hosted;
+mod import;
 mod scratch;
 mod source;
 
@@ -15,8 +16,7 @@ use crate::remote::{Place, Remote, SecretArgs};
 use crate::text::count;
 use clap::Subcommand;
 use serde_json::json;
-use slotcask_directory::Target;
-use slotcask_import::{Connection, Error, Existing, Imported, Progress, Side, Stage};
+use slotcask_import::{Connection, Error, Side, Stage};
 use slotcask_rdb::{Cause, Version};
 use slotcask_redis::{Export, Keyspace};
 use std::ffi::OsString;
@@ -27,6 +27,7 @@ docs/operating/MIGRATION.md has the steps.
 
 Examples:
   slotcask redis import dump.rdb db
+  slotcask redis import appendonlydir db --dry-run
   slotcask redis import old.example:6379 127.0.0.1:6380 --source-secret-file password --follow
   slotcask redis export 127.0.0.1:6380 dump.rdb
   slotcask redis copy restored 127.0.0.1:6380 --match 'user:*'";
@@ -44,22 +45,8 @@ pub struct RedisArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Copy all databases of a dump (RDB), or of a running Redis or Valkey
-    Import {
-        #[command(flatten)]
-        source: source::SourceArgs,
-        #[command(flatten)]
-        ours: Ours,
-        /// Replay the source's later writes. To cut over, stop its clients, and press Ctrl-C
-        #[arg(long, conflicts_with = "merge")]
-        follow: bool,
-        /// Keep the keys that the target has, except those with the name of an imported one
-        #[arg(long, conflicts_with = "flush")]
-        merge: bool,
-        /// Remove all keys of the target, once the dump is verified
-        #[arg(long)]
-        flush: bool,
-    },
+    /// Copy the keys of a dump (RDB), of append-only files, or of a running Redis or Valkey
+    Import(Box<import::ImportArgs>),
     /// Write all databases, as they are at one moment, to a dump (RDB)
     Export {
         #[command(flatten)]
@@ -107,45 +94,7 @@ fn parse_version(text: &str) -> Result<Version, &'static str> {
 pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
     let wait = output.wait();
     match &args.action {
-        Action::Import { source, ours, follow, merge, flush } => {
-            let place = ours.place()?;
-            if *follow && matches!(place, Place::Dir(_)) {
-                let help = "start `slotcask serve` on the directory, and name its address";
-                return Err(Failure::usage("--follow needs a running server as its target", help));
-            }
-            let existing = match (merge, flush) {
-                (true, _) => Existing::Merge,
-                (_, true) => Existing::Flush,
-                _ => Existing::Refuse,
-            };
-            let ((source, warning), mut stages) = (source.open(*follow)?, Stages::new());
-            if let Some(warning) = warning {
-                stages.notice(&warning);
-            }
-            let (is_hosted, is_new) = match &place {
-                Place::Dir(dir) => (true, Target::check(&opening::environment(), dir).is_ok()),
-                Place::Server(_) => (false, false),
-            };
-            let import = move |target: Remote| {
-                let imported = Connection::new(Side::Target, Box::new(target.into_wire()))
-                    .and_then(|it| slotcask_import::import(source, it, existing, &mut stages));
-                // A signal also ends the server inside this process.
-                let is_stopped = is_hosted && stages.is_interrupted();
-                let warnings = std::mem::take(&mut stages.warnings);
-                imported.map(|imported| (imported, warnings)).map_err(|error| {
-                    let error = if is_stopped { Error::Interrupted } else { error };
-                    explain(&error, stages.stage.filter(|_| !is_new))
-                })
-            };
-            let imported = match &place {
-                Place::Server(address) => import(Remote::connect(address, &ours.secret)?),
-                Place::Dir(dir) => {
-                    hosted::with_server(dir, &ours.table, wait, import).map_err(advise_address)
-                }
-            };
-            let (imported, warnings) = imported?;
-            report(imported, &warnings, *follow, output)
-        }
+        Action::Import(args) => args.run(output),
         Action::Copy(args) => args.run(output),
         Action::Export { ours, file, rdb_version } => {
             let (place, mut stages) = (ours.place()?, Stages::new());
@@ -188,28 +137,6 @@ fn advise_address(mut failure: Failure) -> Failure {
         );
     }
     failure
-}
-
-fn report(
-    imported: Imported,
-    warnings: &[String],
-    follows: bool,
-    output: &mut Output,
-) -> Result<Exit, Failure> {
-    let Imported { keys, expired, writes, has_late_writes } = imported;
-    let mut text = format!("imported {}", count(keys, "key"));
-    if expired > 0 {
-        text += &format!("; {expired} more had expired");
-    }
-    if follows {
-        text += &format!(", and replayed {}", count(writes, "write"));
-    }
-    if has_late_writes {
-        text += "\nwarning: the source had writes after the cut-over, which the target lacks: stop its clients, and import again with --flush";
-    }
-    let object = json!({ "keys": keys, "expired": expired, "writes": writes, "late_writes": has_late_writes, "warnings": warnings });
-    output.result(&object, &text)?;
-    Ok(if has_late_writes { Exit::No } else { Exit::Done })
 }
 
 /// `stage` is the last one that has begun, if its effects stay in the target.

@@ -35,6 +35,7 @@ mod foreign;
 mod forged_text;
 mod health;
 mod hostile;
+mod import_choices;
 mod import_cost;
 mod killed;
 mod large_tables;

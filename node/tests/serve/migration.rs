@@ -68,13 +68,13 @@ fn filled(place: &Place) -> Option<Redis> {
     Some(redis)
 }
 
-fn path(place: &Place, name: &str) -> String {
+pub fn path(place: &Place, name: &str) -> String {
     place.path(name).to_str().unwrap().to_owned()
 }
 
 /// Runs the binary, asserts its exit code, and returns standard error.
 #[track_caller]
-fn complaint(arguments: &[&str], code: i32) -> String {
+pub fn complaint(arguments: &[&str], code: i32) -> String {
     let output = slotcask(arguments).output().unwrap();
     let text = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(code), "{text}");
@@ -83,9 +83,18 @@ fn complaint(arguments: &[&str], code: i32) -> String {
 
 /// Starts an import with `--follow`, and waits until it has caught up. Returns it with its later notices.
 fn following(redis: &Redis, server: &Server) -> (Server, impl Iterator<Item = String> + use<>) {
+    following_with(redis, server, "--flush")
+}
+
+pub fn following_with(
+    redis: &Redis,
+    server: &Server,
+    options: &str,
+) -> (Server, impl Iterator<Item = String> + use<>) {
     assert_eq!(Client::to(redis.address).ask("CONFIG SET repl-diskless-sync-delay 0"), "OK");
     let [from, to] = [redis.address, server.address].map(|address| address.to_string());
-    let mut command = slotcask(&["redis", "import", &from, &to, "--follow", "--flush"]);
+    let mut command = slotcask(&["redis", "import", &from, &to, "--follow"]);
+    command.args(options.split(' '));
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut notices = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
     let output = BufReader::new(child.stdout.take().unwrap());
@@ -232,7 +241,6 @@ fn bad_dumps_and_wrong_targets_change_nothing() {
         (&b"\x00\x01k\x20cut"[..], 3, "truncated (key \"k\" of database 0"),
         (b"\x02\x01k\x02\x01a\x01a", 3, "has a member twice"),
         (b"\x07\x01\x1b\x81\x45\xe2\x52\x38\xdf\x91\x2c\x03", 2, "ReJSON-RL belongs to a module"),
-        (b"\x16\x01k\x01\x01\x01f\x01v", 2, "HPERSIST"),
         (b"\xfe\x10\x00\x01k\x01v", 2, "the last database is 15"),
     ] {
         write(keys);
@@ -375,7 +383,7 @@ fn the_directory_of_a_member_gets_advice_to_name_an_address() {
 }
 
 /// Writes a dump of Redis 8.10 without a checksum, and returns its path.
-fn dump_with(place: &Place, name: &str, content: &[u8]) -> String {
+pub fn dump_with(place: &Place, name: &str, content: &[u8]) -> String {
     std::fs::write(place.path(name), [b"REDIS0015", content, b"\xff", &[0; 8]].concat()).unwrap();
     path(place, name)
 }
@@ -440,7 +448,8 @@ fn an_import_names_the_writes_that_it_lacks() {
     dump.set_modified(std::time::UNIX_EPOCH).unwrap();
     assert!(import("redis/dump.rdb", 0).contains("is newer than the dump"));
     for dir in ["redis", "redis/appendonlydir"] {
-        assert!(import(dir, 2).contains("--appendonly yes"), "{dir}");
+        assert!(!import(dir, 0).contains("warning"), "{dir}");
+        assert_eq!(server.client().ask("MGET a b"), "['new' 'old']");
     }
     assert_eq!(server.client().ask("CONFIG SET maxmemory-policy allkeys-lru maxmemory 60"), "OK");
     assert!(import("redis/dump.rdb", 0).contains("has evicted keys"));

@@ -67,7 +67,7 @@ pub fn verify(file: &File, progress: &mut dyn Progress) -> Result<Contents, Erro
     let (mut reader, mut keys) = (open(file, Stage::Check, progress)?, 0);
     while let Some(key) = reader.next_key()? {
         let (mut first, mut count) = (None, 0_u64);
-        reader.items(|item| {
+        reader.timed_items(|item, _| {
             if let Item::Entry(id, words) = item
                 && let Some(word) = words.iter().find(|word| is_disputed_len(word.len()))
             {
@@ -90,6 +90,31 @@ pub fn verify(file: &File, progress: &mut dyn Progress) -> Result<Contents, Erro
     Ok(Contents { keys, size: reader.offset(), skipped: reader.into_skipped() })
 }
 
+/// Reads a value. Returns its needs, and whether its first piece has a member twice. `members` is a reused buffer.
+pub fn measure(
+    reader: &mut Reader<impl Read>,
+    kind: Kind,
+    keeps_times: bool,
+    members: &mut HashSet<u128>,
+    progress: &mut dyn Progress,
+) -> Result<(Needs, bool), Error> {
+    let (mut len, mut is_repeated, offset) = (0, false, reader.offset());
+    let mut needs = Needs::default();
+    members.clear();
+    reader.timed_items(|item, expires_at_ms| {
+        if let Item::Element(name) | Item::Field(name, _) | Item::Scored(name, _) = item
+            && kind != Kind::List
+            && members.len() < PIECE_LEN
+        {
+            is_repeated |= !members.insert(xxh3_128(name));
+        }
+        needs.add(kind, item, expires_at_ms.filter(|_| keeps_times));
+        len += 1;
+        if len % STEP_LEN == 0 { step(progress, offset) } else { Ok(()) }
+    })?;
+    Ok((needs, is_repeated))
+}
+
 /// As [`verify`], and also fails for a key that a server would refuse.
 pub fn check(
     file: &dyn Dump,
@@ -101,24 +126,11 @@ pub fn check(
     // Damage can look like an exceeded limit, so only the checksum at the end decides between them.
     let mut first_refusal = None;
     while let Some(key) = reader.next_key()? {
-        let (mut len, mut is_repeated, offset) = (0, false, reader.offset());
-        let mut needs = Needs::default();
-        members.clear();
-        reader.items(|item| {
-            if let Item::Element(name) | Item::Field(name, _) | Item::Scored(name, _) = item
-                && key.kind != Kind::List
-                && members.len() < PIECE_LEN
-            {
-                is_repeated |= !members.insert(xxh3_128(name));
-            }
-            needs.add(key.kind, item);
-            len += 1;
-            if len % STEP_LEN == 0 { step(progress, offset) } else { Ok(()) }
-        })?;
+        let (needs, is_repeated) = measure(&mut reader, key.kind, true, &mut members, progress)?;
         if first_refusal.is_none() {
             let repeated =
                 || is_repeated.then(|| Error::Repeated(describe(key.database, &key.name)));
-            first_refusal = limits.admit(&key, &needs).err().or_else(repeated);
+            first_refusal = limits.admit(&key, key.database, &needs).err().or_else(repeated);
         }
         keys += 1;
         if keys % 64 == 0 {

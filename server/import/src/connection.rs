@@ -116,21 +116,24 @@ impl Connection {
     }
 
     /// Keeps the connection alive on a thread while `work` runs.
-    pub(crate) fn keep_alive_during<T>(
+    pub(crate) fn keep_alive_during<T, E: From<Error>>(
         &mut self,
-        work: impl FnOnce() -> Result<T, Error>,
-    ) -> Result<T, Error> {
+        work: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
         std::thread::scope(|scope| {
             let (working, ended) = channel::<()>();
-            let pings = std::thread::Builder::new().spawn_scoped(scope, move || {
-                while ended.recv_timeout(PING_AFTER) == Err(RecvTimeoutError::Timeout) {
-                    self.keep_alive()?;
-                }
-                Ok(())
-            })?;
+            let pings = std::thread::Builder::new()
+                .spawn_scoped(scope, move || {
+                    while ended.recv_timeout(PING_AFTER) == Err(RecvTimeoutError::Timeout) {
+                        self.keep_alive()?;
+                    }
+                    Ok::<(), Error>(())
+                })
+                .map_err(Error::File)?;
             let done = work()?;
             drop(working);
-            pings.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map(|()| done)
+            pings.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+            Ok(done)
         })
     }
 
@@ -159,6 +162,16 @@ impl Connection {
         Ok(self.info("keyspace")?.into_iter().filter_map(parse).collect())
     }
 
+    /// Returns the cursor and the names in the answer to `SCAN` or `HSCAN`.
+    pub(crate) fn receive_page(&mut self, command: &str) -> Result<(Vec<u8>, Vec<Vec<u8>>), Error> {
+        let page = match self.receive(|| command.to_owned())? {
+            Reply::Array(page) => <[Reply; 2]>::try_from(page).ok(),
+            _ => None,
+        };
+        let Some([Reply::Bulk(next), names]) = page else { return Err(self.foreign()) };
+        Ok((next, names.into_words().ok_or_else(|| self.foreign())?))
+    }
+
     /// Selects a database, and calls `each` with pages of its keys. A key may appear twice.
     pub(crate) fn scan(
         &mut self,
@@ -168,12 +181,9 @@ impl Connection {
         self.ask(&[b"SELECT", database.to_string().as_bytes()])?;
         let mut cursor = b"0".to_vec();
         loop {
-            let page = match self.ask(&[b"SCAN", &cursor, b"COUNT", PAGE_LEN])? {
-                Reply::Array(page) => <[Reply; 2]>::try_from(page).ok(),
-                _ => None,
-            };
-            let Some([Reply::Bulk(next), keys]) = page else { return Err(self.foreign()) };
-            let keys = keys.into_words().ok_or_else(|| self.foreign())?;
+            self.queue(&[b"SCAN", &cursor[..], b"COUNT", PAGE_LEN]);
+            self.flush()?;
+            let (next, keys) = self.receive_page("SCAN")?;
             each(self, &keys)?;
             if next == b"0" {
                 return Ok(());

@@ -84,7 +84,7 @@ pub fn copy(
     let mut target = Target::new(target, limits.large_piece_max());
     (target.replaces, target.lead_ms) = (options.replaces, lead_ms);
     target.has_transactions = limits.has_transactions();
-    let loaded = load::load_some(file, &mut is_wanted, &mut target, false, progress)?;
+    let loaded = load::load(file, |key| Some(key.database), &mut is_wanted, &mut target, progress)?;
     copied.expired += copied.keys - loaded.keys;
     copied.replaced = is_wanted.iter().zip(existed).filter(|it| *it.0 && it.1).count() as u64;
     (copied.keys, copied.kept) = (loaded.keys - target.kept, copied.kept + target.kept);

@@ -2,11 +2,12 @@
 
 use crate::check::BLOCK_LEN_MAX;
 use crate::connection::ANSWER_WITHIN;
-use crate::error::describe;
+use crate::error::{describe, is_unsupported};
 use crate::load::now_ms;
 use crate::progress::step;
-use crate::{Connection, Error, Progress, Side, Stage};
-use slotcask_rdb::{Item, Key, Payload, Reader, Version, Writer};
+use crate::run::Run;
+use crate::{Connection, Error, Progress, Side, Stage, aof};
+use slotcask_rdb::{Dialect, Item, Key, Payload, Reader, Writer};
 use slotcask_resp::client::{self, Reply, is_late};
 use std::fs::File;
 use std::io::{BufRead, ErrorKind, Read, Write};
@@ -30,15 +31,17 @@ pub struct Position {
     pub offset: u64,
 }
 
-/// Copies a dump from a pipe to a temporary file.
+/// Copies a dump or an append-only file from a pipe to a temporary file.
 ///
 /// # Errors
-/// If the pipe or the file fails, or the input does not begin like a dump.
+/// If the pipe or the file fails, or the input does not begin like one.
 pub fn spool(pipe: &mut dyn Read) -> Result<File, Error> {
     // An endless stream of other bytes must not fill the disk.
     let (mut signature, mut file) = (Vec::new(), tempfile::tempfile()?);
     pipe.take(9).read_to_end(&mut signature)?;
-    Reader::new(&signature[..], 0)?;
+    if !aof::is_log(&signature) {
+        Reader::new(&signature[..], 0)?;
+    }
     std::io::copy(&mut signature.chain(pipe), &mut file)?;
     Ok(file)
 }
@@ -136,10 +139,11 @@ pub fn replicate(
 pub fn scan(
     source: &mut Connection,
     file: &File,
+    run: &mut Run<'_>,
     progress: &mut dyn Progress,
 ) -> Result<(), Error> {
     progress.begin(Stage::Download, None);
-    let (mut writer, mut done) = (Writer::new(file, Version::V11), 0);
+    let (mut writer, mut done) = (Writer::timed(file, Dialect::Valkey), 0);
     // Releases before 7.0 report only the remaining time.
     let is_absolute = match source.ask(&[b"PEXPIRETIME", b""]) {
         Err(Error::Refused { .. }) => false,
@@ -148,6 +152,8 @@ pub fn scan(
     let expiry = if is_absolute { "PEXPIRETIME" } else { "PTTL" };
     for database in source.databases()?.iter().map(|it| it.number) {
         source.scan(database, |source, page| {
+            let page: Vec<_> = page.iter().filter(|name| run.chooses(database, name)).collect();
+            step(progress, done)?;
             for names in page.chunks(DUMPS_LEN) {
                 for name in names {
                     source.queue(&[&b"DUMP"[..], name]);
@@ -166,7 +172,12 @@ pub fn scan(
                         _ => continue,
                     };
                     let Reply::Bulk(value) = value else { continue };
-                    copy(&mut writer, (database, name), expires_at_ms, &value)?;
+                    match copy(&mut writer, (database, name), expires_at_ms, &value) {
+                        Err(Error::Dump(error)) if is_unsupported(&error) => {
+                            run.refuse((database, name), error.into())
+                        }
+                        copied => copied?,
+                    }
                     done += value.len() as u64;
                 }
                 step(progress, done)?;
@@ -184,11 +195,11 @@ pub fn verified<'a>(
 ) -> Result<(Payload<'a>, u64), slotcask_rdb::Error> {
     let mut len = 0;
     let payload = Payload::new(bytes).and_then(|payload| {
-        let count = |item: Item<'_>| {
+        let count = |item: Item<'_>, _| {
             len += u64::from(!matches!(item, Item::State(_) | Item::Group(_)));
             Ok(())
         };
-        payload.items(BLOCK_LEN_MAX, count).map(|()| payload)
+        payload.timed_items(BLOCK_LEN_MAX, count).map(|()| payload)
     });
     let with_key = |error| slotcask_rdb::Error { key: Some((database, name.to_vec())), ..error };
     Ok((payload.map_err(with_key)?, len))
@@ -201,6 +212,10 @@ fn copy(
     value: &[u8],
 ) -> Result<(), Error> {
     let (payload, len) = verified(value, (database, name))?;
-    writer.key(&Key { database, name: name.to_vec(), kind: payload.kind(), expires_at_ms }, len)?;
-    payload.items(BLOCK_LEN_MAX, |item| Ok(writer.item(item)?))
+    writer.timed_key(
+        &Key { database, name: name.to_vec(), kind: payload.kind(), expires_at_ms },
+        len,
+        true,
+    )?;
+    payload.timed_items(BLOCK_LEN_MAX, |item, at| Ok(writer.timed_item(item, at)?))
 }

@@ -94,7 +94,101 @@ pub enum Error {
     Interrupted,
 }
 
+/// Failure of [`import_with`](crate::import_with).
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ImportError {
+    /// A failure that any import or export can have.
+    #[error(transparent)]
+    General(#[from] Error),
+    /// The target cannot get some of the chosen keys.
+    #[error("{first}")]
+    Unsupported {
+        /// The reason for the first key.
+        first: Error,
+        /// The number of such keys.
+        count: u64,
+    },
+    /// A manifest or an append-only file breaks the format.
+    #[error("{file} is damaged or truncated after byte {offset}")]
+    Damaged {
+        /// The file.
+        file: String,
+        /// Bytes before the first invalid line, command or transaction.
+        offset: u64,
+    },
+    /// The named file of an append-only directory cannot be opened.
+    #[error("{0}: {1}")]
+    Missing(String, std::io::Error),
+    /// A write has consequences beyond single keys, which the target cannot reproduce.
+    #[error("the source's {name} cannot be replayed: {reason}")]
+    Command {
+        /// The command.
+        name: String,
+        /// The cause.
+        reason: &'static str,
+    },
+    /// Slots have moved to or from the source, which is a node of a Redis Cluster.
+    #[error("slots of the source have moved, so keys may be missing")]
+    Resharded,
+    /// The target has keys, which the past writes of a log could remove.
+    #[error(
+        "append-only files cannot be merged: their past writes could remove keys of the target"
+    )]
+    MergedLog,
+}
+
+impl From<std::io::Error> for ImportError {
+    fn from(error: std::io::Error) -> Self {
+        Self::General(error.into())
+    }
+}
+
+impl ImportError {
+    /// As [`Error::advice`].
+    #[must_use]
+    pub fn advice(&self, stage: Option<Stage>) -> String {
+        let advice = match self {
+            Self::General(error) => return error.advice(stage),
+            Self::Unsupported { first, count } => &format!(
+                "{}. Unsupported keys so far: {count}; --dry-run lists them, and --skip-unsupported leaves them out",
+                first.advice(None)
+            ),
+            Self::Damaged { .. } => {
+                "use another copy; or run `redis-check-aof --fix` on a copy, which drops all later writes"
+            }
+            Self::Missing(..) => {
+                "the import needs all files of the manifest; if Redis has just rewritten them, import again"
+            }
+            Self::Command { .. } => {
+                "import a dump that is newer than this command, or from the running server"
+            }
+            Self::Resharded => "finish the resharding first, and import each primary again",
+            Self::MergedLog => {
+                "import into a new directory, and run `slotcask redis copy DIR HOST:PORT --match '*' --replace`"
+            }
+        };
+        with_state(advice, stage, false)
+    }
+}
+
+/// Returns whether a value is intact, but has a type that the target lacks.
+pub const fn is_unsupported(error: &slotcask_rdb::Error) -> bool {
+    matches!(error.cause, Cause::Module(_) | Cause::Unsupported(_))
+}
+
 impl Error {
+    /// The reason for the refusal of a key, without its name.
+    pub(crate) fn reason(self) -> String {
+        match self {
+            Self::Dump(error) => error.cause.to_string(),
+            Self::Limit { reason, .. } => format!("it {reason}"),
+            Self::Unsplit { max, .. } => Self::Unsplit { key: "it".into(), max }.to_string(),
+            Self::Unable { reason, .. } => Self::Unable { key: "it".into(), reason }.to_string(),
+            other => other.to_string(),
+        }
+    }
+
     /// Advice for the user of the command line. `stage` is the last one that has begun, if its effects stay in the
     /// target.
     #[must_use]
@@ -107,10 +201,6 @@ impl Error {
                     "name a file that SAVE, BGSAVE or `redis-cli --rdb` has written, and unpack it if it is compressed"
                 }
                 Cause::Version(_) | Cause::UnknownType(_) => "use a newer release of slotcask",
-                Cause::Trailing => "start redis-server on this file, and import from its address",
-                Cause::FieldExpiry => {
-                    "run HPERSIST for its fields in Redis, or remove the key, and import again"
-                }
                 Cause::Module(_) | Cause::TooLong { .. } => CHANGE,
                 Cause::Unsupported(_) => "remove them in Redis, and import again",
                 _ => AGAIN,
@@ -147,15 +237,18 @@ impl Error {
             Self::File(_) => "check the disk; TMPDIR selects the directory for temporary files",
             Self::Interrupted => "run the same command again",
         };
-        let state = match (stage, self) {
-            (None | Some(Stage::Download | Stage::Check), _) => return advice.to_owned(),
-            (Some(Stage::Load), _) | (_, Self::Lost(Side::Target, _)) => {
-                "only a part of the import"
-            }
-            _ => "the source's keys, but may lack its last writes",
-        };
-        format!("{advice}. The target has {state}: --flush starts over")
+        with_state(advice, stage, matches!(self, Self::Lost(Side::Target, _)))
     }
+}
+
+/// Adds the state of the target to advice.
+fn with_state(advice: &str, stage: Option<Stage>, is_target_lost: bool) -> String {
+    let state = match (stage, is_target_lost) {
+        (None | Some(Stage::Download | Stage::Check), _) => return advice.to_owned(),
+        (Some(Stage::Load), _) | (_, true) => "only a part of the import",
+        _ => "the source's keys, but may lack its last writes",
+    };
+    format!("{advice}. The target has {state}: --flush starts over")
 }
 
 /// Describes a key for a message.

@@ -1,69 +1,69 @@
 //! Replays the source's commands on the target until the cut-over.
 
-use crate::check::BLOCK_LEN_MAX;
-use crate::download::{POLL_EVERY, Position, verified};
-use crate::error::describe;
+use crate::aof::Words;
+use crate::download::{POLL_EVERY, Position};
 use crate::feed::Feed;
-use crate::load::{self, now_ms};
-use crate::replay::{self, Step};
+use crate::load::now_ms;
+use crate::run::Run;
+use crate::sieve::Action;
 use crate::target::Target;
-use crate::{Connect, Connection, Error, Progress, Side, Stage};
-use slotcask_rdb::Key;
+use crate::{Connect, Connection, Error, ImportError, Progress, Side, Stage, expiry, slots};
 use slotcask_resp::client::{self, Reply};
 use std::time::{Duration, Instant};
 
-/// The outcome of following.
-#[derive(Debug, Clone, Copy, Default)]
+/// A source that is followed.
 pub struct Followed {
-    /// Number of writes that were replayed.
-    pub writes: u64,
-    /// The source had writes after the cut-over began, other than removals.
-    pub has_late_writes: bool,
+    pub feed: Feed,
+    pub connect: Connect,
+    /// Its slots before the dump, if they must not change.
+    pub slots: Option<String>,
 }
 
 /// Replays commands until the user asks to stop, and the target has all that the source had at that moment. Times to
 /// live take effect afterwards, also after a failure.
 pub fn follow(
-    mut feed: Feed,
-    connect: &Connect,
+    source: Followed,
+    run: &mut Run<'_>,
     target: &mut Target,
     progress: &mut dyn Progress,
-) -> Result<Followed, Error> {
-    let replayed = replay_all(&mut feed, connect, target, progress);
-    if let Err(lost @ Error::Lost(Side::Target, _)) = replayed {
-        return Err(lost);
+) -> Result<(), ImportError> {
+    let Followed { mut feed, connect, slots } = source;
+    let replayed =
+        replay_all(&mut feed, &connect, run, target, progress).and_then(|()| match slots {
+            Some(slots) if slots != slots::of_node(&mut Connection::to_source(&connect)?)? => {
+                Err(ImportError::Resharded)
+            }
+            _ => Ok(()),
+        });
+    expiry::restore_after(replayed, target, &run.sieve)?;
+    // The source sends the removal of expired keys and fields even without clients.
+    let is_harmless = |action: Action| match action {
+        Action::Write(_, words) => words[0] == b"DEL" || words[0] == b"HDEL",
+        action => matches!(action, Action::Notice(_)),
+    };
+    let (is_late, end) = (&mut run.report.imported.has_late_writes, feed.offset + feed.backlog());
+    while !*is_late && feed.offset < end {
+        let (Ok(words), mut actions) = (next(&mut feed), Vec::new()) else { break };
+        *is_late = run.sieve.route(words, now_ms(), &mut actions).is_err()
+            || !actions.into_iter().all(is_harmless);
     }
-    let restored = restore_expiry(target);
-    let writes = replayed?;
-    restored?;
-    let (mut has_late_writes, end) = (false, feed.offset + feed.backlog());
-    while !has_late_writes && feed.offset < end {
-        // The source sends the removal of expired keys even without clients.
-        let is_removal = |name: &[u8]| name == b"DEL" || name == b"UNLINK";
-        has_late_writes = match next(&mut feed) {
-            Ok(Step::Write(words)) => !is_removal(&words[0]),
-            Ok(step) => matches!(step, Step::Restore { .. }),
-            Err(_) => break,
-        };
-    }
-    Ok(Followed { writes, has_late_writes })
+    Ok(())
 }
 
-fn next(feed: &mut Feed) -> Result<Step, Error> {
-    match Reply::read(feed).and_then(|reply| reply.into_words().ok_or_else(client::foreign)) {
-        Ok(words) => Ok(replay::step(words, now_ms())),
-        Err(error) => Err(feed.take_failure().unwrap_or(Error::Lost(Side::Source, error))),
-    }
+fn next(feed: &mut Feed) -> Result<Words, Error> {
+    let words = Reply::read(feed).and_then(|reply| reply.into_words().ok_or_else(client::foreign));
+    words.map_err(|error| feed.take_failure().unwrap_or(Error::Lost(Side::Source, error)))
 }
 
 fn replay_all(
     feed: &mut Feed,
     connect: &Connect,
+    run: &mut Run<'_>,
     target: &mut Target,
     progress: &mut dyn Progress,
-) -> Result<u64, Error> {
+) -> Result<(), ImportError> {
     let (mut stage, mut reported_at) = (Stage::CatchUp, Instant::now());
-    let (mut writes, mut goal, mut has_functions) = (0, None, false);
+    let mut goal = None;
     progress.begin(stage, None);
     loop {
         if goal.is_none() && progress.is_interrupted() {
@@ -80,7 +80,7 @@ fn replay_all(
             && feed.offset >= offset
         {
             target.wait()?;
-            return if let Some(Err((error, _))) = goal { Err(error) } else { Ok(writes) };
+            return if let Some(Err((error, _))) = goal { Err(error.into()) } else { Ok(()) };
         }
         let is_idle = !feed.is_ready(Duration::ZERO);
         if is_idle || reported_at.elapsed() > POLL_EVERY {
@@ -97,46 +97,19 @@ fn replay_all(
                 continue;
             }
         }
-        for step in transaction(feed)? {
-            match step {
-                Step::Ignore | Step::Begin | Step::Commit => continue,
-                Step::Function => {
-                    if !std::mem::replace(&mut has_functions, true) {
-                        progress
-                            .notice("the source's functions have changed, and are not imported");
-                    }
-                    continue;
-                }
-                Step::Select(database) => {
-                    target.select(database);
-                    continue;
-                }
-                Step::Write(words) => {
-                    target.write(&words)?;
-                    replay::correction(&words).map_or(Ok(()), |words| target.write(&words))?;
-                }
-                Step::Restore { name, expires_at_ms, payload } => {
-                    let database = target.database();
-                    let (payload, _) = verified(&payload, (database, &name))?;
-                    let key = Key { database, name, kind: payload.kind(), expires_at_ms };
-                    load::write(target, &key, |value| {
-                        payload.items(BLOCK_LEN_MAX, |item| value.push(item))
-                    })?;
-                }
-            }
-            writes += 1;
-        }
+        run.replay(transaction(feed)?, target, progress)?;
     }
 }
 
-/// Reads one command, or a whole transaction, so that a lost source leaves no half of one. The target runs the commands
-/// one by one, because its transactions are limited in size, and to one shard.
-fn transaction(feed: &mut Feed) -> Result<Vec<Step>, Error> {
-    let mut steps = vec![next(feed)?];
-    while steps[0] == Step::Begin && steps.last() != Some(&Step::Commit) {
-        steps.push(next(feed)?);
+/// Reads one command, or a whole transaction, so that a lost source leaves no half of one.
+fn transaction(feed: &mut Feed) -> Result<Vec<Words>, Error> {
+    let is =
+        |words: &Words, name: &[u8]| words.first().is_some_and(|it| it.eq_ignore_ascii_case(name));
+    let mut commands = vec![next(feed)?];
+    while is(&commands[0], b"MULTI") && !is(&commands[commands.len() - 1], b"EXEC") {
+        commands.push(next(feed)?);
     }
-    Ok(steps)
+    Ok(commands)
 }
 
 /// Returns the error with the offset at which it is due: the target still gets everything that has arrived.
@@ -174,29 +147,4 @@ impl End {
         self.id.as_ref().is_none_or(|id| *id == position.id)
             || self.fork.as_ref().is_some_and(is_shared)
     }
-}
-
-/// Replaces all postponed expiry times by their originals.
-fn restore_expiry(target: &mut Target) -> Result<(), Error> {
-    let target = target.connection()?;
-    for database in target.databases()?.iter().filter(|it| it.may_expire).map(|it| it.number) {
-        target.scan(database, |target, keys| {
-            keys.iter().for_each(|key| target.queue(&[&b"PEXPIRETIME"[..], key]));
-            target.flush()?;
-            let mut changed = Vec::new();
-            for key in keys {
-                if let Reply::Integer(time) = target.receive(|| "PEXPIRETIME".to_owned())?
-                    && let Some(time) = replay::original(time)
-                {
-                    target.queue(&[&b"PEXPIREAT"[..], key, time.to_string().as_bytes()]);
-                    changed.push(key);
-                }
-            }
-            target.flush()?;
-            changed.iter().try_for_each(|key| {
-                target.receive(|| format!("PEXPIREAT for {}", describe(database, key))).map(drop)
-            })
-        })?;
-    }
-    Ok(())
 }

@@ -3,14 +3,21 @@
 use crate::feed::Feed;
 use crate::follow::{Followed, follow};
 use crate::limits::Limits;
+use crate::parts::{Part, read_logs};
+use crate::run::Run;
+use crate::sieve::Sieve;
 use crate::target::Target;
-use crate::{Connect, Connection, Error, Progress, Reply, Side, check, download, load};
-use slotcask_rdb::Skipped;
+use crate::{
+    Connect, Connection, Error, ImportError, ImportOptions, Progress, Reply, Report, Side, Stage,
+    Unsupported, aof, download, expiry, load, slots,
+};
+use slotcask_rdb::{Key, Skipped};
 use std::fs::File;
+use std::path::PathBuf;
 
 /// The origin of the keys.
 pub enum Source {
-    /// A dump in a file that can be read twice.
+    /// A dump, or a single append-only file, that can be read twice.
     File(File),
     /// A running server. Its dump takes room in the directory for temporary files.
     Server {
@@ -19,6 +26,15 @@ pub enum Source {
         /// Replay later writes until the user asks to stop.
         follows: bool,
     },
+}
+
+/// The origin of the keys for [`import_with`].
+#[non_exhaustive]
+pub enum Origin {
+    /// One file, or a server.
+    Source(Source),
+    /// The manifest of an append-only directory.
+    Manifest(PathBuf),
 }
 
 /// The treatment of a target that has keys.
@@ -33,7 +49,7 @@ pub enum Existing {
 }
 
 /// The outcome of an import.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Imported {
     /// Number of keys that were written from the dump.
     pub keys: u64,
@@ -48,38 +64,138 @@ pub struct Imported {
 /// Copies all keys of `source` to `target`.
 ///
 /// # Errors
-/// See [`Error`]. The target is unchanged unless [`Stage::Load`](crate::Stage::Load) has begun.
+/// See [`Error`]. The target is unchanged unless [`Stage::Load`] has begun.
 pub fn import(
     source: Source,
-    mut target: Connection,
+    target: Connection,
     existing: Existing,
     progress: &mut dyn Progress,
 ) -> Result<Imported, Error> {
-    let limits = examine(&mut target, existing)?;
-    let (file, feed) = target.keep_alive_during(|| fetch(source, progress))?;
-    let skipped = target.keep_alive_during(|| check::check(&file, &limits, progress))?.skipped;
+    let options = ImportOptions::new(existing);
+    match import_with(Origin::Source(source), target, &options, &mut drop, progress) {
+        Ok(report) => Ok(report.imported),
+        Err(ImportError::General(error) | ImportError::Unsupported { first: error, .. }) => {
+            Err(error)
+        }
+        Err(other) => {
+            Err(Error::Unable { key: "the source's writes".into(), reason: other.to_string() })
+        }
+    }
+}
+
+/// Copies the chosen keys of `origin` to `target`. In a dry run, or if unsupported keys are skipped, `list` gets each of them.
+///
+/// # Errors
+/// See [`ImportError`]. The target is unchanged unless [`Stage::Load`] has begun.
+pub fn import_with(
+    origin: Origin,
+    mut target: Connection,
+    options: &ImportOptions,
+    list: &mut dyn FnMut(Unsupported),
+    progress: &mut dyn Progress,
+) -> Result<Report, ImportError> {
+    let (limits, merges) =
+        (examine(&mut target, options.existing)?, options.existing == Existing::Merge);
+    let follows =
+        !options.is_dry && matches!(origin, Origin::Source(Source::Server { follows: true, .. }));
+    let mut run = Run::new(Sieve::new(options, &limits, follows && merges), list);
+    let (mut logs, followed) =
+        target.keep_alive_during(|| fetch(origin, follows, &mut run, progress))?;
+    let dump = target.keep_alive_during(|| check_dump(&mut logs, &mut run, progress))?;
+    if !logs.is_empty() {
+        if merges && key_count(&mut target)? > 0 {
+            return Err(ImportError::MergedLog);
+        }
+        let before = run.sieve.clone();
+        target.keep_alive_during(|| {
+            read_logs(&mut logs, Stage::Check, progress, |it, progress| {
+                run.decide(it, progress).map(drop)
+            })
+        })?;
+        run.verdict()?;
+        if !options.is_dry {
+            (run.sieve, run.list, run.report.imported.writes) = (before, None, 0);
+        }
+    }
+    run.verdict()?;
+    if !options.is_dry {
+        write(dump, logs, followed, target, &mut run, progress)?;
+    }
+    Ok(Report { unsupported: run.sieve.refused, functions: run.sieve.functions, ..run.report })
+}
+
+/// Takes the dump out of `parts`, if they begin with one, and checks it. Only logs remain.
+fn check_dump(
+    parts: &mut Vec<Part>,
+    run: &mut Run<'_>,
+    progress: &mut dyn Progress,
+) -> Result<Option<Part>, Error> {
+    if parts.is_empty() || aof::is_log(&parts[0].start()?) {
+        return Ok(None);
+    }
+    let mut dump = parts.remove(0);
+    let (skipped, log) = run.survey(&mut dump, progress)?;
+    if skipped.field("aof-base") == Some("1") && !dump.is_listed && log.is_none() {
+        progress.notice("warning: this is the base of an append-only directory, and lacks all writes since the last rewrite: to get them, import that directory");
+    }
+    parts.splice(..0, log);
     notices(&skipped).for_each(|text| progress.notice(&text));
+    let number = |name| skipped.field(name)?.split('.').next()?.parse::<u64>().ok();
+    // A source that is itself a replica passes on its leader's stream, which has selected a database earlier.
+    run.sieve.database = number("repl-stream-db").unwrap_or(0);
+    run.sieve.sends_counts = number("redis-ver") >= Some(8) || number("valkey-ver") >= Some(9);
+    (run.sieve.functions, run.report.modules) = (skipped.functions, skipped.modules);
+    Ok(Some(dump))
+}
+
+fn key_count(target: &mut Connection) -> Result<u64, Error> {
+    Ok(target.databases()?.iter().map(|database| database.keys).sum())
+}
+
+/// Writes the verified files, and the later writes of a source that is followed.
+fn write(
+    dump: Option<Part>,
+    mut logs: Vec<Part>,
+    followed: Option<Followed>,
+    mut target: Connection,
+    run: &mut Run<'_>,
+    progress: &mut dyn Progress,
+) -> Result<(), ImportError> {
+    let options = run.sieve.options;
     // A download can take long, and clients may have written meanwhile.
-    examine(&mut target, existing)?;
-    if existing == Existing::Flush {
+    let limits = examine(&mut target, options.existing)?;
+    if options.existing == Existing::Flush {
         target.ask(&[b"FLUSHALL"])?;
     }
     let evicted_before = number(&mut target, "stats", "evicted_keys")?;
     let mut target = Target::new(target, limits.large_piece_max());
     target.has_transactions = limits.has_transactions();
-    let loaded = load::load(&file, &mut target, feed.is_some(), progress)?;
-    drop(file);
-    // A source that is itself a replica passes on its leader's stream, which has selected a database earlier.
-    target.select(skipped.field("repl-stream-db").and_then(|it| it.parse().ok()).unwrap_or(0));
-    let followed = feed.map(|(feed, connect)| follow(feed, &connect, &mut target, progress));
-    let Followed { writes, has_late_writes } = followed.transpose()?.unwrap_or_default();
+    target.drops_field_expiry = options.drops_field_expiry;
+    target.postpones = followed.is_some() || !logs.is_empty();
+    if let Some(dump) = dump {
+        let place = |key: &Key| run.sieve.place((key.database, &key.name));
+        let loaded = load::load(&dump, place, &mut [], &mut target, progress)?;
+        (run.report.imported.keys, run.report.imported.expired) = (loaded.keys, loaded.expired);
+    }
+    if let Some(source) = followed {
+        follow(source, run, &mut target, progress)?;
+    } else if !logs.is_empty() {
+        let replayed = read_logs(&mut logs, Stage::Load, progress, |it, progress| {
+            run.replay(it, &mut target, progress)
+        });
+        let before = replayed.and_then(|()| Ok(key_count(target.connection()?)?));
+        let before = expiry::restore_after(before, &mut target, &run.sieve)?;
+        let keys = key_count(target.connection()?)?;
+        (run.report.imported.keys, run.report.imported.expired) =
+            (keys, before.saturating_sub(keys));
+    }
     let evicted = number(target.connection()?, "stats", "evicted_keys")?;
     if let evicted @ 1.. = evicted.saturating_sub(evicted_before) {
         progress.notice(&format!(
             "warning: the target has evicted keys during the import ({evicted} so far): to keep all, raise its maxmemory, and import again"
         ));
     }
-    Ok(Imported { keys: loaded.keys, expired: loaded.expired, writes, has_late_writes })
+    Ok(())
 }
 
 /// Returns a field of `INFO`; 0 if the server lacks it, or refuses the command.
@@ -91,36 +207,48 @@ pub fn number(server: &mut Connection, section: &str, name: &str) -> Result<u64,
     Ok(fields.iter().find(|field| field.0 == name).and_then(|it| it.1.parse().ok()).unwrap_or(0))
 }
 
-/// Returns the source's dump, and its later commands if it is followed.
+/// Returns the source's files, and its later commands if it is followed.
 fn fetch(
-    source: Source,
+    origin: Origin,
+    follows: bool,
+    run: &mut Run<'_>,
     progress: &mut dyn Progress,
-) -> Result<(File, Option<(Feed, Connect)>), Error> {
-    Ok(match source {
-        Source::File(file) => (file, None),
-        Source::Server { connect, follows } => {
+) -> Result<(Vec<Part>, Option<Followed>), ImportError> {
+    let (file, followed) = match origin {
+        Origin::Manifest(path) => return Ok((Part::of_manifest(&path)?, None)),
+        Origin::Source(Source::File(file)) => (file, None),
+        Origin::Source(Source::Server { connect, .. }) => {
             let (file, mut source) = (tempfile::tempfile()?, Connection::to_source(&connect)?);
-            if number(&mut source, "cluster", "cluster_enabled")? == 1 {
+            let is_node = number(&mut source, "cluster", "cluster_enabled")? == 1;
+            if is_node {
                 progress.notice(
                     "warning: the source is one node of a Redis Cluster, and has only its own slots: import each primary, with --merge",
                 );
             }
+            let slots = (is_node && run.sieve.is_shared)
+                .then(|| slots::of_node(&mut source))
+                .transpose()?;
+            if slots.as_ref().is_some_and(|it| it.contains('[')) {
+                return Err(ImportError::Resharded);
+            }
             match download::replicate(&mut source, &file, follows, progress) {
                 Ok(position) if follows => {
-                    (file, Some((Feed::start(source, connect.clone(), position)?, connect)))
+                    let feed = Feed::start(source, connect.clone(), position)?;
+                    (file, Some(Followed { feed, connect, slots }))
                 }
                 Ok(_) => (file, None),
                 Err(Error::NoReplication(answer)) if !follows => {
                     progress.notice(&format!(
                         "the source refused PSYNC ({answer}), so keys are read one by one: writes meanwhile may be missed"
                     ));
-                    download::scan(&mut Connection::to_source(&connect)?, &file, progress)?;
+                    download::scan(&mut Connection::to_source(&connect)?, &file, run, progress)?;
                     (file, None)
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             }
         }
-    })
+    };
+    Ok((vec![Part::new("the append-only file".into(), file)?], followed))
 }
 
 /// Refuses other products, so that swapped arguments cannot write to the Redis server.
@@ -130,7 +258,7 @@ pub fn examine(target: &mut Connection, existing: Existing) -> Result<Limits, Er
         _ => return Err(Error::Foreign(Side::Target)),
     }
     let limits = Limits::of(target)?;
-    match target.databases()?.iter().map(|database| database.keys).sum() {
+    match key_count(target)? {
         keys @ 1.. if existing == Existing::Refuse => Err(Error::NotEmpty(keys)),
         _ => Ok(limits),
     }
@@ -141,9 +269,7 @@ fn notices(skipped: &Skipped) -> impl Iterator<Item = String> {
     let version = skipped.field("valkey-ver").map(|version| format!("Valkey {version}"));
     let version = version.or_else(|| Some(format!("Redis {}", skipped.field("redis-ver")?)));
     let scripts = fields.iter().any(|(name, _)| name == b"lua");
-    let is_base = skipped.field("aof-base") == Some("1");
     [
-        is_base.then(|| "warning: this is the base of an append-only directory, and lacks all writes since the last rewrite: to get them, start redis-server on that directory, and import from its address".to_owned()),
         version
             .map(|version| format!("the dump is from {version}; its auxiliary fields are skipped")),
         (*functions > 0).then(|| format!("libraries of functions are skipped: {functions}")),

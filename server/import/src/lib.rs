@@ -1,25 +1,38 @@
 //! Copies the keys of Redis or Valkey to a server of slotcask, as a client of both.
 //!
-//! Every source first becomes a dump in a local file (`download`). That file is verified (`check`) before its first key is
-//! written (`load`). To follow a server, a thread stores its later commands on disk (`feed`), and the caller's thread
-//! translates (`replay`) and sends them (`follow`). [`export`] fetches a dump from a server of slotcask, and [`copy`]
+//! Every source first becomes local files (`download`, `parts`): a dump, and the logs of an append-only directory (`aof`).
+//! They are verified (`check`) before the first key is written (`load`). To follow a server, a thread stores its later
+//! commands on disk (`feed`), and the caller's thread reads them (`follow`). The `sieve` decides about each key and command,
+//! `replay` translates, and `run` carries the decisions out.
+//!
+//! [`export`] fetches a dump from a server of slotcask, and [`copy`]
 //! adds the keys of a dump to one that is in use.
 
 #![forbid(unsafe_code)]
 
+mod access;
+pub mod aof;
 mod check;
 mod connection;
 mod copy;
 mod download;
 mod error;
+mod expiry;
 mod export;
 mod feed;
+mod fields;
 mod follow;
 mod import;
 mod limits;
 mod load;
+mod marks;
+mod options;
+mod parts;
 mod progress;
 pub mod replay;
+mod run;
+mod sieve;
+mod slots;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -28,8 +41,9 @@ pub use check::{Contents, Dump, verify};
 pub use connection::{ANSWER_WITHIN, Connect, Connection, Wire};
 pub use copy::{Copied, CopyOptions, copy};
 pub use download::spool;
-pub use error::{Error, Side};
+pub use error::{Error, ImportError, Side};
 pub use export::{export, save};
-pub use import::{Existing, Imported, Source, import};
+pub use import::{Existing, Imported, Origin, Source, import, import_with};
+pub use options::{ImportOptions, NameFilter, Report, Unsupported};
 pub use progress::{Progress, Stage};
 pub use slotcask_resp::client::Reply;

@@ -7,7 +7,7 @@ use crate::{Connection, Error, Reply};
 use slotcask_rdb::{Group, Item, Key, Kind, StreamId};
 
 /// Limits of every server.
-const DATABASES: u64 = 16;
+pub const DATABASES: u64 = 16;
 const STRING_LEN_MAX: usize = 512 << 20;
 const ROW_MAX: usize = 16 << 20;
 
@@ -83,18 +83,53 @@ impl Limits {
         self.unsplit.is_none()
     }
 
-    /// Fails if the target could refuse a key.
-    pub fn admit(&self, key: &Key, needs: &Needs) -> Result<(), Error> {
+    /// Maximum bytes of a key's name in a database.
+    pub const fn name_max(&self, database: u64) -> usize {
+        if database == 0 { self.table.0 } else { 65_535 }
+    }
+
+    /// Fails if the target would refuse a command for its sizes. `key` has the source's database, and `database` is the target's.
+    pub fn admit_write(
+        &self,
+        key: (u64, &[u8]),
+        database: u64,
+        words: &[Vec<u8>],
+    ) -> Result<(), Error> {
+        let is_string = |name: &Vec<u8>| {
+            ["SET", "SETNX", "GETSET", "MSET", "MSETNX", "APPEND", "SETRANGE", "PFADD"]
+                .iter()
+                .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        let has_parts = self.unsplit.is_none() && words.first().is_some_and(is_string);
+        let lens = || words.iter().map(Vec::len);
+        let sizes = [
+            ("a name", key.1.len(), self.name_max(database)),
+            (
+                "a value",
+                lens().max().unwrap_or(0),
+                if has_parts { STRING_LEN_MAX } else { self.transaction.min(ROW_MAX) },
+            ),
+            ("a command", lens().sum(), self.request),
+        ];
+        sizes.into_iter().find(|(_, size, max)| size > max).map_or(Ok(()), |(what, size, max)| {
+            let reason = format!("has {what} of {size} bytes, and the limit is {max}");
+            Err(Error::Limit { key: describe(key.0, key.1), reason })
+        })
+    }
+
+    /// Fails if the target could refuse a key in `database`.
+    pub fn admit(&self, key: &Key, database: u64, needs: &Needs) -> Result<(), Error> {
         let name = || describe(key.database, &key.name);
         let refuse = |reason: String| Err(Error::Limit { key: name(), reason });
         let within = |what: &str, size: usize, max: usize| match size > max {
             true => refuse(format!("has {what} of {size} bytes, and the limit is {max}")),
             false => Ok(()),
         };
-        if key.database >= DATABASES {
+        if database >= DATABASES {
             return refuse(format!("has no place: the last database is {}", DATABASES - 1));
         }
-        let (key_max, value_max) = if key.database == 0 { self.table } else { (65_535, ROW_MAX) };
+        let (key_max, value_max) =
+            (self.name_max(database), if database == 0 { self.table.1 } else { ROW_MAX });
         // A transaction has the name in the key's row, in that of its parts' owner, and in a keyspace event.
         within("a name", key.name.len(), key_max.min(self.transaction / 4))?;
         let (is_string, row_max) =
@@ -113,7 +148,7 @@ impl Limits {
             )?;
         }
         if let Some(answer) = &self.no_types
-            && (key.database > 0 || !is_string && key.kind != Kind::List)
+            && (database > 0 || !is_string && key.kind != Kind::List)
         {
             return Err(Error::Unable { key: name(), reason: answer.clone() });
         }
@@ -142,6 +177,7 @@ impl Limits {
 /// Upper bounds on the stored bytes of a value.
 #[derive(Debug, Default)]
 pub struct Needs {
+    pub has_field_expiry: bool,
     /// The largest item.
     item: usize,
     /// All items but consumer groups.
@@ -152,7 +188,8 @@ pub struct Needs {
 }
 
 impl Needs {
-    pub fn add(&mut self, kind: Kind, item: Item<'_>) {
+    pub fn add(&mut self, kind: Kind, item: Item<'_>, expires_at_ms: Option<u64>) {
+        self.has_field_expiry |= expires_at_ms.is_some();
         // A length takes one more byte for each seven bits.
         let longer = |bytes: &[u8]| bytes.len().max(1).ilog2() as usize / 7;
         let rest = match item {
@@ -164,7 +201,9 @@ impl Needs {
             }
             Item::Field(name, value) => {
                 self.add_name(name);
-                5 + longer(name) + longer(value)
+                // A field that expires is stored again, with its time, in the order of times.
+                let again = expires_at_ms.map_or(0, |_| name.len() + 32);
+                5 + longer(name) + longer(value) + again
             }
             Item::Entry(_, words) => 7 + words.iter().map(|word| longer(word)).sum::<usize>(),
             Item::State(_) => return,

@@ -9,7 +9,7 @@
 use crate::check::{self, Dump, PIECE_LEN};
 use crate::progress::step;
 use crate::target::Target;
-use crate::{Error, Progress, Stage, replay};
+use crate::{Error, Progress, Stage, fields, replay};
 use slotcask_rdb::{Consumer, Group, Item, Key, Kind, PayloadWriter, StreamState, Version};
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -55,35 +55,38 @@ pub struct Loaded {
     pub expired: u64,
 }
 
-/// Writes the keys of a verified dump. With `postpones`, no key expires before the cut-over.
+/// Writes the keys of a verified dump to the databases that `place` returns. Also skips the keys at
+/// whose positions `is_wanted` is false, and clears it for those that have expired.
 pub fn load(
     file: &dyn Dump,
-    target: &mut Target,
-    postpones: bool,
-    progress: &mut dyn Progress,
-) -> Result<Loaded, Error> {
-    load_some(file, &mut [], target, postpones, progress)
-}
-
-/// As [`load`], but skips the keys at whose positions `is_wanted` is false. Clears it for those that have expired.
-pub fn load_some(
-    file: &dyn Dump,
+    place: impl Fn(&Key) -> Option<u64>,
     is_wanted: &mut [bool],
     target: &mut Target,
-    postpones: bool,
     progress: &mut dyn Progress,
 ) -> Result<Loaded, Error> {
     let mut is_wanted = is_wanted.iter_mut();
     let (mut reader, mut loaded) = (check::open(file, Stage::Load, progress)?, Loaded::default());
-    while let Some(mut key) = reader.next_key()? {
-        if postpones {
+    loop {
+        let mut key = match reader.next_key() {
+            Ok(Some(key)) => key,
+            Ok(None) => break,
+            Err(error) if reader.skip_unsupported(&error)? => {
+                target.keep_alive()?;
+                step(progress, reader.offset())?;
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let database = place(&key);
+        if target.postpones {
             key.expires_at_ms = key.expires_at_ms.map(replay::postponed);
         }
         let mut flag = is_wanted.next();
-        let is_skipped = flag.as_deref_mut().is_some_and(|it| !std::mem::take(it));
+        let is_skipped =
+            flag.as_deref_mut().is_some_and(|it| !std::mem::take(it)) || database.is_none();
         if is_skipped || has_expired(&key, target.lead_ms) {
             let (offset, mut len) = (reader.offset(), 0);
-            reader.items(|_| {
+            reader.timed_items(|_, _| {
                 if len % check::STEP_LEN == 0 {
                     target.keep_alive()?;
                     step(progress, offset)?;
@@ -94,16 +97,16 @@ pub fn load_some(
             loaded.expired += u64::from(!is_skipped);
             continue;
         }
-        target.select(key.database);
+        target.select(database.unwrap_or(key.database));
         // The reader is busy during a value, so the items stand in for its offset.
         let (mut offset, mut len) = (reader.offset(), 0);
         let is_written = write(target, &key, |value| {
-            reader.items(|item| {
+            reader.timed_items(|item, expires_at_ms| {
                 (offset, len) = (offset + item.size() as u64, len + 1);
                 if len % check::STEP_LEN == 0 {
                     step(progress, offset)?;
                 }
-                value.push(item)
+                value.push(item, expires_at_ms)
             })
         })?;
         loaded.keys += u64::from(is_written);
@@ -124,8 +127,16 @@ pub fn write(
     fill: impl FnOnce(&mut Value<'_>) -> Result<(), Error>,
 ) -> Result<bool, Error> {
     let piece = PayloadWriter::new(key.kind, Version::V11);
-    let mut value =
-        Value { target, key, piece, len: 0, sent: (0, 0), state: None, is_large: false };
+    let mut value = Value {
+        target,
+        key,
+        piece,
+        len: 0,
+        sent: (0, 0),
+        state: None,
+        is_large: false,
+        has_anchor: false,
+    };
     let written = fill(&mut value).and_then(|()| value.finish());
     if value.is_large && !matches!(written, Ok(true) | Err(Error::Lost(..))) {
         // If this fails, the name expires.
@@ -147,10 +158,15 @@ pub struct Value<'a> {
     state: Option<StreamState>,
     /// A piece was sent to the temporary name.
     is_large: bool,
+    /// The first piece has fields that expire. The unfinished hash then gets an extra field, so that it cannot vanish.
+    has_anchor: bool,
 }
 
 impl Value<'_> {
-    pub fn push(&mut self, item: Item<'_>) -> Result<(), Error> {
+    pub fn push(&mut self, item: Item<'_>, expires_at_ms: Option<u64>) -> Result<(), Error> {
+        if let Some(at) = expires_at_ms {
+            return self.push_expiring(item, i64::try_from(at).unwrap_or(i64::MAX));
+        }
         match item {
             Item::String(bytes) if bytes.len() > WHOLE_STRING_MAX => {
                 return bytes
@@ -168,19 +184,41 @@ impl Value<'_> {
         Ok(())
     }
 
-    /// Adds an item that counts as `len`, after sending the piece if it is full.
+    fn push_expiring(&mut self, field: Item<'_>, at_ms: i64) -> Result<(), Error> {
+        let at_ms = if self.target.postpones { fields::postponed(at_ms) } else { at_ms };
+        if at_ms <= now_ms().saturating_add(self.target.lead_ms) {
+            return self.target.keep_alive();
+        }
+        if self.target.drops_field_expiry {
+            return self.add(field, 1);
+        }
+        self.make_room(field, 1)?;
+        self.has_anchor |= !self.is_large;
+        self.piece.push_timed(field, Some(at_ms as u64));
+        Ok(())
+    }
+
     fn add(&mut self, item: Item<'_>, len: usize) -> Result<(), Error> {
+        self.make_room(item, len).map(|()| self.piece.push(item))
+    }
+
+    /// Counts an item as `len`, after sending the piece if it is full.
+    fn make_room(&mut self, item: Item<'_>, len: usize) -> Result<(), Error> {
         let (new_len, new_size) = (self.len + len, self.piece.size() + item.size());
         if self.len > 0 && (new_len > PIECE_LEN || new_size > PIECE_SIZE) {
-            if !self.fits_large_piece(new_len, new_size + ITEM_REST) {
+            if !self.fits_large_piece(new_len, new_size + ITEM_REST + self.time_room(new_len)) {
                 self.send_piece()?;
             } else if new_len.is_multiple_of(PIECE_LEN) {
                 self.target.keep_alive()?;
             }
         }
-        self.piece.push(item);
         self.len += len;
         Ok(())
+    }
+
+    /// Bytes by which a piece with `len` items can grow when it gets its first field that expires.
+    fn time_room(&self, len: usize) -> usize {
+        if self.key.kind == Kind::Hash { len + 32 } else { 0 }
     }
 
     /// The first piece is always small, because the check of the dump has looked for repeated members only there.
@@ -221,6 +259,9 @@ impl Value<'_> {
     }
 
     fn send_piece(&mut self) -> Result<(), Error> {
+        if self.has_anchor && !self.is_large {
+            self.piece.push(Item::Field(&UNFINISHED, b""));
+        }
         let (payload, name) = (self.take_piece(), &UNFINISHED[..]);
         let words: &[&[u8]] = match std::mem::replace(&mut self.is_large, true) {
             false => &[b"RESTORE", name, UNFINISHED_TTL_MS, &payload, b"REPLACE"],
@@ -251,10 +292,18 @@ impl Value<'_> {
             true => &[expiry, &[b"RENAME", unfinished, name]],
             false => &[expiry, &[b"RENAMENX", unfinished, name], &[b"DEL", unfinished]],
         };
+        if self.has_anchor {
+            self.target.write_for(name, &[b"HDEL", unfinished, unfinished])?;
+        }
         // The key must not get its name unless every piece was accepted, and the temporary name must not outlast its day.
         self.target.wait()?;
         match self.target.write_together(name, commands) {
             Err(Error::Refused { .. }) if has_expired(self.key, self.target.lead_ms) => Ok(false),
+            Err(Error::Refused { answer, .. })
+                if self.has_anchor && answer == "ERR no such key" =>
+            {
+                Ok(false)
+            }
             renamed => renamed.map(|()| true),
         }
     }

@@ -49,9 +49,9 @@ pub enum Step {
     Write(Vec<Vec<u8>>),
 }
 
-/// Returns the postponed time for a number in the unit of this option of `SET`. Before version 7, Redis sends relative
+/// Returns the time for a number in the unit of this option of `SET`. Before version 7, Redis sends relative
 /// times, which count from `now_ms`.
-fn time(unit: &[u8], digits: &[u8], now_ms: i64) -> Option<i64> {
+pub(crate) fn absolute(unit: &[u8], digits: &[u8], now_ms: i64) -> Option<i64> {
     let (factor, start) = match &unit.to_ascii_uppercase()[..] {
         b"EX" => (1000, now_ms),
         b"PX" => (1, now_ms),
@@ -59,7 +59,7 @@ fn time(unit: &[u8], digits: &[u8], now_ms: i64) -> Option<i64> {
         b"PXAT" => (1, 0),
         _ => return None,
     };
-    Some(postponed(number::<i64>(digits)?.saturating_mul(factor).saturating_add(start)))
+    Some(number::<i64>(digits)?.saturating_mul(factor).saturating_add(start))
 }
 
 /// Translates a command. One with invalid arguments stays as it is, so that the target refuses it.
@@ -68,7 +68,10 @@ pub fn step(mut words: Vec<Vec<u8>>, now_ms: i64) -> Step {
     let Some(name) = words.first().map(|name| name.to_ascii_uppercase()) else {
         return Step::Ignore;
     };
-    let time = |unit: &[u8], digits: &[u8]| time(unit, digits, now_ms);
+    let time = |unit: &[u8], digits: &[u8]| absolute(unit, digits, now_ms).map(postponed);
+    if name == b"SET" {
+        remove_comparison(&mut words);
+    }
     let text = |time: i64| time.to_string().into_bytes();
     let unit: &[u8] = match &name[..] {
         b"EXPIRE" | b"SETEX" => b"EX",
@@ -78,6 +81,8 @@ pub fn step(mut words: Vec<Vec<u8>>, now_ms: i64) -> Step {
     };
     match (&name[..], &mut words[1..]) {
         (b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH", _) => return Step::Ignore,
+        // This changes only the encoding of a HyperLogLog.
+        (b"PFDEBUG", _) => return Step::Ignore,
         (b"FUNCTION", _) => return Step::Function,
         (b"MULTI", _) => return Step::Begin,
         (b"EXEC", _) => return Step::Commit,
@@ -115,8 +120,8 @@ pub fn step(mut words: Vec<Vec<u8>>, now_ms: i64) -> Step {
                 };
             }
         }
-        (b"XADD" | b"XTRIM", _) => remove_trim_limit(&mut words),
-        // Redis 8 sends `HINCRBYFLOAT` in this form. No field has a time to live here, so there is none to keep.
+        (b"XADD" | b"XTRIM", _) => return stream_write(words),
+        // Redis 8 sends `HINCRBYFLOAT` in this form. Hashes with expiring fields need `fields::translate` instead.
         (b"HSETEX", [_, keep, fields, count, pairs @ ..])
             if keep.eq_ignore_ascii_case(b"KEEPTTL")
                 && fields.eq_ignore_ascii_case(b"FIELDS")
@@ -130,19 +135,34 @@ pub fn step(mut words: Vec<Vec<u8>>, now_ms: i64) -> Step {
     Step::Write(words)
 }
 
-/// Redis replaces an approximate bound by the exact result, but leaves its `LIMIT`. Replicas ignore that option, and for
-/// other clients it is an error.
-fn remove_trim_limit(words: &mut Vec<Vec<u8>>) {
-    let mut at = 2;
+/// Removes `IFEQ value` and its relatives from `SET`. The comparison has succeeded in the source.
+fn remove_comparison(words: &mut Vec<Vec<u8>>) {
+    let compares = |word: &[u8]| word.get(..2).is_some_and(|it| it.eq_ignore_ascii_case(b"IF"));
+    while let Some(at) = (3..words.len() - 1).find(|at| compares(&words[*at])) {
+        words.drain(at..at + 2);
+    }
+}
+
+/// Translates `XADD` or `XTRIM`. Redis replaces an approximate bound by the exact result, but leaves its `LIMIT`. Replicas
+/// ignore that option, and for other clients it is an error.
+fn stream_write(mut words: Vec<Vec<u8>>) -> Step {
+    let (mut at, mut is_idempotent) = (2, false);
     while let [option, next, ..] = words.get(at..).unwrap_or_default() {
         match &option.to_ascii_uppercase()[..] {
             b"LIMIT" => drop(words.drain(at..at + 2)),
             b"MAXLEN" | b"MINID" => at += if next == b"=" || next == b"~" { 3 } else { 2 },
-            b"NOMKSTREAM" => at += 1,
+            b"NOMKSTREAM" | b"KEEPREF" | b"DELREF" | b"ACKED" => at += 1,
+            name @ (b"IDMP" | b"IDMPAUTO") if at + 3 < words.len() => {
+                words.drain(at..at + 2 + usize::from(name == b"IDMP"));
+                is_idempotent = true;
+            }
+            // Redis also sends a duplicate, which has added no entry, and so has got no id.
+            b"*" if is_idempotent => return Step::Ignore,
             // Fields follow the id.
             _ => break,
         }
     }
+    Step::Write(words)
 }
 
 /// Returns a command that must follow a write. Redis sends a read of a consumer group as `XCLAIM`, and older releases omit
@@ -179,6 +199,8 @@ mod tests {
             ("HSETEX h PXAT 5 FIELDS 1 a 1", "HSETEX h PXAT 5 FIELDS 1 a 1"),
             ("XTRIM x MAXLEN =", "XTRIM x MAXLEN ="),
             ("XADD", "XADD"),
+            ("XADD x ACKED IDMP p * MAXLEN = 1 LIMIT 9 3-1 a b", "XADD x ACKED MAXLEN = 1 3-1 a b"),
+            ("SET if if IFEQ EX KEEPTTL", "SET if if KEEPTTL"),
         ] {
             assert_eq!(step(words(line), 0), Step::Write(words(expected)), "{line}");
         }

@@ -32,6 +32,10 @@ pub struct Target {
     pub has_transactions: bool,
     /// How far the server's clock is ahead of this machine's.
     pub lead_ms: i64,
+    /// No key or field may expire before the later writes are replayed.
+    pub postpones: bool,
+    /// Fields lose their times to live.
+    pub drops_field_expiry: bool,
 }
 
 impl Target {
@@ -47,11 +51,9 @@ impl Target {
             kept: 0,
             has_transactions: false,
             lead_ms: 0,
+            postpones: false,
+            drops_field_expiry: false,
         }
-    }
-
-    pub const fn database(&self) -> u64 {
-        self.database
     }
 
     pub const fn select(&mut self, database: u64) {

@@ -41,7 +41,8 @@ fn expired_keys_delay_neither_pings_nor_an_interruption() {
     far.write_all(b"+PONG\r\n").unwrap();
     let mut connection = Connection::new(Side::Target, Box::new(near)).unwrap();
     connection.sent_at -= Duration::from_secs(1);
-    let loaded = load::load(&file, &mut Target::new(connection, 0), false, &mut Interrupted);
+    let loaded =
+        load::load(&file, |_| Some(0), &mut [], &mut Target::new(connection, 0), &mut Interrupted);
     assert!(matches!(loaded, Err(Error::Interrupted)), "{loaded:?}");
     let mut sent = String::new();
     far.read_to_string(&mut sent).unwrap();

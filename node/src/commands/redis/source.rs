@@ -4,7 +4,7 @@ use super::append_only;
 use crate::errors::Failure;
 use crate::remote::{ANSWER_WITHIN, Place, Remote};
 use crate::tls::TlsArgs;
-use slotcask_import::{Source, Wire};
+use slotcask_import::{Origin, Source, Wire};
 use slotcask_net::Secret;
 use std::ffi::OsString;
 use std::fs::File;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// The source, and the options for its connection.
 #[derive(Debug, clap::Args)]
 pub struct SourceArgs {
-    /// A dump, `-` for standard input, or a server: HOST:PORT, redis://HOST:PORT, rediss://HOST:PORT or a Unix socket
+    /// A dump, an append-only file or directory, `-` for standard input, or a server: HOST:PORT, redis://HOST:PORT, rediss://HOST:PORT or a Unix socket
     source: OsString,
     /// File with the password of the source
     #[arg(long, value_name = "FILE")]
@@ -39,7 +39,7 @@ pub struct SourceArgs {
 
 impl SourceArgs {
     /// Opens the file, or checks that the server accepts a connection. Also returns a warning about the file.
-    pub fn open(&self, follows: bool) -> Result<(Source, Option<String>), Failure> {
+    pub fn open(&self, follows: bool) -> Result<(Origin, Option<String>), Failure> {
         let (address, is_secure) = match self.source.to_str().and_then(|it| it.split_once("://")) {
             Some((scheme @ ("redis" | "rediss" | "valkey" | "valkeys"), rest)) => {
                 (address_of(rest)?, scheme == "rediss" || scheme == "valkeys")
@@ -51,8 +51,13 @@ impl SourceArgs {
                     return Err(Failure::usage("a file cannot be followed", "leave out --follow"));
                 }
                 Place::Dir(path) => {
+                    let path = if path.is_dir() { append_only::find(&path)? } else { path };
+                    if path.extension().is_some_and(|it| it == "manifest") {
+                        let warning = append_only::newer_dump(&path);
+                        return Ok((Origin::Manifest(path), warning));
+                    }
                     let warning = append_only::check(&path)?;
-                    return Ok((Source::File(file(&path)?), warning));
+                    return Ok((Origin::Source(Source::File(file(&path)?)), warning));
                 }
             },
         };
@@ -69,7 +74,7 @@ impl SourceArgs {
         let help = "check the address of the source, and --source-secret-file, --source-user, --source-tls and --source-ca-cert";
         connect().map_err(|failure| Failure { help: help.to_owned(), ..failure })?;
         let connect = Arc::new(move || connect().map_err(|it| std::io::Error::other(it.what)));
-        Ok((Source::Server { connect, follows }, None))
+        Ok((Origin::Source(Source::Server { connect, follows }), None))
     }
 }
 
@@ -81,7 +86,7 @@ fn address_of(rest: &str) -> Result<String, Failure> {
         return Err(Failure::usage("the URL of the source has a user or password", help));
     }
     if address.contains(['/', '?']) {
-        let help = "end it after the port: all databases are imported";
+        let help = "end it after the port, and choose databases with --database";
         return Err(Failure::usage("the URL of the source has a database or options", help));
     }
     let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
@@ -99,14 +104,6 @@ fn socket_of(path: &str) -> Result<String, Failure> {
 /// Opens a dump. A pipe is copied to a temporary file, because the import reads it twice.
 fn file(path: &Path) -> Result<File, Failure> {
     let failed = |error: std::io::Error| Failure::stream(&path.display().to_string(), &error);
-    if path.is_dir() {
-        let what = format!("{} is a directory", path.display());
-        let help = match append_only::files_in(path).is_empty() {
-            true => "name a dump such as dump.rdb, or a running Redis server",
-            false => append_only::REPLAY,
-        };
-        return Err(Failure::usage(what, help));
-    }
     let mut pipe: Box<dyn Read> = match (path != Path::new("-")).then(|| File::open(path)) {
         Some(file) if path.is_file() => return file.map_err(failed),
         Some(pipe) => Box::new(pipe.map_err(failed)?),
