@@ -29,7 +29,7 @@ Examples:
 /// The permissions of a copy. The server takes `limits`, in the request for its limits, for a key.
 const PERMISSIONS: &str = "a user needs access to the copied keys, and `ACL SETUSER NAME ~limits ~slotcask-import:* \
 +command|info +info +time +ping +select +exists +restore +slotcask.extend +pexpireat +persist +rename +renamenx +del \
-+multi +exec`";
++hdel +multi +exec`";
 
 /// Arguments of `redis copy`.
 #[derive(Debug, clap::Args)]

@@ -117,14 +117,14 @@ impl Combination {
                     "LIMIT can't be negative",
                 )?;
             } else {
-                (parsed.aggregate, parsed.counts) =
-                    match words.next().filter(|_| has_weights && is(word, "AGGREGATE")) {
-                        Some(name) if is(name, "SUM") => (sum as fn(f64, f64) -> f64, false),
-                        Some(name) if is(name, "COUNT") => (sum, true),
-                        Some(name) if is(name, "MIN") => (f64::min, false),
-                        Some(name) if is(name, "MAX") => (f64::max, false),
-                        _ => return Err(CommandError::Syntax),
-                    };
+                let name = words.next().filter(|_| has_weights && is(word, "AGGREGATE"));
+                parsed.counts = name.is_some_and(|name| is(name, "COUNT"));
+                parsed.aggregate = match name {
+                    Some(name) if is(name, "SUM") || parsed.counts => sum,
+                    Some(name) if is(name, "MIN") => f64::min,
+                    Some(name) if is(name, "MAX") => f64::max,
+                    _ => return Err(CommandError::Syntax),
+                };
             }
         }
         Ok(parsed)
