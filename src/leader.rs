@@ -152,6 +152,16 @@ impl Leader {
         self.server.follower_without_users()
     }
 
+    /// The address of a connected follower whose release lacks a required feature.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn follower_without(
+        &self,
+        feature: &slotcask_format::feature::Feature,
+    ) -> Option<SocketAddr> {
+        self.server.follower_without(feature)
+    }
+
     /// Returns the time since the last acknowledgement of a follower.
     #[must_use]
     pub fn silence(&self, follower: &FollowerProgress) -> Duration {

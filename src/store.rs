@@ -259,6 +259,14 @@ impl Store {
         self.inner.proxy.is_some() || self.inner.role.has(FEATURE_GUARDS)
     }
 
+    /// Returns whether the store has a required feature. The answer may precede the feature's table.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn requires(&self, feature: &slotcask_format::feature::Feature) -> bool {
+        self.inner.role.has(feature.bit)
+    }
+
     /// Deletes all keys of a table. Durable when this returns. The shards accept no writes meanwhile, for a time
     /// proportional to the size of the table. Slot files do not shrink.
     ///

@@ -193,6 +193,15 @@ impl ReplicationServer {
         self.shared.connections.older(crate::wire::REDIS_USERS_VERSION)
     }
 
+    /// As [`Self::older_follower`], for any feature.
+    #[must_use]
+    pub fn follower_without(
+        &self,
+        feature: &slotcask_format::feature::Feature,
+    ) -> Option<SocketAddr> {
+        self.shared.connections.older(feature.protocol)
+    }
+
     /// The last sessions that ended, oldest first.
     #[must_use]
     pub fn endings(&self) -> Vec<Ending> {

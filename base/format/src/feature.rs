@@ -84,6 +84,16 @@ impl Feature {
         refusal: "the leader's store has large tables, which the release of this follower does not know: update the follower",
         ..Self::new("large_tables", 256)
     };
+    /// The fields of served hashes may have expiry times.
+    pub const FIELD_EXPIRY: Self = Self {
+        table: Some("\0field-expiry"),
+        protocol: 10,
+        refusal: "the leader's store has hashes whose fields expire, which the release of this follower does not know: update the follower",
+        write_kind: Some(12),
+        label: Some("raft-field-expiry"),
+        file: Some("upgraded-field-expiry"),
+        ..Self::new("field_expiry", 512)
+    };
 
     /// All features, oldest first. A member that reports one also knows those before it.
     pub const ALL: &[Self] = &[
@@ -97,6 +107,7 @@ impl Feature {
         Self::REDIS_USERS,
         Self::ETCD_USERS,
         Self::LARGE_TABLES,
+        Self::FIELD_EXPIRY,
     ];
 
     /// A feature that concerns only the files of one store.

@@ -1,7 +1,7 @@
 //! Dumps of Redis, payloads of `RESTORE`, and the commands that an import receives.
 
 use slotcask_import::{Reply, aof, replay};
-use slotcask_rdb::{Error, Item, Payload, PayloadWriter, Reader, Version, Writer};
+use slotcask_rdb::{Dialect, Error, Item, Payload, PayloadWriter, Reader, Version, Writer};
 
 /// Limit for strings.
 const LEN_MAX: usize = 1 << 16;
@@ -10,9 +10,10 @@ const LEN_MAX: usize = 1 << 16;
 pub fn payload(data: &[u8]) -> bool {
     let Ok(payload) = Payload::without_footer(data, false) else { return false };
     let (mut writer, mut first) = (PayloadWriter::new(payload.kind(), Version::V11), Vec::new());
-    let read = payload.items(LEN_MAX, |item| {
-        first.push(format!("{item:?}"));
-        writer.push(item);
+    let read = payload.timed_items(LEN_MAX, |item, at| {
+        // Redis has 48 bits for a time, and 0 stands for none.
+        first.push(format!("{item:?} {:?}", at.map(|at| at.clamp(1, (1 << 48) - 1))));
+        writer.push_timed(item, at);
         Ok::<(), Error>(())
     });
     if read.is_err() {
@@ -20,8 +21,8 @@ pub fn payload(data: &[u8]) -> bool {
     }
     let (encoded, mut second) = (writer.finish(), Vec::new());
     let read = Payload::new(&encoded).and_then(|payload| {
-        payload.items(usize::MAX, |item| {
-            second.push(format!("{item:?}"));
+        payload.timed_items(usize::MAX, |item, at| {
+            second.push(format!("{item:?} {at:?}"));
             Ok(())
         })
     });
@@ -41,14 +42,14 @@ fn read(
     while let Some(key) = reader.next_key()? {
         found.push(format!("{key:?}"));
         if let Some((writer, known)) = &mut copy {
-            writer.key(&key, known[lens.len()]).expect("the length is right");
+            writer.timed_key(&key, known[lens.len()], true).expect("the length is right");
         }
         let mut len = 0;
-        reader.items(|item| {
-            found.push(format!("{item:?}"));
+        reader.timed_items(|item, at| {
+            found.push(format!("{item:?} {at:?}"));
             len += u64::from(!matches!(item, Item::State(_) | Item::Group(_)));
             if let Some((writer, _)) = &mut copy {
-                writer.item(item).expect("memory can be written");
+                writer.timed_item(item, at).expect("memory can be written");
             }
             Ok::<(), Error>(())
         })?;
@@ -60,7 +61,7 @@ fn read(
 /// A file. A copy that the encoder writes must have the same keys and items.
 pub fn file(data: &[u8]) -> bool {
     let Ok((found, lens)) = read(data, LEN_MAX, None) else { return false };
-    let mut writer = Writer::new(Vec::new(), Version::V11);
+    let mut writer = Writer::timed(Vec::new(), Dialect::Valkey);
     read(data, LEN_MAX, Some((&mut writer, &lens))).expect("it was read before");
     let copy = writer.finish().expect("the lengths are right");
     assert_eq!(read(&copy, usize::MAX, None).expect("the copy decodes").0, found);

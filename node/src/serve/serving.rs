@@ -92,6 +92,13 @@ impl Host for Serving {
         self.role.leader()?.follower_without_users()
     }
 
+    fn follower_without(
+        &self,
+        feature: &slotcask_format::feature::Feature,
+    ) -> Option<std::net::SocketAddr> {
+        self.role.leader()?.follower_without(feature)
+    }
+
     fn defer(&self, command: Admin, arguments: Arguments<'_>, is_muted: bool) -> Option<Deferred> {
         self.member.as_ref()?.defer(command, arguments, is_muted)
     }

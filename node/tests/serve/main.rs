@@ -31,6 +31,7 @@ mod events;
 mod evicting;
 mod expiring;
 mod faults;
+mod field_expiry;
 mod foreign;
 mod forged_text;
 mod health;

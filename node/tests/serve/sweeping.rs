@@ -31,7 +31,7 @@ fn sweeper_count(server: &Server, file: &str, name: &str) -> u64 {
 }
 
 /// Returns the bytes that the sweeper has read, after it has slept some more times.
-fn read_at_rest(server: &Server) -> u64 {
+pub fn read_at_rest(server: &Server) -> u64 {
     let sleeps = || sweeper_count(server, "status", "voluntary_ctxt_switches");
     let mut seen = (sleeps(), sweeper_count(server, "io", "rchar"));
     wait_for("the sweeper to rest", || {
@@ -62,7 +62,7 @@ fn await_sweeps(client: &mut Client, filled: usize, count: usize) {
     wait_for("the sweeps", || (size(client) <= filled - count * LIST_SIZE).then_some(()));
 }
 
-fn stop(mut server: Server) {
+pub fn stop(mut server: Server) {
     server.signal("TERM");
     assert!(server.ended().success());
 }

@@ -75,6 +75,14 @@ impl Reading {
     }
 }
 
+impl crate::Cluster {
+    /// The time of the cluster in milliseconds since 1970, as far as this member knows it. No other member is asked.
+    #[must_use]
+    pub fn time_ms(&self) -> u64 {
+        self.link.member.time_ms()
+    }
+}
+
 /// The leader's answer to a round.
 #[derive(Debug, Clone, Copy)]
 struct ReadIndex {

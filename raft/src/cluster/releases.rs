@@ -40,6 +40,12 @@ impl Cluster {
     pub fn members_without_users(&self, within: Duration) -> Vec<String> {
         self.link.member.lacking(&Feature::REDIS_USERS, within)
     }
+
+    /// As [`Cluster::older_members`], for the feature `field_expiry`.
+    #[must_use]
+    pub fn members_without_field_expiry(&self, within: Duration) -> Vec<String> {
+        self.link.member.lacking(&Feature::FIELD_EXPIRY, within)
+    }
 }
 
 impl Member {

@@ -180,6 +180,11 @@ impl WriteSet {
         self.require(&Feature::REDIS_USERS);
     }
 
+    /// As [`WriteSet::require_redis_types`], for the feature `field_expiry`.
+    pub fn require_field_expiry(&mut self) {
+        self.require(&Feature::FIELD_EXPIRY);
+    }
+
     /// As [`WriteSet::require_redis_types`], for the feature `guards`.
     #[cfg(feature = "cluster")]
     pub(crate) fn require_guards(&mut self) {

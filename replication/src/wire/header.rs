@@ -11,7 +11,7 @@ use zerocopy::little_endian::{U16, U32};
 /// The first bytes of each frame.
 pub const FRAME_MAGIC: u32 = u32::from_le_bytes(*b"SCRP");
 /// Highest protocol version that this build supports.
-pub const PROTOCOL_VERSION: u16 = 9;
+pub const PROTOCOL_VERSION: u16 = 10;
 /// First version whose followers may copy a store with the required feature `redis_types`.
 pub const REDIS_TYPES_VERSION: u16 = Feature::REDIS_TYPES.protocol;
 /// First version whose followers may copy a store with the required feature `guards`.

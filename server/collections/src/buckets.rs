@@ -41,6 +41,8 @@ pub struct Buckets {
     /// Maximum bytes of `small`.
     small_max: usize,
     seed: u64,
+    /// The seed stays when the entries leave the head again.
+    keeps_seed: bool,
     /// Bytes of all buckets in parts.
     size: usize,
     /// The most entries that a bucket has had.
@@ -129,6 +131,20 @@ impl Buckets {
     #[must_use]
     pub const fn is_ordered(&self) -> bool {
         self.ordinal > 0
+    }
+
+    /// Fixes the seed, and thus the order of scans, and returns it. A map without buckets in parts gets `proposed`.
+    pub(crate) const fn keep_seed(&mut self, proposed: u64) -> u64 {
+        if self.count == 0 {
+            self.seed = proposed;
+        }
+        self.keeps_seed = true;
+        self.seed
+    }
+
+    /// The cursor at which a scan finds a key in a map with this seed.
+    pub(crate) fn cursor_of(seed: u64, key: &[u8]) -> u32 {
+        Self { seed, ..Self::default() }.hash(key).reverse_bits()
     }
 
     fn hash(&self, key: &[u8]) -> u32 {
@@ -291,7 +307,8 @@ impl Buckets {
     /// Moves the entries of the head into one bucket. The next change adapts the number of buckets.
     pub(crate) fn shorten_head(&mut self, parts: &mut Parts) -> Result<()> {
         if !self.small.is_empty() {
-            (self.count, self.seed, self.size) = (1, parts.secret(), self.small.len());
+            let seed = if self.keeps_seed { self.seed } else { parts.secret() };
+            (self.count, self.seed, self.size) = (1, seed, self.small.len());
             parts.add_bucket(0, std::mem::take(&mut self.small))?;
             self.widest = self.len;
         }

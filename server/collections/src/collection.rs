@@ -24,9 +24,13 @@ impl Kind {
     pub const ALL: &[Self] =
         &[Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::LongString, Self::Stream];
 
+    /// The number of a hash with fields that expire.
+    pub const TIMED_HASH: u8 = 0x46;
+
     /// Returns the type with a number.
     #[must_use]
     pub fn of(tag: u8) -> Option<Self> {
+        let tag = if tag == Self::TIMED_HASH { Self::Hash as u8 } else { tag };
         Self::ALL.iter().copied().find(|kind| *kind as u8 == tag)
     }
 
@@ -93,6 +97,16 @@ pub trait Collection: Sized {
     /// Moves elements from the head into parts, although they fit. Later changes may bring them back. The collection must be
     /// allowed to have parts. No-op for streams and strings.
     fn shorten_head(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    /// The number under which the head must be stored.
+    fn tag(&self) -> u8 {
+        Self::KIND as u8
+    }
+
+    /// Hides the elements that have expired by this time, in milliseconds since 1970. Only hashes have such elements.
+    fn set_time(&mut self, _now_ms: u64) -> Result<()> {
         Ok(())
     }
 

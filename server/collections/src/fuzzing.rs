@@ -35,7 +35,21 @@ pub fn collection(data: &[u8]) -> bool {
     let [kind, len, damage @ ..] = data else { return false };
     let len = usize::from(*len);
     match Kind::ALL[usize::from(*kind) % Kind::ALL.len()] {
-        Kind::Hash | Kind::Set => run(len, damage, |hash: &mut Hash, at| {
+        Kind::Hash => run(len, damage, |hash: &mut Hash, at| {
+            let now_ms = at as u64;
+            hash.set_time(now_ms)?;
+            hash.put_until(
+                &word(at),
+                &word(at + 1),
+                (at % 3 > 0).then_some(now_ms + 1 + now_ms % 5 * 40),
+            )?;
+            hash.set_expiry(&word(at / 2), (at % 4 > 0).then_some(now_ms + 99))?;
+            hash.remove(&word(at * 5 + 1))?;
+            hash.purge(usize::from(at % 8 == 7) * 3)?;
+            hash.visit_timed(true, |_, _, at| at > Some(now_ms + 9))?;
+            hash.scan((now_ms * 0x0123_4567, 3), |_, _| {}).map(drop)
+        }),
+        Kind::Set => run(len, damage, |hash: &mut Hash, at| {
             hash.put(&word(at), &word(at + 1))?;
             hash.remove(&word(at * 5 + 1))?;
             hash.scan((at as u64 * 0x0123_4567, 3), |_, _| {}).map(drop)

@@ -6,7 +6,7 @@
 //!
 //! | type | structure |
 //! | --- | --- |
-//! | [`Hash`](type@Hash), [`Set`] | [`Buckets`], by linear hashing |
+//! | [`Hash`](type@Hash), [`Set`] | [`Buckets`], by linear hashing. Fields that expire lie in two [`Tree`]s |
 //! | [`List`] | a [`Tree`] by position, and the items of both ends in the head |
 //! | [`SortedSet`] | a [`Tree`] by score, and [`Buckets`] by member |
 //! | [`Stream`] | [`Tree`]s of entries, groups and pending entries, and the newest entries in the head |
@@ -36,7 +36,7 @@ mod tree;
 pub use buckets::Buckets;
 pub use collection::{Collection, Finished, Kind};
 pub use error::{Error, Result, require};
-pub use hash::{Fields, Hash, Set};
+pub use hash::{Fields, Hash, Lifetime, News, Set};
 pub use list::{End, List};
 pub use long_string::LongString;
 pub use memory::Memory;

@@ -183,3 +183,42 @@ fn functions_and_data_of_modules_are_skipped() {
     assert_eq!((skipped.functions, skipped.field("redis-ver")), (1, Some("8.0")));
     assert_eq!(skipped.modules, ["ReJSON-RL"]);
 }
+
+#[test]
+fn times_of_fields_are_read_and_written_in_both_dialects() {
+    for name in ["8.8 hash", "8.8 big", "valkey hash", "valkey big"] {
+        let (bytes, mut fields) = (sample(name), Vec::new());
+        let read = Payload::new(&bytes).unwrap().timed_items(1 << 20, |item, at| {
+            let Item::Field(field, value) = item else { panic!("{item:?}") };
+            fields.push((at, field.to_vec(), value.to_vec()));
+            Ok::<(), Error>(())
+        });
+        read.unwrap();
+        // The fields without a time come first, so the payload must change its form.
+        fields.push((None, b"plain".to_vec(), b"12".to_vec()));
+        fields.sort();
+        assert!(fields.last().unwrap().0 > Some(1_600_000_000_000), "{name}");
+        let all = || fields.iter().map(|(at, field, value)| (Item::Field(field, value), *at));
+        let mut expected = all().chain(all()).chain(all());
+        let mut compare = |item: Item<'_>, at| {
+            assert_eq!(Some((item, at)), expected.next(), "{name}");
+            Ok::<(), Error>(())
+        };
+        let mut payload = PayloadWriter::new(Kind::Hash, Version::V10);
+        all().for_each(|(item, at)| payload.push_timed(item, at));
+        Payload::new(&payload.finish()).unwrap().timed_items(1 << 20, &mut compare).unwrap();
+        for dialect in [crate::Dialect::Redis, crate::Dialect::Valkey] {
+            let mut writer = Writer::timed(Vec::new(), dialect);
+            let key =
+                Key { database: 0, name: b"h".to_vec(), kind: Kind::Hash, expires_at_ms: None };
+            writer.timed_key(&key, fields.len() as u64, true).unwrap();
+            all().for_each(|(item, at)| writer.timed_item(item, at).unwrap());
+            let file = writer.finish().unwrap();
+            let mut reader = Reader::new(&file[..], 1 << 20).unwrap();
+            assert_eq!(reader.next_key().unwrap(), Some(key));
+            reader.timed_items(&mut compare).unwrap();
+            assert_eq!(reader.next_key().unwrap(), None);
+        }
+        assert_eq!(expected.next(), None);
+    }
+}

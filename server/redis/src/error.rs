@@ -65,9 +65,7 @@ pub enum CommandError {
     #[error("{0}")]
     ScriptEnded(String),
     /// A server of an earlier release rules out the write. Its whole transaction or script then writes nothing.
-    #[error(
-        "ERR hashes, sets, sorted sets, streams, long lists and databases other than 0 need this release on {0}"
-    )]
+    #[error("ERR {0}")]
     NotUpgraded(String),
     /// A part does not fit its head. Unless the value is damaged, another writer has changed it, and the command runs again.
     #[error("ERR {0}")]

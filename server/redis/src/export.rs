@@ -4,11 +4,13 @@ use crate::error::CommandError;
 use crate::keyspace::Keyspace;
 use crate::keyspace::owners::part_key;
 use crate::keyspace::tables::{DATABASES, MAPPING_KEY, Mapping, Slot};
+use crate::keyspace::timers::{Timer, is_timer_key};
 use crate::selection::Selection;
 use crate::types::items::{Any, Opener};
+use crate::types::value::lifetime;
 use slotcask::{CaskTable, Error, TableView};
 use slotcask_collections::{self as collections, Collection, Source};
-use slotcask_rdb::{Key, Version, Writer};
+use slotcask_rdb::{Dialect, Key, Version, Writer};
 use std::io::{self, Write};
 use std::rc::Rc;
 
@@ -17,6 +19,10 @@ use std::rc::Rc;
 pub struct Export {
     databases: Vec<(u8, TableView<CaskTable>)>,
     parts: Parts,
+    /// The table with the timer rows, if there may be any, and the map for their tables.
+    timers: Option<(TableView<CaskTable>, Mapping)>,
+    dialect: Dialect,
+    now_ms: u64,
 }
 
 /// The table of parts in the snapshot.
@@ -64,14 +70,45 @@ impl Export {
             let (meta, parts) = (table(Slot::META)?, Parts(table(Slot::PARTS)?));
             let tables: Vec<_> = Slot::all_of_keys().map(table).collect::<Result<_, _>>()?;
             if count()? == before {
-                let row = meta.map(|meta| meta.get(MAPPING_KEY)).transpose()?.flatten();
+                let row = meta.as_ref().map(|meta| meta.get(MAPPING_KEY)).transpose()?.flatten();
                 let mapping = Mapping::decode(row.as_deref());
                 let numbered =
                     (0..DATABASES).map(|number| mapping.db(Slot::of_keys(number))).zip(tables);
                 let databases = numbered.filter_map(|(db, table)| Some((db, table?))).collect();
-                return Ok(Self { databases, parts });
+                let timers =
+                    meta.filter(|_| keyspace.may_have_timed_hashes()).map(|it| (it, mapping));
+                let now_ms =
+                    keyspace.feature.cluster.as_ref().map_or(snapshot.now_ms(), |it| it.time_ms());
+                return Ok(Self { databases, parts, timers, dialect: Dialect::Redis, now_ms });
             }
         }
+    }
+
+    /// Chooses the format that replaces [`Version::V11`] if a hash has fields that expire. Older versions refuse these.
+    #[must_use]
+    pub fn dialect(self, dialect: Dialect) -> Self {
+        Self { dialect, ..self }
+    }
+
+    /// Returns whether a chosen key has fields with expiry times.
+    fn has_times(&self, selection: &Selection) -> Result<bool, Error> {
+        let Some((meta, mapping)) = &self.timers else { return Ok(false) };
+        let mut rows = meta.iter();
+        while let Some(row) = rows.next_record()? {
+            if is_timer_key(row.key())
+                && let Some(Timer { slot, key }) = Timer::decode(row.value())
+                && let Some((db, table)) = self.databases.iter().find(|it| it.0 == mapping.db(slot))
+                && selection.has((*db).into(), &key)
+                && table
+                    .get(&key)?
+                    .as_deref()
+                    .and_then(lifetime)
+                    .is_some_and(|it| !it.is_over(self.now_ms))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Writes the dump. Memory holds one string or consumer group at a time.
@@ -94,7 +131,12 @@ impl Export {
         selection: &Selection,
         mut seen: impl FnMut(&[u8], usize),
     ) -> io::Result<()> {
-        let (mut writer, parts) = (Writer::new(target, version), Rc::new(self.parts));
+        let mut writer =
+            match version == Version::V11 && self.has_times(selection).map_err(io::Error::other)? {
+                true => Writer::timed(target, self.dialect),
+                false => Writer::new(target, version),
+            };
+        let parts = Rc::new(self.parts);
         for (database, table) in self.databases {
             let database = u64::from(database);
             if !selection.has_database(database) {
@@ -102,20 +144,30 @@ impl Export {
             }
             let mut write = |name: &[u8], stored: &[u8], deadline_ms: Option<u64>| {
                 seen(name, name.len() + stored.len());
-                if !selection.has(database, name) {
+                let lifetime = lifetime(stored);
+                if !selection.has(database, name)
+                    || lifetime.is_some_and(|it| it.is_over(self.now_ms))
+                {
                     return Ok(());
                 }
                 let unreadable = |error: CommandError| {
                     let name = name[..name.len().min(100)].escape_ascii();
                     io::Error::other(format!("key \"{name}\" of database {database}: {error}"))
                 };
-                let value = Any::open(&parts, stored).map_err(unreadable)?;
+                let mut value = Any::open(&parts, stored).map_err(unreadable)?;
+                if let Any::Hash(hash) = &mut value {
+                    hash.set_time(self.now_ms).map_err(|error| unreadable(error.into()))?;
+                }
                 let ((kind, len), name) = (value.shape(), name.to_vec());
                 let expires_at_ms = deadline_ms.map(|at| at.try_into().unwrap_or(i64::MAX));
-                writer.key(&Key { database, name, kind, expires_at_ms }, len as u64)?;
+                writer.timed_key(
+                    &Key { database, name, kind, expires_at_ms },
+                    len as u64,
+                    lifetime.is_some(),
+                )?;
                 let mut written = Ok(());
-                let visited = value.visit(|item| {
-                    written = writer.item(item);
+                let visited = value.visit(|item, expires_at_ms| {
+                    written = writer.timed_item(item, expires_at_ms);
                     written.is_ok()
                 });
                 written.and(visited.map_err(unreadable))

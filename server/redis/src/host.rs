@@ -66,6 +66,14 @@ pub trait Host: Debug + Send + Sync {
         None
     }
 
+    /// As [`Host::older_follower`], for any feature.
+    fn follower_without(
+        &self,
+        _: &slotcask_format::feature::Feature,
+    ) -> Option<std::net::SocketAddr> {
+        None
+    }
+
     /// Prepares a watch of a table of the store.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! The collections, each beside a model.
 
+mod field_expiry;
 mod growth;
 mod models;
 mod rounds;

@@ -77,6 +77,7 @@ pub fn access(command: &Command, arguments: Arguments<'_>) -> (Access, Access) {
         | "xgroup" | "xsetid" | "xtrim" | "zadd" | "zrem" | "zremrangebylex"
         | "zremrangebyrank" | "zremrangebyscore" => write,
         "delex" | "delifeq" | "msetex" | "xackdel" | "xdelex" => write,
+        "hexpire" | "hexpireat" | "hpersist" | "hpexpire" | "hpexpireat" | "hsetex" => write,
         "xreadgroup" => read,
         "xnack" => write,
         "eval" | "evalsha" => both,

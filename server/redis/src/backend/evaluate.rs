@@ -143,7 +143,10 @@ impl Application for Evaluator {
         }
         let reads = |it| Route::of(it) != Route::Batch || reading::has_no_writes(&server, it);
         if head.kind.watches()
-            || matches!(head.kind, Kind::Sweep(_) | Kind::Verdicts(_) | Kind::Bookmark(_))
+            || matches!(
+                head.kind,
+                Kind::Sweep(_) | Kind::Verdicts(_) | Kind::Bookmark(_) | Kind::ExpireFields(..)
+            )
             || !commands.iter(request).all(reads)
         {
             return None;
@@ -284,6 +287,11 @@ impl<'a> Batch<'a> {
             }
             Kind::Bookmark(row) => {
                 done = self.call(&mut replies, |context| context.view.put_bookmark(row)).into();
+            }
+            Kind::ExpireFields(timers, count) => {
+                let expire =
+                    |it: &mut Context<'_>| it.view.expire_fields(timers, *count as usize).map(drop);
+                done = self.call(&mut replies, expire).into();
             }
             Kind::Sweep(sweeps) => {
                 let sweep = |context: &mut Context<'_>| {

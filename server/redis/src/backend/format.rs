@@ -3,7 +3,8 @@
 //! A request that uses a database other than 0 has the kind [`WITH_DATABASE`] before its own. A leader with only one database
 //! refuses it.
 
-use crate::keyspace::tables::DATABASES;
+use crate::keyspace::tables::{DATABASES, Slot};
+use crate::keyspace::timers::Timer;
 use crate::keyspace::view::Sweep;
 use crate::receipts::{Id, Verdict};
 use crate::waiters::wire::{Asking, Waiting};
@@ -72,6 +73,8 @@ pub enum Kind {
     Renew(Vec<Id>),
     /// Writes the sweeper's bookmark, or deletes it if the row is empty.
     Bookmark(Vec<u8>),
+    /// Removes up to this number of expired fields from each key. The answer is empty, or an error.
+    ExpireFields(Vec<Timer>, u32),
 }
 
 /// Versions of watched keys, as reported by one leader process.
@@ -105,7 +108,9 @@ impl Kind {
     pub fn watches(&self) -> bool {
         match self {
             Self::Each | Self::Sweep(_) | Self::Attempt(_) | Self::Settle => false,
-            Self::Verdicts(_) | Self::Renew(_) | Self::Bookmark(_) => false,
+            Self::Verdicts(_) | Self::Renew(_) | Self::Bookmark(_) | Self::ExpireFields(..) => {
+                false
+            }
             Self::Exec(watched) => !watched.keys.is_empty(),
             Self::Watch => true,
         }
@@ -167,6 +172,10 @@ impl Head {
                 ids.iter().for_each(|id| _ = out.raw(&id.to_le_bytes()));
             }
             Kind::Bookmark(row) => drop(out.u8(11).bytes(row)),
+            Kind::ExpireFields(timers, count) => {
+                out.u8(12).u32(*count).u32(timers.len() as u32);
+                timers.iter().for_each(|it| _ = out.u8(it.slot.number()).bytes(&it.key));
+            }
             Kind::Settle => drop(out.u8(7)),
             Kind::Sweep(sweeps) => {
                 out.u8(5).u32(sweeps.len() as u32);
@@ -253,6 +262,16 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
         6 => Kind::Attempt(Asking::read(&mut reader)?),
         7 => Kind::Settle,
         11 => Kind::Bookmark(reader.bytes()?.to_vec()),
+        12 => {
+            let (count, len) = (reader.u32()?, reader.count("timers", 5)?);
+            let timer = |_| {
+                Ok::<_, Reason>(Timer {
+                    slot: Slot::of_keys(reader.u8()?),
+                    key: reader.bytes()?.to_vec(),
+                })
+            };
+            Kind::ExpireFields((0..len).map(timer).collect::<Result<_, _>>()?, count)
+        }
         8 => {
             let receipt = Some(Id::from_le_bytes(reader.array()?));
             let confirms = Some(Id::from_le_bytes(reader.array()?)).filter(|id| *id != 0);

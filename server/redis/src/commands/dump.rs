@@ -48,8 +48,8 @@ pub fn dump(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         _ => Version::V10,
     };
     let mut writer = PayloadWriter::new(kind, version);
-    value.visit(|item| {
-        writer.push(item);
+    value.visit(|item, expires_at_ms| {
+        writer.push_timed(item, expires_at_ms);
         writer.size() <= max
     })?;
     if writer.size() > max {
@@ -96,7 +96,7 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     };
     let payload = payload(arguments.get(3))?;
     if matches!(until, Until::At(at) if at <= context.view.now_ms()?) {
-        items(context, payload, |_| Ok(()))?;
+        items(context, payload, |_, _| Ok(()))?;
         if context.view.delete(key)? {
             context.view.notify(b'g', "del", key);
         }
@@ -164,10 +164,10 @@ fn payload(bytes: &[u8]) -> Result<Payload<'_>, CommandError> {
 fn items(
     context: &Context<'_>,
     payload: Payload<'_>,
-    mut each: impl FnMut(Item<'_>) -> Done,
+    mut each: impl FnMut(Item<'_>, Option<u64>) -> Done,
 ) -> Done {
     let (max, mut size, mut len) = (context.server.settings.request.size, 0, 0);
-    payload.items(max, |item| {
+    payload.timed_items(max, |item, expires_at_ms| {
         (size, len) = (size + item.size().max(1), len + 1);
         if size > max {
             return Err(CommandError::Text(format!(
@@ -175,7 +175,7 @@ fn items(
             )));
         }
         expect_work(len + size / 64)?;
-        each(item)
+        each(item, expires_at_ms)
     })
 }
 
@@ -198,7 +198,7 @@ fn write(
         Kind::Stream => write_collection::<Stream>(context, (key, stored), payload, until),
         Kind::String => {
             let mut string = Vec::new();
-            items(context, payload, |item| {
+            items(context, payload, |item, _| {
                 let Item::String(bytes) = item else { return Err(bad_format()) };
                 string.extend_from_slice(bytes);
                 Ok(())
@@ -223,13 +223,21 @@ fn write_collection<C: Type + Restorable>(
         Some(stored) => context.view.open_stored(stored)?,
         None => context.view.new_collection(),
     };
-    items(context, payload, |item| match collection.add(item)? {
-        Added::New => Ok(()),
-        Added::Repeated if stored.is_some() => Ok(()),
-        Added::Repeated | Added::Invalid => Err(bad_format()),
+    let mut has_items = false;
+    collection.set_time(context.view.now_ms()?)?;
+    items(context, payload, |item, expires_at_ms| {
+        has_items = true;
+        match collection.add_timed(item, expires_at_ms)? {
+            Added::New => Ok(()),
+            Added::Repeated if stored.is_some() => Ok(()),
+            Added::Repeated | Added::Invalid => Err(bad_format()),
+        }
     })?;
+    if let Some(hash) = collection.as_hash() {
+        context.view.settle_hash(key, hash, 0)?;
+    }
     match until {
-        _ if collection.is_gone() => Err(bad_format()),
+        _ if collection.is_gone() && !has_items => Err(bad_format()),
         Some(until) => context.view.store(key, collection, (until, "")),
         None => {
             context.view.wake(key)?;

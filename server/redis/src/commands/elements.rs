@@ -6,7 +6,7 @@ use crate::glob::Pattern;
 use crate::lanes::may_block;
 use crate::types::collections::Type;
 use slotcask::Error;
-use slotcask_collections::Fields;
+use slotcask_collections::{Fields, Kind};
 use slotcask_resp::{Arguments, Replies};
 use std::collections::HashSet;
 use std::ops::Range;
@@ -78,6 +78,7 @@ pub fn positions((start, stop): (i64, i64), len: usize) -> Range<usize> {
 #[derive(Debug)]
 pub struct Page {
     pattern: Option<Pattern>,
+    has_values: bool,
     words: Vec<Vec<u8>>,
     /// Bytes that the answer may still take; `None` once it is too long.
     room: Option<usize>,
@@ -85,7 +86,7 @@ pub struct Page {
 
 impl Page {
     const fn new(size_max: usize) -> Self {
-        Self { pattern: None, words: Vec::new(), room: Some(size_max) }
+        Self { pattern: None, has_values: true, words: Vec::new(), room: Some(size_max) }
     }
 
     /// Adds an element and its value, if the element matches the pattern.
@@ -93,7 +94,7 @@ impl Page {
         if let Some(room) = self.room
             && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(element))
         {
-            let value = value();
+            let value = self.has_values.then(value).flatten();
             self.room = room.checked_sub(element.len() + value.as_ref().map_or(0, Vec::len));
             self.words.extend([element.to_vec()].into_iter().chain(value));
         }
@@ -114,6 +115,15 @@ pub fn scan<C: Type>(
     if let Some(collection) = context.read::<C>(arguments.get(1))? {
         let mut words = arguments.from(3);
         while let Some(word) = words.next() {
+            if is(word, "NOVALUES") {
+                if C::KIND != Kind::Hash {
+                    return Err(CommandError::text(
+                        "ERR NOVALUES option can only be used in HSCAN",
+                    ));
+                }
+                page.has_values = false;
+                continue;
+            }
             match words.next() {
                 Some(pattern) if is(word, "MATCH") => page.pattern = Some(Pattern::new(pattern)),
                 Some(number) if is(word, "COUNT") && integer(number)? > 0 => {

@@ -3,7 +3,7 @@
 use crate::commands::options::integer;
 use crate::commands::{CommandError, Context, Done};
 use crate::export::Export;
-use slotcask_rdb::Version;
+use slotcask_rdb::{Dialect, Version};
 use slotcask_resp::Arguments;
 use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -51,7 +51,11 @@ impl Write for Pieces {
     }
 }
 
-fn begin(context: &Context<'_>, version: Version) -> Result<Exporting, CommandError> {
+fn begin(
+    context: &Context<'_>,
+    version: Version,
+    dialect: Dialect,
+) -> Result<Exporting, CommandError> {
     let busy = |_| CommandError::text("ERR four exports are running: wait until one has ended");
     let (permit, export) =
         (RUNNING.try_acquire().map_err(busy)?, Export::begin(&context.server.keyspace)?);
@@ -59,7 +63,7 @@ fn begin(context: &Context<'_>, version: Version) -> Result<Exporting, CommandEr
     let mut pieces =
         Pieces { requests, len_max: PIECE_MAX.min(context.server.settings.answer_max / 2) };
     let thread = std::thread::Builder::new().name("serve-export".to_owned()).spawn(move || {
-        let written = export.write(&mut pieces, version);
+        let written = export.dialect(dialect).write(&mut pieces, version);
         drop(permit);
         if !written.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe) {
             // The client may be gone.
@@ -72,11 +76,14 @@ fn begin(context: &Context<'_>, version: Version) -> Result<Exporting, CommandEr
 
 /// `SLOTCASK.EXPORT version`.
 pub fn export(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let version = u16::try_from(integer(arguments.get(1))?).ok().and_then(Version::of);
-    let version = version.ok_or_else(|| CommandError::text("ERR the version is 9, 10 or 11"))?;
+    let number = u16::try_from(integer(arguments.get(1))?).unwrap_or(0);
+    let dialect = Dialect::of(number);
+    let version = Version::of(number).or(dialect.map(|_| Version::V11));
+    let version =
+        version.ok_or_else(|| CommandError::text("ERR the version is 9, 10, 11, 12 or 80"))?;
     let exporting = match context.session.exporting.take() {
         Some(exporting) => exporting,
-        None => begin(context, version)?,
+        None => begin(context, version, dialect.unwrap_or_default())?,
     };
     let (sender, piece) = channel();
     // If the thread has ended, the request is dropped, and no piece arrives.

@@ -1,9 +1,12 @@
 //! Commands for hashes.
 
+mod arguments;
+mod expiry;
+
 use crate::commands::command::{Command, commands};
 use crate::commands::elements::{self, Draws, add, begin_pair};
 use crate::commands::long_double::LongDouble;
-use crate::commands::options::integer;
+use crate::commands::options::{Clock, integer};
 use crate::commands::{CommandError, Context, Done, strings};
 use slotcask_collections::Hash;
 use slotcask_resp::Arguments;
@@ -26,7 +29,32 @@ pub static COMMANDS: &[Command] = commands! { HASH:
     "hvals" 2 READ_PART ONE all[false, true], "Returns all values of a hash";
     "hrandfield" -2 READ_PART ONE hrandfield, "Returns random fields of a hash";
     "hscan" -3 READ_PART ONE hscan, "Returns a page of fields and values, and the next cursor";
+    "hgetdel" -5 TAKE_FAST ONE hgetdel, "Returns the values of fields, and removes them";
+    "hgetex" -5 TAKE_FAST ONE expiry::hgetex, "Returns the values of fields, and changes their expiry times";
+    "hsetex" -6 PUT_FAST ONE expiry::hsetex, "Sets fields of a hash with their expiry time";
+    "hexpire" -6 TAKE_FAST ONE expiry::set[Clock::Seconds, "hexpire"], "Sets the time to live of fields in seconds";
+    "hpexpire" -6 TAKE_FAST ONE expiry::set[Clock::Millis, "hpexpire"], "Sets the time to live of fields in milliseconds";
+    "hexpireat" -6 TAKE_FAST ONE expiry::set[Clock::UnixSeconds, "hexpireat"], "Sets the expiry time of fields in seconds since 1970";
+    "hpexpireat" -6 TAKE_FAST ONE expiry::set[Clock::UnixMillis, "hpexpireat"], "Sets the expiry time of fields in milliseconds since 1970";
+    "httl" -5 READ ONE expiry::show[Clock::Seconds], "Returns the time to live of fields in seconds";
+    "hpttl" -5 READ ONE expiry::show[Clock::Millis], "Returns the time to live of fields in milliseconds";
+    "hexpiretime" -5 READ ONE expiry::show[Clock::UnixSeconds], "Returns the expiry time of fields in seconds since 1970";
+    "hpexpiretime" -5 READ ONE expiry::show[Clock::UnixMillis], "Returns the expiry time of fields in milliseconds since 1970";
+    "hpersist" -5 TAKE_FAST ONE expiry::hpersist, "Removes the expiry time of fields";
 };
+
+/// Writes the changed hash of a command. The write also removes more expired fields than it can add, because the sweeper
+/// loses its conflicts on a busy key.
+#[inline]
+fn save(
+    context: &mut Context<'_>,
+    arguments: Arguments<'_>,
+    mut hash: Hash,
+    event: &'static str,
+) -> Done {
+    context.view.settle_hash(arguments.get(1), &mut hash, arguments.len())?;
+    context.view.save(arguments.get(1), hash, event)
+}
 
 /// `HSET` and `HMSET key field value ...`.
 fn hset(context: &mut Context<'_>, arguments: Arguments<'_>, name: &str) -> Done {
@@ -36,7 +64,7 @@ fn hset(context: &mut Context<'_>, arguments: Arguments<'_>, name: &str) -> Done
     for (field, value) in pairs {
         added += u64::from(hash.put(field, value)?);
     }
-    context.view.save(key, hash, "hset")?;
+    save(context, arguments, hash, "hset")?;
     if name == "hset" {
         context.replies.count(added)
     } else {
@@ -52,7 +80,7 @@ fn hsetnx(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let is_free = !hash.contains(field)?;
     if is_free {
         hash.put(field, arguments.get(3))?;
-        context.view.save(key, hash, "hset")?;
+        save(context, arguments, hash, "hset")?;
     }
     context.replies.integer(is_free.into());
     Ok(())
@@ -66,10 +94,23 @@ fn hdel(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         removed += u64::from(hash.remove(field)?);
     }
     if removed > 0 {
-        context.view.save(arguments.get(1), hash, "hdel")?;
+        save(context, arguments, hash, "hdel")?;
     }
     context.replies.count(removed);
     Ok(())
+}
+
+/// `HGETDEL key FIELDS count field ...`.
+fn hgetdel(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (mut hash, mut has_changed) = (context.view.open_or_new::<Hash>(arguments.get(1))?, false);
+    let fields = arguments::only_fields(arguments)?;
+    hash.fetch(fields.clone(), true);
+    context.replies.array(fields.len());
+    for field in fields {
+        write_value(context, &hash, field)?;
+        has_changed |= hash.remove(field)?;
+    }
+    if has_changed { save(context, arguments, hash, "hdel") } else { Ok(()) }
 }
 
 /// `HINCRBY key field number`.
@@ -79,8 +120,8 @@ fn hincrby(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let old = hash.get(field, integer)?.unwrap_or(Ok(0));
     let old = old.map_err(|_| CommandError::text("ERR hash value is not an integer"))?;
     let new = old.checked_add(number).ok_or(CommandError::Overflow)?;
-    hash.put(field, new.to_string().as_bytes())?;
-    context.view.save(key, hash, "hincrby")?;
+    hash.replace(field, new.to_string().as_bytes())?;
+    save(context, arguments, hash, "hincrby")?;
     context.replies.integer(new);
     Ok(())
 }
@@ -98,14 +139,16 @@ fn hincrbyfloat(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         .and_then(|old| old.add(&number))
         .ok_or_else(|| CommandError::text("ERR increment would produce NaN or Infinity"))?
         .to_string();
-    hash.put(field, new.as_bytes())?;
-    context.view.save(key, hash, "hincrbyfloat")?;
+    hash.replace(field, new.as_bytes())?;
+    save(context, arguments, hash, "hincrbyfloat")?;
     context.replies.bulk(new.as_bytes());
     Ok(())
 }
 
 fn write_value(context: &mut Context<'_>, hash: &Hash, field: &[u8]) -> Done {
-    if hash.get(field, |value| context.replies.bulk(value))?.is_none() {
+    if !context.replies.is_too_long()
+        && hash.get(field, |value| context.replies.bulk(value))?.is_none()
+    {
         context.replies.null();
     }
     Ok(())
@@ -123,9 +166,7 @@ fn hmget(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     hash.fetch(arguments.from(2), true);
     context.replies.array(arguments.len() - 2);
     for field in arguments.from(2) {
-        if !context.replies.is_too_long() {
-            write_value(context, &hash, field)?;
-        }
+        write_value(context, &hash, field)?;
     }
     Ok(())
 }
@@ -191,7 +232,7 @@ fn hrandfield(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     })
 }
 
-/// `HSCAN key cursor [MATCH pattern] [COUNT count]`.
+/// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`.
 fn hscan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     elements::scan(context, arguments, Hash::len, |hash, wanted, page| {
         let mut add = |field: &[u8], value: &[u8]| page.add(field, || Some(value.to_vec()));

@@ -97,6 +97,9 @@ fn encoding_of(view: &View<'_>, kind: Kind, stored: &[u8]) -> Result<&'static st
         Kind::Hash => {
             let hash: Hash = view.open_stored(stored)?;
             (hash.len() <= PACKED_FIELDS_MAX).then(|| hash.visit(true, add)).transpose()?;
+            if hash.has_times() && is_packed && hash.len() <= PACKED_FIELDS_MAX {
+                return Ok("listpackex");
+            }
             (hash.len(), "hashtable")
         }
         Kind::Set => {

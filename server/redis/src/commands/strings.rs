@@ -230,6 +230,8 @@ fn put(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done {
 
 /// As [`put`], but keeps the expiry time.
 fn replace(view: &mut View<'_>, key: &[u8], value: &[u8]) -> Done {
+    // The new value must not keep the expiry time of a hash whose fields have all expired.
+    view.is_spent(key)?;
     if value.len() > VALUE_LEN_MAX {
         let mut text = Text::default();
         text.write(view, 0, value)?;

@@ -2,6 +2,8 @@
 //!
 //! The store gets the feature before the table of parts, or in a cluster with the next entry. Followers and members of
 //! earlier releases stop at that point, so the server refuses new types while it knows of any.
+//!
+//! The feature `field_expiry` does the same for the first field of a hash that gets an expiry time.
 
 use crate::error::CommandError;
 use crate::host::Host;
@@ -10,6 +12,7 @@ use crate::keyspace::tables::Slot;
 use crate::lanes::may_block;
 use crate::pubsub::notes;
 use slotcask::{CaskOptions, Error, Store};
+use slotcask_format::feature::Feature as Required;
 use slotcask_format::superblock::REDIS_TYPES_TABLE;
 use slotcask_raft::Cluster;
 use slotcask_raft::store::WriteSet;
@@ -20,6 +23,10 @@ use std::time::Duration;
 /// Maximum wait for the first answers of members, before a new type is refused.
 pub(super) const PROBED_WITHIN: Duration = Duration::from_millis(500);
 
+const NEW_TYPES: &str = "hashes, sets, sorted sets, streams, long lists and databases other than 0";
+
+const FIELD_EXPIRY_TABLE: &str = Required::FIELD_EXPIRY.table.unwrap();
+
 /// The servers that copy the store, and whether it has the feature.
 #[derive(Debug, Default)]
 pub struct Feature {
@@ -27,6 +34,10 @@ pub struct Feature {
     pub cluster: Option<Arc<Cluster>>,
     /// Once set, it stays.
     is_set: AtomicBool,
+    /// The store has the table of `field_expiry`.
+    has_field_expiry: AtomicBool,
+    /// In a cluster: the next entry must bring that table.
+    needs_field_expiry: AtomicBool,
 }
 
 /// Finds a table among `names` that the server has not written: before the store has the feature, it writes only notes. A
@@ -93,9 +104,9 @@ impl Keyspace {
             let older = self.feature.host.as_ref().and_then(|host| host.older_follower());
             older.map(|at| format!("all followers: upgrade or stop the one at {}", at.ip()))
         };
-        remedy
-            .filter(|_| !self.has_feature())
-            .map_or(Ok(()), |it| Err(CommandError::NotUpgraded(it)))
+        remedy.filter(|_| !self.has_feature()).map_or(Ok(()), |it| {
+            Err(CommandError::NotUpgraded(format!("{NEW_TYPES} need this release on {it}")))
+        })
     }
 
     /// Sets the feature of a store that only this server writes.
@@ -109,12 +120,64 @@ impl Keyspace {
         if !writes.is_empty() && may_have_types() && !self.has_feature() {
             writes.require_redis_types();
         }
+        let is_needed = self.feature.needs_field_expiry.swap(false, Ordering::Relaxed);
+        if is_needed && !writes.is_empty() {
+            writes.require_field_expiry();
+        }
+    }
+
+    /// Returns whether a field of a hash may have an expiry time.
+    #[inline]
+    pub(crate) fn may_have_timed_hashes(&self) -> bool {
+        self.store.requires(&Required::FIELD_EXPIRY)
+    }
+
+    /// Sets the feature `field_expiry`: at once on a single server, and with the next entry in a cluster.
+    ///
+    /// # Errors
+    /// If a member or a connected follower lacks it. [`Error::WouldBlock`] if this thread must not wait.
+    pub(crate) fn require_field_expiry(&self) -> Result<(), CommandError> {
+        let Feature { host, cluster, has_field_expiry, needs_field_expiry, .. } = &self.feature;
+        if has_field_expiry.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        if self.store.open_cask(FIELD_EXPIRY_TABLE).is_ok() {
+            has_field_expiry.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
+        if !may_block() {
+            return Err(Error::WouldBlock.into());
+        }
+        let remedy = if let Some(cluster) = cluster {
+            let older = cluster.members_without_field_expiry(PROBED_WITHIN);
+            if older.is_empty() {
+                needs_field_expiry.store(true, Ordering::Relaxed);
+                return Ok(());
+            }
+            format!("all members: upgrade and start, or remove, {}", older.join(", "))
+        } else if let Some(at) =
+            host.as_ref().and_then(|it| it.follower_without(&Required::FIELD_EXPIRY))
+        {
+            format!("all followers: upgrade or stop the one at {}", at.ip())
+        } else {
+            self.store.cask_or_create(FIELD_EXPIRY_TABLE, CaskOptions::new())?;
+            self.owners.ring();
+            return Ok(());
+        };
+        Err(CommandError::NotUpgraded(format!(
+            "expiry times of hash fields need this release on {remedy}"
+        )))
     }
 
     /// Saves which members have this release, so that they need not be up when the first new type is written.
     pub(crate) fn note_releases(&self) {
         if let Some(cluster) = self.feature.cluster.as_ref().filter(|_| !self.has_feature()) {
             drop(cluster.older_members(Duration::ZERO));
+        }
+        if let Some(cluster) =
+            self.feature.cluster.as_ref().filter(|_| !self.may_have_timed_hashes())
+        {
+            drop(cluster.members_without_field_expiry(Duration::ZERO));
         }
     }
 }

@@ -15,6 +15,7 @@ pub mod maxmemory;
 pub mod owners;
 pub mod sweeper;
 pub mod tables;
+pub mod timers;
 mod turns;
 pub mod view;
 

@@ -8,6 +8,7 @@
 //! parts.
 
 pub mod bookmark;
+mod fields;
 
 use crate::acl::initial::Storing;
 use crate::backend::format::{self, Head, Kind};
@@ -20,6 +21,7 @@ use crate::lanes;
 use crate::receipts::row as receipt;
 use crate::server::Server;
 use bookmark::{Bookmark, Work};
+use fields::Fields;
 use slotcask::{CaskTable, Error, Snapshot};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -58,17 +60,22 @@ struct Sweeper {
     bookmarked_at: Instant,
 }
 
-/// Runs until [`Owners::stop`](crate::keyspace::owners::Owners::stop). This thread also stores the initial users.
+/// Runs until [`Owners::stop`](crate::keyspace::owners::Owners::stop). This thread also stores the initial users, and removes
+/// expired [`fields`].
 pub fn run(server: &Server, runtime: &Handle) {
     let (mut sweeper, mut users) = (None, Storing::default());
     let (owners, mut pause) = (&server.keyspace.owners, Duration::ZERO);
-    while let Some(requests) = owners.wait(pause, pause == IDLE_PAUSE) {
+    let (mut fields, mut until_fields) = (None, IDLE_PAUSE);
+    while let Some(requests) = owners.wait(pause.min(until_fields), pause == IDLE_PAUSE) {
         let lacks_users = users.attempt(server, runtime);
         pause = lanes::run(|| step(&mut sweeper, server, runtime)).unwrap_or_else(|error| {
             tracing::debug!(%error, "the parts of removed keys cannot be deleted now");
             RETRY_PAUSE
         });
         drop(requests);
+        // A single shard has observers while it has a sweeper.
+        let leads = sweeper.is_some() || server.keyspace.only_shard.is_none() && server.leads();
+        until_fields = lanes::run(|| Fields::step(&mut fields, server, runtime, leads));
         if lacks_users {
             pause = pause.min(BUSY_PAUSE);
         }
@@ -80,6 +87,7 @@ pub fn run(server: &Server, runtime: &Handle) {
         }
         sweeper.end(&server.keyspace);
     }
+    Fields::step(&mut fields, server, runtime, false);
 }
 
 /// Returns the pause before the next step.
@@ -126,7 +134,7 @@ impl Sweeper {
         };
         // The observers come first, so that they or the log have each change.
         keyspace.owners.reset(true);
-        sweeper.observe(keyspace).inspect_err(|_| sweeper.end(keyspace))?;
+        observe(keyspace, &mut sweeper.observed).inspect_err(|_| sweeper.end(keyspace))?;
         let sequence = last_sequence(server);
         let Work { suspects, mut doubts, has_receipts, has_changes } =
             Work::find(server, &meta.cask);
@@ -146,24 +154,11 @@ impl Sweeper {
         keyspace.owners.reset(false);
     }
 
-    /// Observes new tables. Their first heads are suspects, by their owner rows or their former keys.
-    fn observe(&mut self, keyspace: &Keyspace) -> Result<(), Error> {
-        for slot in Slot::all_of_keys().chain([Slot::META]) {
-            if !self.observed.has(slot)
-                && let Some(table) = keyspace.find(slot)?
-            {
-                table.cask.observe(Some(&keyspace.owners.observer(slot)));
-                self.observed.add(slot);
-            }
-        }
-        Ok(())
-    }
-
     fn step(&mut self, server: &Server, runtime: &Handle) -> Result<Duration, CommandError> {
         let (keyspace, maxmemory) = (&server.keyspace, &server.clients.maxmemory);
         let (owners, weighs) = (&keyspace.owners, maxmemory.size() > 0);
         let is_over_limit = weighs && keyspace.size() > maxmemory.size();
-        self.observe(keyspace)?;
+        observe(keyspace, &mut self.observed)?;
         let found = owners.with(|list| {
             list.weighs = weighs;
             (list.has_work(), list.doubts.as_ref().is_some_and(|it| it.is_due || is_over_limit))
@@ -345,6 +340,19 @@ impl Sweeper {
         };
         self.bookmarked_at = Instant::now();
     }
+}
+
+/// Observes new tables. Their first heads are suspects, by their owner rows or their former keys.
+fn observe(keyspace: &Keyspace, observed: &mut Slots) -> Result<(), Error> {
+    for slot in Slot::all_of_keys().chain([Slot::META]) {
+        if !observed.has(slot)
+            && let Some(table) = keyspace.find(slot)?
+        {
+            table.cask.observe(Some(&keyspace.owners.observer(slot)));
+            observed.add(slot);
+        }
+    }
+    Ok(())
 }
 
 fn last_sequence(server: &Server) -> Option<u64> {

@@ -24,6 +24,7 @@ mod parts;
 mod receipts;
 mod spill;
 mod sweep;
+mod timed;
 
 pub use excerpts::LongValue;
 pub use sweep::Sweep;
@@ -37,7 +38,7 @@ use crate::keyspace::locks::{Lock, Name};
 use crate::keyspace::tables::{Mapping, Slot, Slots};
 use crate::keyspace::{Keyspace, Quiet, Touched, Until};
 use crate::lanes::may_block;
-use crate::types::value::encode_string;
+use crate::types::value::{encode_string, lifetime};
 use slotcask::{CaskTable, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
 use std::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,6 +95,8 @@ pub struct Evaluation {
     has_write_commands: bool,
     /// Watched keys that were missing, and must not be put before the commit.
     absent: Vec<Arc<AbsentKey>>,
+    /// Stored hashes that a read has found without a live field.
+    spent: BTreeSet<(Slot, Vec<u8>)>,
     /// Number of writes.
     count: usize,
     /// The size in bytes that the transaction would have had with a write that was refused.
@@ -241,7 +244,9 @@ impl<'a> View<'a> {
     ) -> Result<Option<T>, Error> {
         if self.evaluation.scope == Scope::Read {
             let Some(table) = self.readable(self.slot()?)? else { return Ok(None) };
-            return at_one_time(&mut self.evaluation.now_ms, || table.get_with(key, f));
+            let pass = |it: &[u8]| if lifetime(it).is_none() { Ok(f(it)) } else { Err(f) };
+            let found = at_one_time(&mut self.evaluation.now_ms, || table.get_with(key, pass))?;
+            return found.transpose().or_else(|f| Ok(self.stored(key)?.map(|value| f(&value))));
         }
         Ok(self.stored(key)?.map(|value| f(&value)))
     }
@@ -251,7 +256,8 @@ impl<'a> View<'a> {
     /// # Errors
     /// Errors of the table.
     pub fn stored(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        self.stored_in(self.slot()?, key)
+        let stored = self.stored_in(self.slot()?, key)?;
+        self.unless_spent(key, stored)
     }
 
     fn stored_in(&mut self, slot: Slot, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
@@ -283,6 +289,9 @@ impl<'a> View<'a> {
     /// Errors of the table.
     pub fn exists(&mut self, key: &[u8]) -> Result<bool, Error> {
         if self.evaluation.scope == Scope::Read {
+            if self.is_spent(key)? {
+                return Ok(false);
+            }
             let Some(table) = self.readable(self.slot()?)? else { return Ok(false) };
             let read = || table.cask.excerpt(key, 0..0, may_block(), |_| ());
             return Ok(at_one_time(&mut self.evaluation.now_ms, read)?.is_some());
@@ -295,6 +304,9 @@ impl<'a> View<'a> {
     /// # Errors
     /// Errors of the table.
     pub fn expiry(&mut self, key: &[u8]) -> Result<Option<Expiry>, Error> {
+        if self.is_spent(key)? {
+            return Ok(None);
+        }
         let slot = self.slot()?;
         let Some(table) = self.readable(slot)? else { return Ok(None) };
         if self.evaluation.scope == Scope::Read {
@@ -419,6 +431,7 @@ impl<'a> View<'a> {
         key: &[u8],
         value: Option<(&[u8], WriteOptions)>,
     ) -> Result<(), CommandError> {
+        self.remove_spent(slot, key)?;
         let table = &self.writable(slot)?.cask;
         self.stage_held()?;
         Ok(self.stage_in((slot, table), key, value)?)

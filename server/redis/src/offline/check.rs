@@ -10,17 +10,18 @@
 //! | only an owner row | beyond them | orphaned: the sweeper would miss it |
 //! | neither | | orphaned |
 //!
-//! Memory holds a row for each large value, and the numbers of one collection's parts.
+//! Memory holds a row for each large value and each hash with expiry times, and the numbers of one collection's parts.
 
 use crate::keyspace::owners::{Owner, owner_id, owner_key, part_key};
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
+use crate::keyspace::timers::{Timer, TimerKey, is_timer_key, timer_key};
 use crate::offline::family::{Family, StoredParts, buffered};
 use crate::receipts::row::{self as receipt, Receipt};
-use crate::types::value::Value;
+use crate::types::value::{Value, lifetime};
 use slotcask::Error;
 use slotcask_collections::{self as collections, Census, Extent, Kind, Summary};
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// Maximum number of findings in a report.
@@ -33,8 +34,11 @@ pub enum Fault {
     #[error("the {kind} is damaged: {reason}")]
     #[expect(missing_docs, reason = "the message names the fields")]
     Value { kind: &'static str, reason: String },
-    /// No owner row names the head and covers its parts, so the sweeper would miss them, or delete them too early.
-    #[error("the owner row is missing, or does not match the key")]
+    /// No owner row names the head and covers its parts, so the sweeper would miss them, or delete them too early. Or
+    /// no timer row names a hash with expiry times.
+    #[error(
+        "the owner row is missing, or does not match the key, or the timer row of expiring fields is missing"
+    )]
     Owner,
     /// Another key has the same parts.
     #[error("another key owns the parts")]
@@ -90,19 +94,21 @@ struct Check<'a> {
     mends: bool,
     owners: BTreeMap<u64, Vec<u8>>,
     heads: BTreeMap<u64, Head>,
+    /// The keys that the timer rows would have on a single shard.
+    timers: BTreeSet<TimerKey>,
 }
 
 impl Family {
     /// Verifies all values and parts, and adds the result to `report`. No writer may run meanwhile.
     ///
-    /// With `mends`, also corrects what it reports, except for damaged values: it restores owner rows, and deletes orphans,
+    /// With `mends`, also corrects what it reports, except for damaged values: it restores owner and timer rows, and deletes orphans,
     /// malformed rows, and keys whose parts another key owns.
     ///
     /// # Errors
     /// Errors of the store.
     pub fn check(&self, mends: bool, report: &mut Report) -> Result<(), Error> {
-        let (owners, heads) = Default::default();
-        let mut check = Check { family: self, report, mends, owners, heads };
+        let (owners, heads, timers) = Default::default();
+        let mut check = Check { family: self, report, mends, owners, heads, timers };
         check.read_owners()?;
         Slot::all_of_keys().try_for_each(|slot| check.read_keys(slot))?;
         check.match_owners()?;
@@ -144,6 +150,10 @@ impl Check<'_> {
                     self.note(Slot::META, &key, Fault::Row);
                     self.delete(Slot::META, &key)?;
                 }
+                None if is_timer_key(&key) => {
+                    self.timers
+                        .extend(Timer::decode(&row).map(|it| timer_key(None, it.slot, &it.key)));
+                }
                 // Other keys are left to later releases.
                 None if key != MAPPING_KEY => {}
                 _ => {
@@ -176,11 +186,27 @@ impl Check<'_> {
                     None
                 }
             };
+            if lifetime(record.value()).is_some() {
+                self.match_timer(slot, key)?;
+            }
             if let Ok(Summary { id: id @ 1.., extent, .. }) = Summary::of(head) {
                 self.add_head(id, Head { slot, key: key.to_vec(), extent, reached, stored: 0 })?;
             }
         }
         Ok(())
+    }
+
+    /// Verifies that the sweeper finds a hash with expiry times. The server moves a restored row to the shard of its key.
+    fn match_timer(&mut self, slot: Slot, key: &[u8]) -> Result<(), Error> {
+        let row = timer_key(None, slot, key);
+        if self.timers.contains(&row) {
+            return Ok(());
+        }
+        self.note(slot, key, Fault::Owner);
+        let meta = self.family.table(Slot::META).filter(|_| self.mends);
+        meta.map_or(Ok(()), |meta| {
+            meta.put_with(row, Timer { slot, key: key.to_vec() }.encode(), &buffered())
+        })
     }
 
     /// Of two heads with one id, keeps the one that the owner row names.

@@ -45,11 +45,13 @@ pub fn is_key(key: &[u8]) -> bool {
     key.get(size_of::<u16>()..) == Some(SUFFIX)
 }
 
-/// Returns whether a table has other rows than notes, or cannot be read.
+/// Returns whether a table has other rows than notes and timer rows, or cannot be read.
 pub fn has_other_rows(table: &CaskTable) -> bool {
     let mut rows = table.iter();
     let mut keys = std::iter::from_fn(|| rows.next_key().transpose());
-    keys.any(|key| !key.is_ok_and(|key| is_key(&key)))
+    keys.any(|key| {
+        !key.is_ok_and(|key| is_key(&key) || crate::keyspace::timers::is_timer_key(&key))
+    })
 }
 
 /// The keys that the rows may have, in the order in which each shard chooses its own.

@@ -63,8 +63,9 @@ impl<'a> Any<'a> {
         }
     }
 
-    /// Calls `f` with each item until it returns false.
-    pub fn visit(&self, mut f: impl FnMut(Item<'_>) -> bool) -> Result<()> {
+    /// Calls `timed` with each item and its expiry time, until it returns false.
+    pub fn visit(&self, mut timed: impl FnMut(Item<'_>, Option<u64>) -> bool) -> Result<()> {
+        let mut f = |item: Item<'_>| timed(item, None);
         match self {
             Self::String(string) => _ = f(Item::String(string)),
             Self::LongString(string) => {
@@ -79,7 +80,9 @@ impl<'a> Any<'a> {
             Self::SortedSet(set) => {
                 set.visit(0..set.len(), true, |member, score| f(Item::Scored(member, score)))?;
             }
-            Self::Hash(hash) => hash.visit(true, |field, value| f(Item::Field(field, value)))?,
+            Self::Hash(hash) => {
+                hash.visit_timed(true, |field, value, at| timed(Item::Field(field, value), at))?
+            }
             Self::Stream(stream) => visit_stream(stream, f)?,
         }
         Ok(())
@@ -159,6 +162,22 @@ impl Added {
 pub trait Restorable: Collection {
     /// Adds an item.
     fn add(&mut self, item: Item<'_>) -> Result<Added>;
+
+    /// The collection, if it is a hash. Only its items may have expiry times.
+    fn as_hash(&mut self) -> Option<&mut Hash> {
+        None
+    }
+
+    /// Adds an item with its expiry time. An item that has expired is dropped.
+    fn add_timed(&mut self, item: Item<'_>, expires_at_ms: Option<u64>) -> Result<Added> {
+        match (self.as_hash(), item) {
+            _ if expires_at_ms.is_none() => self.add(item),
+            (Some(hash), Item::Field(field, value)) => {
+                Ok(Added::new_if(hash.put_until(field, value, expires_at_ms)?))
+            }
+            _ => Ok(Added::Invalid),
+        }
+    }
 }
 
 impl Restorable for List {
@@ -183,6 +202,10 @@ impl Restorable for SortedSet {
 }
 
 impl Restorable for Hash {
+    fn as_hash(&mut self) -> Option<&mut Hash> {
+        Some(self)
+    }
+
     fn add(&mut self, item: Item<'_>) -> Result<Added> {
         let Item::Field(field, value) = item else { return Ok(Added::Invalid) };
         Ok(Added::new_if(self.put(field, value)?))

@@ -10,7 +10,7 @@
 //! The tags 1 to 63 belong to short lists, which all releases with lists can read. Commands refuse to read a value with an
 //! unknown tag.
 
-use slotcask_collections::{Kind, Summary};
+use slotcask_collections::{Kind, Lifetime, Summary};
 use std::borrow::Cow;
 use std::fmt;
 
@@ -185,6 +185,13 @@ impl<'a> Iterator for Items<'a> {
     }
 }
 
+/// Returns the lifetime of a hash with fields that expire; `None` for other values.
+#[inline]
+pub fn lifetime(stored: &[u8]) -> Option<Lifetime> {
+    let [Kind::TIMED_HASH, head @ ..] = stored.strip_prefix(MARK)? else { return None };
+    Lifetime::of(head)
+}
+
 /// Encodes a string for storage.
 pub fn encode_string(string: &[u8]) -> Cow<'_, [u8]> {
     match string.starts_with(MARK) {
@@ -194,10 +201,10 @@ pub fn encode_string(string: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Returns the bytes before a head.
-pub fn begin_head(kind: Kind) -> Vec<u8> {
+pub fn begin_head(tag: u8) -> Vec<u8> {
     let mut stored = Vec::with_capacity(1024);
     stored.extend_from_slice(MARK);
-    stored.push(kind as u8);
+    stored.push(tag);
     stored
 }
 

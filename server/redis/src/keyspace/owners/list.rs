@@ -11,6 +11,7 @@
 
 use super::{Owner, owner_id, part_key, size_of_parts};
 use crate::keyspace::tables::{DATABASES, Slot, Slots};
+use crate::keyspace::timers::Timers;
 use crate::receipts::row as receipt;
 use crate::types::value::Value;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -284,6 +285,8 @@ struct State {
 /// The state that the store, the writers and the sweeper share.
 #[derive(Debug, Default)]
 pub struct Owners {
+    /// The same observers keep the schedule of expiring fields.
+    pub timers: Timers,
     state: Mutex<State>,
     bell: Condvar,
     /// A copy of [`List::garbage`].
@@ -485,6 +488,9 @@ impl Observer for Observing {
             self.put_meta(key, value);
         }
         let row = (self.slot, hash);
+        if self.owners.timers.note(row, Some((key, value))) {
+            self.owners.ring();
+        }
         self.of_keys(|list| {
             // A new key may have the name of one that has vanished.
             if list.doubts.as_ref().is_some_and(|it| it.is_due || list.weighs || exists()) {
@@ -497,6 +503,7 @@ impl Observer for Observing {
     }
 
     fn removed(&self, hash: KeyHash) -> u64 {
+        self.owners.timers.note((self.slot, hash), None);
         self.of_keys(|list| {
             list.doubt((self.slot, hash));
             list.unlink((self.slot, hash))
@@ -504,6 +511,7 @@ impl Observer for Observing {
     }
 
     fn cleared(&self) -> u64 {
+        self.owners.timers.schedule.lock().cleared.add(self.slot);
         self.of_keys(|list| {
             if let Some(doubts) = &mut list.doubts {
                 doubts.tables.add(self.slot);

@@ -113,7 +113,9 @@ impl View<'_> {
             Summary { id: 0, .. } => self.source_for_new(),
             summary => Rc::new(Reader { rows: self.rows(summary)?, may_split: true }),
         };
-        Ok(C::open(source, head)?)
+        let mut collection = C::open(source, head)?;
+        collection.set_time(self.time_of_reads())?;
+        Ok(collection)
     }
 
     /// Writes a collection, whatever the key had. Without `until`, the key keeps its expiry time.
@@ -123,9 +125,10 @@ impl View<'_> {
         mut collection: C,
         until: Option<Until>,
     ) -> Result<(), CommandError> {
+        self.remove_spent(self.slot()?, key)?;
         self.writable(Slot::PARTS)?;
         self.evaluation.staged.add(Slot::PARTS);
-        let (old_id, mut stored) = (collection.parts().id(), value::begin_head(C::KIND));
+        let (old_id, mut stored) = (collection.parts().id(), value::begin_head(collection.tag()));
         let begin = stored.len();
         let Finished { mut summary, before, parts } = collection.finish(&mut stored);
         let has_same_owner = summary.id == old_id
@@ -185,6 +188,9 @@ impl View<'_> {
         (until, is_copy): (Until, bool),
     ) -> Result<(), CommandError> {
         self.note_replacement(key)?;
+        if value::lifetime(&stored).is_some() {
+            self.put_timer(key)?;
+        }
         if let Value::Head(_, head) = Value::decode(&stored) {
             let (mut summary, begin) = (Summary::of(head)?, stored.len() - head.len());
             if summary.id != 0 {
