@@ -180,7 +180,9 @@ impl Generator {
                 command.push(self.word(part, None));
             }
         }
-        if !marks.contains('!') && self.below(20) == 0 {
+        // Before 7.4, Redis does not check the range of a missing key.
+        let is_lax = self.is_old_redis && matches!(&command[0][..], b"BITCOUNT" | b"BITPOS");
+        if !marks.contains('!') && !is_lax && self.below(20) == 0 {
             let wrong = self.pick(&WRONG_WORDS).into();
             match self.below(4) {
                 0 => command.truncate(1 + self.below(command.len())),

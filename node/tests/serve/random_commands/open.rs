@@ -7,6 +7,9 @@ use super::wire::Answer;
 const OPEN_FIELDS: [&str; 6] =
     ["radix-tree-keys", "radix-tree-nodes", "idle", "inactive", "seen-time", "active-time"];
 
+/// Starts of the fields of `XINFO` for features that this server lacks: idempotent producers and `XNACK`.
+const ABSENT_FIELDS: [&str; 4] = ["idmp-", "pids-", "iids-", "nacked-"];
+
 fn blank(answer: &mut Answer) {
     if let Answer::One(b':', number) = answer {
         number.clear();
@@ -14,7 +17,12 @@ fn blank(answer: &mut Answer) {
 }
 
 fn blank_fields(answer: &mut Answer) {
-    let items = answer.items_mut();
+    let Answer::Many(_, items) = answer else { return };
+    let is_absent =
+        |item: &Answer| ABSENT_FIELDS.iter().any(|it| item.bytes().starts_with(it.as_bytes()));
+    while let Some(at) = items.iter().position(is_absent) {
+        items.drain(at..at + 2);
+    }
     for at in 1..items.len() {
         if OPEN_FIELDS.iter().any(|field| field.as_bytes() == items[at - 1].bytes()) {
             blank(&mut items[at]);
@@ -36,6 +44,14 @@ fn settle_number(answer: &mut Answer) {
     }
 }
 
+/// Gives each number with a fraction one text.
+pub fn settle_fractions(answer: &mut Answer) {
+    if answer.bytes().contains(&b'.') {
+        settle_number(answer);
+    }
+    answer.items_mut().iter_mut().for_each(settle_fractions);
+}
+
 /// Redis's algorithm, Grisu2, misses the shortest digits of a few doubles, and then prints 16 or 17 for the same number.
 pub fn is_same_double(ours: &Answer, theirs: &Answer) -> bool {
     let (Answer::One(kind, ours), Answer::One(other, theirs)) = (ours, theirs) else {
@@ -50,6 +66,10 @@ pub fn is_same_double(ours: &Answer, theirs: &Answer) -> bool {
 }
 
 pub fn settle(command: &[Vec<u8>], answer: &mut Answer) {
+    // Redis 7 and this server print coordinates with 17 decimals, and Redis 8 with fewer.
+    if command[0].starts_with(b"GEO") {
+        settle_fractions(answer);
+    }
     match &command[0][..] {
         b"KEYS"
         | b"HKEYS"
@@ -91,6 +111,10 @@ pub fn settle_texts(answer: &mut Answer, is_old_redis: bool) {
         }
         Answer::One(b'-', text) if is_old_redis => {
             text.truncate(text.iter().position(|byte| *byte == b' ').unwrap_or(text.len()));
+        }
+        // Redis 8 omits the empty list of an unknown command's arguments.
+        Answer::One(b'-', text) => {
+            text.truncate(text.strip_suffix(b", with args beginning with: ").unwrap_or(text).len());
         }
         Answer::One(b'$' | b',', text) if text == b"-0" && !is_old_redis => *text = b"0".to_vec(),
         Answer::One(b'$' | b',', text) if is_old_redis && text.len() < 30 => settle_number(answer),

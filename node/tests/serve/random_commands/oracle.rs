@@ -1,7 +1,7 @@
 //! Runs steps on Redis, and judges the answers that the server under test gave to them.
 
 use super::generate::{DATABASES, Step};
-use super::open::{is_same_double, settle, settle_texts};
+use super::open::{is_same_double, settle, settle_fractions, settle_texts};
 use super::wire::{Answer, Wire, Words, shown, words};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -132,6 +132,7 @@ impl Oracle {
             }
         }
         for answer in [&mut ours, &mut theirs, &mut pool] {
+            settle_fractions(answer);
             settle_texts(answer, self.is_old);
         }
         compare(&shape(&ours), &shape(&theirs))?;

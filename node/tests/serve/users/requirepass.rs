@@ -20,7 +20,7 @@ fn it_replaces_the_password_on_a_server_and_on_all_members() {
         log_in(near.address, "tuner").gets("CONFIG SET requirepass first", "-NOPERM ");
         far.client().gets("AUTH first", "-WRONGPASS ");
         far.client().gets("GET a", "-NOAUTH ");
-        log_in(far.address, "default").ok("CONFIG SET requirepass \"\"");
+        assert_eq!(log_in(far.address, "default").ask("CONFIG SET requirepass ''"), "OK");
         far.client().gets("GET a", "nil");
     }
 }

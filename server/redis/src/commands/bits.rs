@@ -103,23 +103,20 @@ fn find(value: &[u8], (start, end): (usize, usize), wanted: bool) -> Option<usiz
     None
 }
 
-/// `BITCOUNT key [start end [BYTE | BIT]]`. As in Redis 7.0, the options of a missing key are not checked.
+/// `BITCOUNT key [start end [BYTE | BIT]]`.
 pub fn bitcount(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let (start, end) = match arguments.len() {
+        2 => (0, -1),
+        4 | 5 => (integer(arguments.get(2))?, integer(arguments.get(3))?),
+        _ => return Err(CommandError::Syntax),
+    };
+    let unit = if arguments.len() == 5 { unit(arguments.get(4))? } else { 8 };
     let text = context.view.text(arguments.get(1))?;
     context.tally.read(text.is_some());
     let mut counted = 0;
     if let Some(text) = text {
-        let bits = match arguments.len() {
-            2 => range(text.len(), 0, -1, 8),
-            4 | 5 => {
-                let (start, end) = (integer(arguments.get(2))?, integer(arguments.get(3))?);
-                let is_reversed = start < 0 && end < 0 && start > end;
-                let unit =
-                    if arguments.len() == 5 && !is_reversed { unit(arguments.get(4))? } else { 8 };
-                range(text.len(), start, end, unit).filter(|_| !is_reversed)
-            }
-            _ => return Err(CommandError::Syntax),
-        };
+        let is_reversed = start < 0 && end < 0 && start > end;
+        let bits = range(text.len(), start, end, unit).filter(|_| !is_reversed);
         for (first, bits) in pieces(bits.unwrap_or_default()) {
             expect_work(bits.1 / BITS_PER_ELEMENT)?;
             counted += count(&text.read(first..first + bits.1.div_ceil(8))?, bits);
@@ -152,23 +149,23 @@ fn count(value: &[u8], (start, end): (usize, usize)) -> u64 {
     ones(start, first) + whole.sum::<u64>() + ones(last, end)
 }
 
-/// `BITPOS key bit [start [end [BYTE | BIT]]]`. As in Redis 7.0, the range of a missing key is not checked.
+/// `BITPOS key bit [start [end [BYTE | BIT]]]`.
 pub fn bitpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let wanted = match integer(arguments.get(2))? {
         0 => false,
         1 => true,
         _ => return Err(CommandError::text("ERR The bit argument must be 1 or 0.")),
     };
+    let count = arguments.len();
+    if count > 6 {
+        return Err(CommandError::Syntax);
+    }
+    let start = if count > 3 { integer(arguments.get(3))? } else { 0 };
+    let unit = if count > 5 { unit(arguments.get(5))? } else { 8 };
+    let end = if count > 4 { integer(arguments.get(4))? } else { -1 };
     let text = context.view.text(arguments.get(1))?;
     context.tally.read(text.is_some());
-    let found = text.map(|text| {
-        let count = arguments.len();
-        if count > 6 {
-            return Err(CommandError::Syntax);
-        }
-        let start = if count > 3 { integer(arguments.get(3))? } else { 0 };
-        let unit = if count > 5 { unit(arguments.get(5))? } else { 8 };
-        let end = if count > 4 { integer(arguments.get(4))? } else { -1 };
+    let found = text.map(|text| -> Result<i64, CommandError> {
         let Some(bits) = range(text.len(), start, end, unit) else { return Ok(-1) };
         for (first, bits) in pieces(bits) {
             expect_work(bits.1 / BITS_PER_ELEMENT)?;

@@ -148,6 +148,7 @@ pub fn xgroup(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     };
     let last_id =
         (arguments.len() > 4 && arguments.get(4) == b"$").then(|| stream.progress().last_id);
+    let entries_read = entries_read.map(|read| read.min(stream.progress().entries_added));
     let event = match name {
         "CREATE" if arguments.len() > 8 => return Err(too_many("XGROUP", arguments)),
         "CREATE" => {
