@@ -3,8 +3,11 @@
 import os
 import subprocess
 import sys
+import tarfile
 import time
 from contextlib import contextmanager
+from importlib.metadata import version
+from pathlib import Path
 
 import redis
 
@@ -47,3 +50,15 @@ def running(*arguments):
         process.terminate()
         # A worker of RQ may join a thread that waits 60 s for a message, also with Redis.
         process.wait(90)
+
+
+def unpack_source(name):
+    """Unpacks the source package of an installed package into the current directory, and returns its path."""
+    download = [sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--no-binary", name, "--dest", sys.prefix]
+    source = f"{name.replace('-', '_')}-{version(name)}"
+    package = Path(sys.prefix) / f"{source}.tar.gz"
+    if not package.exists():
+        subprocess.run([*download, f"{name}=={version(name)}"], check=True)
+    with tarfile.open(package) as archive:
+        archive.extractall(filter="data") if hasattr(tarfile, "data_filter") else archive.extractall()
+    return Path(source)

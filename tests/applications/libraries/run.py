@@ -33,11 +33,13 @@ PROGRAMS = {
     "channels": ("with_channels.py", "channels[daphne]==4.3.* channels-redis==4.3.*"),
     "scrapy": ("with_scrapy.py", "scrapy-redis==0.9.* scrapy==2.19.*"),
     "django-redis": ("with_django_redis.py", "django-redis==7.0.* pip pytest pytest-mock pytest-xdist lz4 msgpack"),
+    "redis-py": ("with_redis_py.py", "redis==8.2.* pip pytest pytest-asyncio pytest-timeout opentelemetry-sdk pyjwt xxhash"),
     "bullmq": ("with_bullmq.js", "bullmq@6 ioredis@6"),
     "bull": ("with_bull.js", "bull@4"),
     "sidekiq-failover": ("failover_sidekiq.rb", ""),
     "bullmq-failover": ("failover_bullmq.js", "bullmq@6 ioredis@6"),
 }
+OPTIONS = {"with_redis_py.py": ["--server-name", "redis", "--backups", "backups"]}
 JOBS, KILLS = 10_000, 3
 
 
@@ -66,7 +68,8 @@ def running(command, directory, environment):
 
 
 def run_plainly(binary, command, environment, directory):
-    with Server(binary, directory / "server") as server:
+    options = [] if binary.endswith("redis-server") else OPTIONS.get(command[1].name, [])
+    with Server(binary, directory / "server", *options) as server:
         with running(command, directory, environment | {"PORT": str(server.port)}) as program:
             assert program.wait(SECONDS) == 0, "the program failed"
         assert server.process.poll() is None and "panicked" not in server.log(), f"the server failed:\n{server.log()}"

@@ -4,19 +4,11 @@ import re
 import socket
 import subprocess
 import sys
-import tarfile
-from importlib.metadata import version
 from pathlib import Path
 
-from common import PORT
+from common import PORT, unpack_source
 
-download = [sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--no-binary", "django-redis", "--dest", sys.prefix]
-package = Path(sys.prefix) / f"django_redis-{version('django-redis')}.tar.gz"
-if not package.exists():
-    subprocess.run([*download, f"django-redis=={version('django-redis')}"], check=True)
-with tarfile.open(package) as archive:
-    archive.extractall(filter="data") if hasattr(tarfile, "data_filter") else archive.extractall()
-source = Path(package.name.removesuffix(".tar.gz"))
+source = unpack_source("django-redis")
 
 # Some tests need a port that refuses connections.
 closed = socket.socket()

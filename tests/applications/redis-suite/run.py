@@ -34,10 +34,10 @@ TAGS = {
 COMMANDS = {
     "debug|pfdebug|pfselftest": "DEBUG",
     "sync|psync": "Redis's replication stream",
-    "save|bgrewriteaof": "Redis's own files (SAVE, AOF)",
+    "bgrewriteaof": "Redis's own files (SAVE, AOF)",
     "fcall|fcall_ro": "FUNCTION, which the server lacks",
     "migrate": "MIGRATE, which the server lacks",
-    "doctor|stats": "MEMORY DOCTOR and MEMORY STATS, which the server lacks",
+    "doctor": "MEMORY DOCTOR, which the server lacks",
 }
 # Redis 7.2 has reworded its denials. The suite of 7.0 gets the new texts, so that its tests of permissions still run.
 TEXTS_OF_7_2 = {

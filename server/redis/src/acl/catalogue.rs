@@ -22,13 +22,12 @@ const ABSENT_SUBCOMMANDS: [(&str, &str); 4] = [
     ("script", "debug"),
 ];
 
-/// Commands and categories of Redis 8, its modules, and Valkey 9.1 that Redis 7.2 lacks.
+/// Commands and categories of Redis 8, its modules, and Valkey 9.1 that this server lacks.
 const NEWER: &str = "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
-    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring \
-    arscan arseek arset client|capa client|import-source clusterscan commandlog delex delifeq digest hexpire hexpireat \
-    hexpiretime hgetdel hgetex himport hotkeys hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx msetex \
+    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
+    arring arscan arseek arset client|capa client|import-source clusterscan commandlog himport hotkeys increx \
     script|show trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
-    xackdel xcfgset xdelex xidmprecord xnack";
+    xcfgset xidmprecord";
 
 /// The starts of further names: the commands of these modules, and subcommands of commands that never run here.
 const FAMILIES: &str =

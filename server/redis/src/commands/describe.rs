@@ -1,5 +1,6 @@
 //! `COMMAND`: describes the commands of the tables.
 
+use crate::acl::catalogue::{ENTRIES, Entry, category};
 use crate::commands::command::{Categories, Command, Flags, Route, Special, columns, counted};
 use crate::commands::options::is;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
@@ -10,7 +11,7 @@ use slotcask_resp::{Arguments, Replies};
 /// Subcommands of `COMMAND`.
 pub const COMMAND: &[Subcommand] = subcommands! {
     "COUNT" 2 "COUNT", "Number of commands.";
-    "LIST" -2 "LIST [FILTERBY (ACLCAT <category> | PATTERN <pattern> | MODULE <name>)]", "Names of all commands, or of selected ones.";
+    "LIST" -2 "LIST [FILTERBY (ACLCAT <category> | PATTERN <pattern> | MODULE <name>)]", "Names of all commands and subcommands, or of selected ones.";
     "INFO" -2 "INFO [<command-name> ...]", "Arguments, flags and categories of the named commands, or of all commands.";
     "GETKEYS" -3 "GETKEYS <full-command>", "The keys among the arguments of a command.";
     "GETKEYSANDFLAGS" -3 "GETKEYSANDFLAGS <full-command>", "As GETKEYS, with the way in which the command uses each key.";
@@ -125,14 +126,11 @@ pub fn command(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     answer(context.replies, arguments)
 }
 
-fn category(word: &[u8]) -> Option<&'static str> {
-    CATEGORIES.into_iter().find(|category| is(word, category))
-}
-
-fn names(replies: &mut Replies, is_wanted: impl Fn(&Command) -> bool) {
-    let wanted: Vec<_> = table::COMMANDS.iter().filter(|command| is_wanted(command)).collect();
+fn names(replies: &mut Replies, is_wanted: impl Fn(&Entry) -> bool) {
+    let wanted: Vec<_> =
+        ENTRIES.iter().filter(|entry| entry.is_served && is_wanted(entry)).collect();
     replies.array(wanted.len());
-    wanted.iter().for_each(|command| replies.bulk(command.name.as_bytes()));
+    wanted.iter().for_each(|entry| replies.bulk(entry.name.as_bytes()));
 }
 
 fn list(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
@@ -142,7 +140,7 @@ fn list(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
         names(replies, |_| true);
     } else if filters("ACLCAT") {
         let category = category(arguments.get(4));
-        names(replies, |command| category.is_some_and(|category| command.is_in(category)));
+        names(replies, |command| category.is_some_and(|bit| command.categories & bit != 0));
     } else if filters("PATTERN") {
         let pattern = Pattern::new(&arguments.get(4).to_ascii_lowercase());
         names(replies, |command| pattern.matches(command.name.as_bytes()));

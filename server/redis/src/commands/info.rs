@@ -2,7 +2,7 @@
 //! omitted.
 
 use crate::commands::options::is;
-use crate::commands::{CommandError, Context, table};
+use crate::commands::{CommandError, Context, doubles, table};
 use crate::connection::client::Memory;
 use crate::effects::Kind;
 use crate::host::Section;
@@ -67,18 +67,30 @@ pub fn memory_stats(context: &mut Context<'_>) -> Result<(), CommandError> {
         keys += table.len();
     }
     let (keys, size) = (keys as u64, server.keyspace.size());
+    let [peak, used, resident] =
+        ["used_memory_peak:", "used_memory:", "used_memory_rss:"].map(field);
+    let ratios = [
+        ("dataset.percentage", Some(size), used, 100.0),
+        ("peak.percentage", used, peak, 100.0),
+        ("fragmentation", resident, used, 1.0),
+    ];
     let figures = [
-        ("peak.allocated", field("used_memory_peak:")),
-        ("total.allocated", field("used_memory:")),
+        ("peak.allocated", peak),
+        ("total.allocated", used),
         ("clients.normal", field("mem_clients_normal:")),
         ("keys.count", Some(keys)),
         ("keys.bytes-per-key", size.checked_div(keys)),
         ("dataset.bytes", Some(size)),
     ];
-    context.replies.map(figures.len());
+    context.replies.map(figures.len() + ratios.len());
     for (name, figure) in figures {
         context.replies.bulk(name.as_bytes());
         context.replies.count(figure.unwrap_or(0));
+    }
+    for (name, part, whole, scale) in ratios {
+        context.replies.bulk(name.as_bytes());
+        let ratio = |(part, whole): (u64, u64)| scale * part as f64 / whole.max(1) as f64;
+        doubles::write(context.replies, part.zip(whole).map_or(0.0, ratio));
     }
     Ok(())
 }
