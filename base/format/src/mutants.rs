@@ -431,10 +431,16 @@ pub const WATCH: &[(&str, &str)] = &[
     ),
 ];
 
-/// Planted bugs of the server's large values.
+/// Planted bugs of the server's large values and rounds.
 pub const COLLECTIONS: &[(&str, &str)] = &[
     ("build_without_owner", "a build writes its parts before their owner row"),
     ("sweep_owner_first", "a sweep deletes the owner row in its first step"),
+    ("round_answers_before_sync", "a round answers its writes without a sync"),
+    ("round_runs_twice", "the commands of a committed round run again"),
+    (
+        "round_keeps_failed_changes",
+        "a command that leaves its round keeps its changes to collections",
+    ),
 ];
 
 /// Planted bugs of indexes, queues and migrations.

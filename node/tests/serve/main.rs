@@ -82,6 +82,7 @@ mod secrets;
 mod self_restores;
 mod settings;
 mod several_shards;
+mod shared_rounds;
 mod shutdown;
 #[path = "../../../tests/common/skip.rs"]
 mod skip;

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex};
 use tokio::runtime::Runtime;
 
 #[derive(Debug)]
-struct NoHost;
+pub struct NoHost;
 
 impl Host for NoHost {
     fn is_master(&self) -> bool {
@@ -92,7 +92,7 @@ impl Drop for Running {
     }
 }
 
-fn check(store: &Store) -> Report {
+pub fn check(store: &Store) -> Report {
     let mut report = Report::default();
     Family::all(store).unwrap().iter().for_each(|family| family.check(false, &mut report).unwrap());
     report

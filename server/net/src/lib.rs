@@ -11,6 +11,7 @@ pub mod secret;
 pub mod settings;
 mod shell;
 pub mod socket;
+mod standby;
 mod stream;
 pub mod tls;
 pub mod unix;

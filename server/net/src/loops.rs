@@ -1,11 +1,11 @@
 //! Threads that own their connections.
 //!
-//! Each thread has a runtime of its own, so no task or socket moves between threads. Where the kernel allows it, the thread
-//! also has a [`Ring`] for its plain connections. Tasks of these threads must not block.
+//! Each loop has a runtime of its own, so no task or socket moves between loops. Where the kernel allows it, the loop also
+//! has a [`Ring`] for its plain connections. Tasks of a loop may block only through [`Loops::block_briefly`].
 
+use crate::standby;
 use slotcask_ring::Ring;
 use std::io;
-use std::sync::mpsc::channel;
 use tokio::runtime::{Builder, Handle};
 
 /// Number of tasks that a thread runs before it looks for timers and ready sockets.
@@ -28,19 +28,13 @@ impl Loops {
         for _ in 0..count.max(1) {
             let mut builder = Builder::new_current_thread();
             builder.thread_name("serve-lane").event_interval(EVENT_INTERVAL).enable_all();
-            let (runtime, (started, has_ring)) = (builder.build()?, channel());
+            let runtime = builder.build()?;
+            let ring = wants_rings.then(|| Ring::on(runtime.handle())).transpose().inspect_err(
+                |error| tracing::debug!(%error, "sockets use epoll, because io_uring is not available"),
+            );
+            loops.has_rings &= ring.is_ok();
             loops.runtimes.push(runtime.handle().clone());
-            std::thread::Builder::new().name("serve".to_owned()).spawn(move || {
-                runtime.block_on(async {
-                    let ring = wants_rings.then(Ring::start).transpose().inspect_err(
-                        |error| tracing::debug!(%error, "sockets use epoll, because io_uring is not available"),
-                    );
-                    // The receiver waits for this.
-                    let _ = started.send(ring.is_ok());
-                    std::future::pending::<()>().await;
-                });
-            })?;
-            loops.has_rings &= has_ring.recv().map_err(io::Error::other)?;
+            standby::start(runtime, ring.ok().flatten())?;
         }
         Ok(loops)
     }
@@ -53,5 +47,15 @@ impl Loops {
     /// The kernel's interface for plain connections: `io_uring` or `epoll`.
     pub const fn interface(&self) -> &'static str {
         if self.has_rings { "io_uring" } else { "epoll" }
+    }
+
+    /// Runs a blocking call on the thread of the calling task's loop, which saves two switches of threads. If the call takes
+    /// long, a standby thread takes over the loop.
+    ///
+    /// Returns `None` without running it if the task is on no loop, or the loop has no free standby.
+    pub async fn block_briefly<T: Send + 'static>(
+        call: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        standby::submit(call)?.await.ok()
     }
 }

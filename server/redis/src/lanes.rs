@@ -5,7 +5,6 @@ use crate::drain::Drain;
 use crate::pause::Pause;
 use std::cell::Cell;
 use std::future::Future;
-use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -41,31 +40,6 @@ thread_local! {
 /// of reading the disk.
 pub fn may_block() -> bool {
     MAY_BLOCK.get()
-}
-
-/// While this exists, its thread counts as one that must not block, also in a lane.
-#[derive(Debug)]
-pub struct Brief {
-    is_in_lane: bool,
-    of_this_thread: PhantomData<*const ()>,
-}
-
-/// Makes [`may_block`] return false until the result is dropped.
-pub fn stay_brief() -> Brief {
-    Brief { is_in_lane: MAY_BLOCK.replace(false), of_this_thread: PhantomData }
-}
-
-impl Brief {
-    /// Returns whether the thread may block afterwards.
-    pub const fn is_in_lane(&self) -> bool {
-        self.is_in_lane
-    }
-}
-
-impl Drop for Brief {
-    fn drop(&mut self) {
-        MAY_BLOCK.set(self.is_in_lane);
-    }
 }
 
 /// Runs commands on another thread, which may block.

@@ -1,12 +1,13 @@
 //! The state that all connections to one store share.
 
 use crate::acl::initial::Storing;
+use crate::backend::durable::Syncer;
 use crate::backend::format::Answer;
 use crate::backend::replicas::Replicas;
-use crate::backend::sync_queue::SyncQueue;
 use crate::commands;
 use crate::connection::clients::Clients;
 use crate::connection::stage::Stage;
+use crate::connection::task::Rounds;
 use crate::effects::{Kind, add_message};
 use crate::error::CommandError;
 use crate::host::Host;
@@ -63,7 +64,8 @@ pub struct Server {
     pub(crate) is_writable: bool,
     pub(crate) cluster: Option<Arc<Cluster>>,
     /// Syncs accepted writes.
-    pub(crate) commit: SyncQueue,
+    pub(crate) syncer: Arc<Syncer>,
+    pub(crate) rounds: Rounds,
     /// Followers that must have a write before it is answered.
     pub(crate) replicas: Option<Replicas>,
     /// Watches the keys for subscribers and trackers.
@@ -80,7 +82,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts the threads that sync writes and sweep parts. They run until [`Server::stop`].
+    /// Starts the thread that sweeps parts. It runs until [`Server::stop`].
     ///
     /// # Errors
     /// If the system refuses a thread.
@@ -103,7 +105,8 @@ impl Server {
         keyspace.feature.host = Some(Arc::clone(&host));
         keyspace.feature.cluster.clone_from(&cluster);
         let server = Arc::new(Self {
-            commit: SyncQueue::start(keyspace.store())?,
+            syncer: Arc::new(Syncer::new(keyspace.store())),
+            rounds: Rounds::default(),
             keyspace,
             clients: Arc::clone(clients),
             stage: Stage::new(clients),
@@ -144,7 +147,6 @@ impl Server {
         let received = self.counters.received_bytes.load(Ordering::Relaxed);
         received >= self.backpressure_from.load(Ordering::Relaxed)
             || self.stage.lanes.is_busy(Lane::Writes)
-            || self.keyspace.turns.is_stalled()
     }
 
     /// Returns the shard with its last accepted sequence; `None` for a copy, which accepts no writes.
@@ -283,7 +285,6 @@ impl Server {
             // A panic was logged when it happened.
             let _ = thread.join();
         }
-        self.commit.stop();
     }
 }
 

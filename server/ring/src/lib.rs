@@ -1,22 +1,28 @@
 //! Sockets on io_uring: one system call sends and receives for all connections of a thread.
 //!
-//! Connections only change their slot, and list it as due. The thread's driver task runs after them, submits the
-//! operations of these slots, and wakes the connections with results. The kernel reads and writes only buffers of slots. A
-//! slot lives until its operations have ended, so a connection can be dropped at any time.
+//! Connections only change their slot, and list it as due. So does the runtime's epoll when a socket becomes ready. The
+//! loop's driver task runs after them, submits the operations of these slots, and wakes the connections with results. The
+//! kernel reads and writes only buffers of slots. A slot lives until its operations have ended, so a connection can be
+//! dropped at any time.
+//!
+//! No operation waits for its socket. The kernel would finish it only on the thread that has submitted it, so no other thread
+//! could take over the loop while that one waits for the disk.
 
 use io_uring::{EnterFlags, IoUring, opcode, squeue, types};
 use parking_lot::Mutex;
-use rustix::net::SendFlags;
+use rustix::net::{RecvFlags, SendFlags};
 use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
 use tokio::io::{Interest, ReadBuf};
+use tokio::runtime::Handle;
+use tokio::task::coop::unconstrained;
 
 /// Number of operations that one system call submits.
 const ENTRIES: u32 = 256;
@@ -27,19 +33,15 @@ const BUFFER: usize = 8 << 10;
 /// Pause after the kernel has refused a submission, for example for lack of memory.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 
-/// `IORING_RECVSEND_POLL_FIRST`: a client rarely sends before it has its answer, so do not try to receive at once.
-const POLL_FIRST: u16 = 1;
-
-/// The kinds of operations, in the lowest bits of their tags.
+/// The kinds of operations, in the lowest bit of their tags.
 const RECEIVE: u64 = 0;
 const SEND: u64 = 1;
-const CANCEL: u64 = 2;
 
 thread_local! {
     static RING: OnceCell<Arc<Ring>> = const { OnceCell::new() };
 }
 
-/// The connections of a thread.
+/// The connections of a loop.
 #[derive(Debug, Default)]
 pub struct Ring(Mutex<State>);
 
@@ -52,10 +54,24 @@ struct State {
     driver: Option<Waker>,
 }
 
+/// Lists a slot as due when its socket becomes ready.
+struct Bell(Arc<Ring>, usize);
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.0.0.lock().set_due(self.1);
+    }
+}
+
 /// The state of a connection.
 #[derive(Debug)]
 struct Slot {
-    socket: Arc<TcpStream>,
+    socket: AsyncFd<Arc<TcpStream>>,
+    bell: Waker,
+    /// The last receive may have left bytes in the socket, for which epoll reports no new event.
+    may_have_input: bool,
+    /// The socket has refused the last send.
+    is_full: bool,
     /// The kernel writes to its spare capacity while `is_receiving` is set. Otherwise its bytes from `read` on are unread.
     input: Vec<u8>,
     read: usize,
@@ -93,28 +109,38 @@ impl Slot {
         }
     }
 
+    /// Takes the socket's event for a kind of operation. If there is none, the next one rings the bell.
+    fn take_event(&self, kind: u64) -> bool {
+        let mut context = Context::from_waker(&self.bell);
+        let polled = match kind {
+            SEND => self.socket.poll_write_ready(&mut context),
+            _ => self.socket.poll_read_ready(&mut context),
+        };
+        polled.map_ok(|mut event| event.clear_ready()).is_ready()
+    }
+
     /// Adds the operations that this slot needs.
     fn operations(&mut self, at: usize, entries: &mut Vec<squeue::Entry>) {
-        let (socket, tag) = (types::Fd(self.socket.as_raw_fd()), |kind| (at as u64) << 2 | kind);
-        if self.is_dropped {
-            for (_, kind) in
-                [(self.is_receiving, RECEIVE), (self.is_sending, SEND)].iter().filter(|it| it.0)
-            {
-                entries.push(opcode::AsyncCancel::new(tag(*kind)).build().user_data(CANCEL));
-            }
+        let (socket, tag) = (types::Fd(self.socket.as_raw_fd()), |kind| (at as u64) << 1 | kind);
+        if self.is_dropped || self.error.is_some() {
             return;
         }
-        if !self.is_sending && self.unsent() > 0 && self.error.is_none() {
+        if !self.is_sending && self.unsent() > 0 && (!self.is_full || self.take_event(SEND)) {
             self.output.append(&mut self.waiting);
             let send = opcode::Send::new(socket, self.output.as_ptr(), self.output.len() as u32);
-            entries
-                .push(send.flags(SendFlags::NOSIGNAL.bits() as i32).build().user_data(tag(SEND)));
+            let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
+            entries.push(send.flags(flags.bits() as i32).build().user_data(tag(SEND)));
             self.is_sending = true;
         }
-        if std::mem::take(&mut self.wants_input) && !self.is_receiving && self.input.is_empty() {
+        if self.wants_input
+            && !self.is_receiving
+            && self.input.is_empty()
+            && (self.take_event(RECEIVE) || self.may_have_input)
+        {
             self.input.reserve_exact(BUFFER);
             let receive = opcode::Recv::new(socket, self.input.as_mut_ptr(), BUFFER as u32);
-            entries.push(receive.ioprio(POLL_FIRST).build().user_data(tag(RECEIVE)));
+            let flags = RecvFlags::DONTWAIT;
+            entries.push(receive.flags(flags.bits() as i32).build().user_data(tag(RECEIVE)));
             self.is_receiving = true;
         }
     }
@@ -122,21 +148,27 @@ impl Slot {
     /// Notes the result of an operation. Returns whether the slot needs another one.
     fn complete(&mut self, kind: u64, result: i32) -> bool {
         let len = usize::try_from(result).ok();
-        let is_repeated = len.is_none() && is_transient(&io::Error::from_raw_os_error(-result));
+        let error = len.is_none().then(|| io::Error::from_raw_os_error(-result));
+        let is_repeated = error.as_ref().is_some_and(is_transient);
+        let is_refused = error.is_some_and(|error| error.kind() == ErrorKind::WouldBlock);
         self.error = self.error.or((len.is_none() && !is_repeated).then_some(-result));
         if kind == SEND {
-            self.is_sending = false;
+            (self.is_sending, self.is_full) = (false, is_refused);
             self.output.drain(..len.unwrap_or(0));
         } else {
             (self.is_receiving, self.wants_input, self.has_ended) =
                 (false, is_repeated, len == Some(0));
+            self.may_have_input = len.map_or(!is_refused, |len| len == BUFFER);
             // SAFETY: the kernel has written this many bytes, and at most `BUFFER`, to the start of the empty vector.
             unsafe { self.input.set_len(len.unwrap_or(0)) };
+        }
+        if is_repeated {
+            return true;
         }
         if kind == RECEIVE || self.error.is_some() || std::mem::take(&mut self.awaits_send) {
             self.waker.iter().for_each(Waker::wake_by_ref);
         }
-        !self.is_dropped && (self.wants_input || self.unsent() > 0)
+        kind == SEND && self.unsent() > 0
     }
 }
 
@@ -168,40 +200,40 @@ impl State {
 impl Ring {
     /// Starts the driver of this thread, which must run a runtime with one thread and timers until the process ends.
     pub fn start() -> io::Result<()> {
-        let mut builder = IoUring::builder();
-        // Deferred work would need an eventfd to wake the runtime, and Linux may delay that signal by many milliseconds.
-        builder.setup_single_issuer().setup_coop_taskrun().setup_taskrun_flag().setup_submit_all();
-        let uring = builder.setup_cqsize(16 * ENTRIES).build(ENTRIES)?;
+        Self::on(&Handle::current()).map(|ring| ring.adopt())
+    }
+
+    /// Starts a driver on such a runtime. Each thread that runs it must call [`Ring::adopt`].
+    pub fn on(runtime: &Handle) -> io::Result<Arc<Self>> {
+        let uring = IoUring::builder().setup_coop_taskrun().setup_submit_all().build(ENTRIES)?;
         // A sandbox may allow the setup, and refuse the call that submits.
         // SAFETY: the call submits nothing, and has no further arguments.
         unsafe { uring.submitter().enter::<()>(0, 0, EnterFlags::GETEVENTS.bits(), None) }?;
-        // SAFETY: the descriptor stays open, because the ring is never dropped after this has succeeded.
-        let bell =
-            unsafe { AsyncFd::register_with_interest(uring.as_raw_fd(), Interest::READABLE) }?;
-        let ring = RING.with(|ring| Arc::clone(ring.get_or_init(Arc::default)));
         // The driver must not end while the kernel uses buffers, so its state is never freed.
-        tokio::spawn(Box::leak(Box::new(ring)).drive(Box::leak(Box::new(uring)), bell));
-        Ok(())
+        let ring: &Arc<Self> = Box::leak(Box::default());
+        // A spent budget would hide the events of sockets.
+        runtime.spawn(unconstrained(ring.drive(Box::leak(Box::new(uring)))));
+        Ok(Arc::clone(ring))
     }
 
-    async fn drive(&self, uring: &mut IoUring, bell: AsyncFd<RawFd>) {
-        let mut entries = Vec::new();
+    /// Makes this the ring of the calling thread.
+    pub fn adopt(self: &Arc<Self>) {
+        RING.with(|ring| drop(ring.set(Arc::clone(self))));
+    }
+
+    async fn drive(&self, uring: &mut IoUring) {
+        let (mut entries, mut running) = (Vec::new(), 0);
         loop {
             poll_fn(|context| {
-                // Each new result wakes the task again.
-                while let Poll::Ready(Ok(mut ready)) = bell.poll_read_ready(context) {
-                    ready.clear_ready();
-                }
-                let has_results = uring.submission().taskrun() || uring.submission().cq_overflow();
                 let mut state = self.0.lock();
-                if has_results || !state.due.is_empty() || !uring.completion().is_empty() {
+                if !state.due.is_empty() {
                     return Poll::Ready(());
                 }
                 state.driver = Some(context.waker().clone());
                 Poll::Pending
             })
             .await;
-            while self.turn(uring, &mut entries).is_err() {
+            while self.turn(uring, &mut entries, &mut running).is_err() {
                 tokio::time::sleep(RETRY_AFTER).await;
             }
             after_others().await;
@@ -209,8 +241,13 @@ impl Ring {
     }
 
     /// Submits the operations of the due slots, and handles all results. After an error, `entries` keeps the operations
-    /// that did not fit the queue, and the caller must retry.
-    fn turn(&self, uring: &mut IoUring, entries: &mut Vec<squeue::Entry>) -> io::Result<()> {
+    /// that did not fit the queue, and the caller must retry. `running` counts the queued ones without a result.
+    fn turn(
+        &self,
+        uring: &mut IoUring,
+        entries: &mut Vec<squeue::Entry>,
+        running: &mut u32,
+    ) -> io::Result<()> {
         let mut state = self.0.lock();
         for index in 0..state.due.len() {
             let at = state.due[index];
@@ -219,21 +256,23 @@ impl Ring {
         }
         state.due.clear();
         let mut left = &entries[..];
-        loop {
+        while !left.is_empty() || *running > 0 {
             let mut queue = uring.submission();
-            let (now, later) = left.split_at(left.len().min(queue.capacity() - queue.len()));
+            let (now, later) = left.split_at(left.len().min((ENTRIES - *running) as usize));
             // SAFETY: each entry points into a buffer of a slot. Until its result arrives, the flags of the slot keep
             // the slot, its socket and that buffer unchanged.
             unsafe { queue.push_multiple(now) }.expect("the queue has room");
             let count = queue.len() as u32;
             drop(queue);
+            *running += now.len() as u32;
             // SAFETY: the call has no further arguments. After an error, the entries stay queued for the next call.
             let entered = unsafe {
-                uring.submitter().enter::<()>(count, 0, EnterFlags::GETEVENTS.bits(), None)
+                uring.submitter().enter::<()>(count, *running, EnterFlags::GETEVENTS.bits(), None)
             };
-            for result in uring.completion().filter(|result| result.user_data() != CANCEL) {
-                let at = (result.user_data() >> 2) as usize;
-                if state.slot(at).complete(result.user_data() & 3, result.result()) {
+            for result in uring.completion() {
+                *running -= 1;
+                let at = (result.user_data() >> 1) as usize;
+                if state.slot(at).complete(result.user_data() & 1, result.result()) {
                     state.due.push(at);
                 }
                 state.free_if_over(at);
@@ -243,9 +282,6 @@ impl Ring {
                 let queued = entries.len() - left.len();
                 entries.drain(..queued);
                 return Err(error);
-            }
-            if left.is_empty() && uring.submission().is_empty() {
-                break;
             }
         }
         entries.clear();
@@ -279,12 +315,23 @@ pub struct RingStream {
 }
 
 impl RingStream {
-    /// Adds a socket that does not block to this thread's ring. Returns the socket if the thread has none.
+    /// Adds a socket that does not block to this thread's ring. Returns the socket if the thread has none, or epoll
+    /// refuses it.
     pub fn new(socket: TcpStream) -> Result<Self, TcpStream> {
         let Some(ring) = RING.with(|ring| ring.get().cloned()) else { return Err(socket) };
-        let socket = Arc::new(socket);
+        let (socket, both) = (Arc::new(socket), Interest::READABLE | Interest::WRITABLE);
+        // SAFETY: the registration shares the socket, whose descriptor thus stays open.
+        let registered = unsafe { AsyncFd::register_with_interest(Arc::clone(&socket), both) }.ok();
+        let Some(registered) = registered else {
+            return Err(Arc::into_inner(socket).expect("the registration has failed"));
+        };
+        let mut state = ring.0.lock();
+        let at = state.free.pop().unwrap_or(state.slots.len());
         let slot = Slot {
-            socket: Arc::clone(&socket),
+            socket: registered,
+            bell: Arc::new(Bell(Arc::clone(&ring), at)).into(),
+            may_have_input: false,
+            is_full: false,
             input: Vec::new(),
             read: 0,
             wants_input: false,
@@ -298,8 +345,6 @@ impl RingStream {
             waker: None,
             awaits_send: false,
         };
-        let mut state = ring.0.lock();
-        let at = state.free.pop().unwrap_or(state.slots.len());
         if at == state.slots.len() {
             state.slots.push(None);
         }

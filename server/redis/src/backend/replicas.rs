@@ -1,19 +1,17 @@
 //! Answers that wait for followers: the answers to writes under `--sync-replicas`, and the answer to `WAIT`. They
 //! occupy no thread.
 
-use crate::backend::sync_queue::Syncs;
+use crate::backend::durable::Failures;
 use crate::commands::CommandError;
 use crate::commands::options::{integer, is};
 use crate::drain::Drain;
-use crate::keyspace::Touched;
 use crate::server::Server;
 use slotcask::{Error, FollowerProgress, Leader};
 use slotcask_resp::{Arguments, Replies};
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -54,61 +52,34 @@ fn has_followers(leader: &Leader, sequences: &Sequences, count: usize) -> bool {
     sequences.iter().all(|(shard, _)| connected(*shard) >= count)
 }
 
-/// Writes that wait for followers.
-pub struct Pending {
-    replicas: Replicas,
-    /// Each write with the index of its answer.
-    writes: Vec<(usize, (u32, u64))>,
-    wait: Pin<Box<dyn Future<Output = bool> + Send>>,
-}
-
-impl Pending {
-    /// Begins to wait for `writes`. Each has the index of its answer, its shard and its sequence.
-    pub fn new(replicas: &Replicas, writes: Vec<(usize, (u32, u64))>, drain: &Drain) -> Self {
-        let mut last = Sequences::new();
-        for (_, (shard, sequence)) in &writes {
-            match last.iter_mut().find(|(other, _)| other == shard) {
-                Some((_, highest)) => *highest = (*highest).max(*sequence),
-                None => last.push((*shard, *sequence)),
+impl Replicas {
+    /// Waits until enough followers have confirmed the sequences, until the deadline, or until the server stops with too few
+    /// followers connected. Returns the error of each shard that lacks confirmations.
+    pub(crate) async fn confirm(
+        &self,
+        sequences: &Sequences,
+        deadline: Instant,
+        drain: &Drain,
+    ) -> Failures {
+        let (leader, wanted) = (&self.leader, self.count);
+        let hopeless = async {
+            drain.begun().await;
+            while has_followers(leader, sequences, wanted) {
+                tokio::time::sleep(LOOK_EVERY).await;
             }
-        }
-        let deadline = Instant::now() + replicas.timeout;
-        let (Replicas { leader, count, .. }, drain) = (replicas.clone(), drain.clone());
-        let wait = Box::pin(async move {
-            let hopeless = async {
-                drain.begun().await;
-                while has_followers(&leader, &last, count) {
-                    tokio::time::sleep(LOOK_EVERY).await;
-                }
-            };
-            tokio::select! {
-                biased;
-                confirmed = timeout_at(deadline, confirmed(&leader, &last, count)) => confirmed.is_ok(),
-                () = hopeless => false,
-            }
-        });
-        Self { replicas: replicas.clone(), writes, wait }
-    }
-
-    /// Completes when enough followers have confirmed all writes, at the timeout, or when the server stops with too few
-    /// followers connected. Returns the index and the error of each answer whose write lacks confirmations.
-    pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Vec<(usize, Error)>> {
-        self.wait.as_mut().poll(context).map(|confirmed| {
-            let writes = if confirmed { &[][..] } else { &self.writes };
-            let missing = writes.iter().filter_map(|(answer, write)| {
-                let have = self.replicas.leader.count_replicas(&[*write]);
-                let (wanted, (shard, sequence)) = (self.replicas.count, *write);
+        };
+        let is_confirmed = tokio::select! {
+            biased;
+            confirmed = timeout_at(deadline, confirmed(leader, sequences, wanted)) => confirmed.is_ok(),
+            () = hopeless => false,
+        };
+        let missing =
+            sequences.iter().filter(|_| !is_confirmed).filter_map(|&(shard, sequence)| {
+                let have = leader.count_replicas(&[(shard, sequence)]);
                 let error = Error::NotEnoughReplicas { shard, sequence, have, wanted };
-                (have < wanted).then_some((*answer, error))
+                (have < wanted).then_some((shard, error))
             });
-            missing.collect()
-        })
-    }
-}
-
-impl fmt::Debug for Pending {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Pending").field("writes", &self.writes).finish_non_exhaustive()
+        missing.collect()
     }
 }
 
@@ -173,9 +144,8 @@ pub struct Count {
     /// `None` if no follower can connect.
     leader: Option<Arc<Leader>>,
     sequences: Sequences,
-    syncs: Arc<Syncs>,
-    /// The syncs ended before the timeout.
-    is_synced: Arc<AtomicBool>,
+    /// The result of the syncs, if they ended before the timeout.
+    synced: Arc<OnceLock<Result<(), Arc<Error>>>>,
     wait: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
@@ -187,18 +157,17 @@ impl Count {
     pub fn new(server: &Server, leader: Option<&Arc<Leader>>, asked: Wait) -> Result<Self, Error> {
         let Wait { count, timeout, .. } = asked;
         let store = server.keyspace.store();
-        let last = |shard| store.accepted(shard).map(|ticket| (shard, ticket.sequence()));
-        let sequences: Sequences = (0..store.shard_count()).map(last).collect::<Result<_, _>>()?;
-        let syncs = server.commit.begin(Touched::all(store.shard_count()));
+        let tickets = (0..store.shard_count()).map(|shard| store.accepted(shard));
+        let tickets = tickets.collect::<Result<Vec<_>, _>>()?;
+        let sequences: Sequences = tickets.iter().map(|it| (it.shard(), it.sequence())).collect();
         let (deadline, drain) = (Instant::now() + timeout, server.stage.drain.clone());
-        let (of_leader, of_shards, synced) =
-            (leader.cloned(), sequences.clone(), Arc::clone(&syncs));
-        let is_synced = Arc::new(AtomicBool::new(false));
-        let was_synced = Arc::clone(&is_synced);
+        let (of_leader, of_shards) = (leader.cloned(), sequences.clone());
+        let (syncer, synced) = (Arc::clone(&server.syncer), Arc::new(OnceLock::new()));
+        let result = Arc::clone(&synced);
         let wait = Box::pin(async move {
             let confirmed = async {
-                synced.done().await;
-                was_synced.store(true, Ordering::Relaxed);
+                let failure = syncer.sync_apart(tickets).await.pop();
+                result.get_or_init(|| failure.map_or(Ok(()), |(_, error)| Err(error.into())));
                 match &of_leader {
                     Some(leader) => confirmed(leader, &of_shards, count).await,
                     // As in Redis, the wait ends at its timeout.
@@ -212,7 +181,7 @@ impl Count {
                 () = drain.begun() => {}
             }
         });
-        Ok(Self { asked, leader: leader.cloned(), sequences, syncs, is_synced, wait })
+        Ok(Self { asked, leader: leader.cloned(), sequences, synced, wait })
     }
 
     /// Limits the remaining wait, because the client has closed its side and may be gone.
@@ -226,13 +195,13 @@ impl Count {
 
     /// Writes the answer, after [`Count::poll`] has returned the number of followers.
     pub fn write(&self, followers: usize, replies: &mut Replies) {
-        self.asked.write(self.is_synced.load(Ordering::Relaxed), followers, replies);
+        self.asked.write(self.synced.get().is_some(), followers, replies);
     }
 
     /// Completes with the number of followers.
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<usize, Arc<Error>>> {
         ready!(self.wait.as_mut().poll(context));
-        let failure = self.syncs.failure(Touched::all(self.sequences.len() as u32));
+        let failure = self.synced.get().cloned().and_then(Result::err);
         let count =
             || self.leader.as_ref().map_or(0, |leader| leader.count_replicas(&self.sequences));
         Poll::Ready(failure.map_or_else(|| Ok(count()), Err))

@@ -1,16 +1,15 @@
 //! Runs commands. A standalone command is evaluated and committed at once. Commands after `MULTI` are queued, and
 //! [`call`] later runs them in one transaction, just like the commands of a script.
 
-use crate::commands::command::{Categories, Flags, Route, Special};
+use crate::commands::command::{Categories, Flags, Special};
+use crate::commands::isolation::{self, Isolation, Ladder};
 use crate::commands::long::{self, Length};
 use crate::commands::modes::Muted;
 use crate::commands::{
-    Command, CommandError, Context, acl, gate, monitor, round, subcommands, table, transaction,
-    waiting,
+    Command, CommandError, Context, acl, gate, monitor, subcommands, table, transaction, waiting,
 };
 use crate::connection::answer_memory;
 use crate::keyspace::Touched;
-use crate::keyspace::locks::Mode;
 use crate::keyspace::view::Scope;
 use crate::lanes::{Lane, may_block};
 use crate::stats::calls::{CommandStats, Outcome};
@@ -21,9 +20,6 @@ use slotcask::Error;
 use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-
-/// Number of conflicts after which a short command locks its keys.
-const CONFLICTS_MAX: usize = 4;
 
 /// The types that earlier releases lack.
 const NEW_TYPES: Categories = Categories::HASH
@@ -110,7 +106,7 @@ fn run_command(
             return Ran::MustBlock(Lane::Pause);
         }
         Ok(command) if transaction::queues(context.session, command) => {
-            let queued = transaction::queue(context, arguments);
+            let queued = transaction::queue(context, command, arguments);
             if queued.is_ok() {
                 // A queued command is counted when it runs.
                 return Ran::Done(touched);
@@ -167,13 +163,12 @@ fn run_command(
     Ran::Done(touched)
 }
 
-/// Returns whether a command waits for its turn after conflicts. Only short ones do so in a lane.
-fn takes_turns(command: &Command, arguments: Arguments<'_>) -> bool {
-    if may_block() {
-        return round::joins(command, arguments.from(0).map(<[u8]>::len).sum());
-    }
-    // A plain `SET` reads nothing, so it cannot conflict.
-    command.route == Route::Batch && command.runs_again() && command.name != "set"
+/// The result of one evaluation.
+enum Attempt {
+    /// These shards must be synced before the answer is sent.
+    Done(Touched),
+    /// Another writer has interfered.
+    Conflict,
 }
 
 /// Evaluates a command and commits its writes. Retries if another writer has changed a key that the command read.
@@ -184,7 +179,7 @@ fn evaluate(
     arguments: Arguments<'_>,
     has_memory: bool,
 ) -> Result<Touched, CommandError> {
-    let (server, mut conflicts, mut must_block) = (context.server, 0, false);
+    let (server, mut conflicts) = (context.server, 0);
     // Saved for retries: HELLO in a transaction changes the protocol version of the answers after it.
     let (tally, resp3) = (*context.tally, context.replies.resp3);
     if server.cluster.is_some() && (command.is_write() || command.special == Special::Eval) {
@@ -202,104 +197,79 @@ fn evaluate(
             context.view.lock_keys(names);
         }
     }
+    let ladder = Ladder::of(command, length, server.keyspace.only_shard.is_some());
     loop {
-        let mode = context.view.enter_lock()?;
-        let is_locked = mode >= Some(Mode::Keys);
-        // A snapshot of several shards may have only a part of a command's writes.
-        let has_snapshot = mode == Some(Mode::Keys)
-            || length == Length::LongRead
-            || conflicts > 1
-                && command.class == Class::Read
-                && server.keyspace.only_shard.is_some();
-        let is_first = conflicts == 0 && !is_locked && !has_snapshot;
-        let is_free = !std::mem::take(&mut must_block) && !is_locked;
-        let in_turn = server.keyspace.turns.take(|| is_free && takes_turns(command, arguments))?;
-        // A lane blocks between its turns.
-        let may_block_next = in_turn.as_ref().is_some_and(|turn| turn.is_in_lane());
-        // A multi-key read on one shard is atomic if the shard's sequence does not change during it. Otherwise the read
-        // is retried, and validated by a commit.
-        let reads_all = command.reads_keys() && is_first;
-        let shard = if reads_all { server.keyspace.only_shard } else { None };
-        let before = shard.and_then(|shard| server.last_sequence(shard));
-        // Without a commit, nothing validates the reads. They must then not overlap a batch, whose middle they could see.
-        let batch_mark =
-            || server.keyspace.store().batch_mark(server.keyspace.shard_of(arguments.get(1)));
-        let is_stable = is_locked || has_snapshot;
-        let mark = (command.keys.0 == 1 && command.runs_again() && !is_stable).then(batch_mark);
-        let is_torn = || mark.is_some_and(|mark| mark % 2 == 1 || mark != batch_mark());
-        let reads_one = command.reads_one_key() && is_first;
-        let reads_directly = reads_one || before.is_some();
-        let scope = if reads_directly { Scope::Read } else { Scope::Command };
-        context.view.restart(context.session.db, scope, mode == Some(Mode::All));
-        context.view.set_writer(context.client.id);
-        if has_snapshot {
-            context.view.begin_snapshot()?;
-        }
-        let reading = match has_memory {
-            true => None,
-            false => answer_memory::take(context, command, arguments)?,
-        };
-        let mut needs_all = false;
-        let ran = waiting::run(context, command, arguments).and_then(|()| context.view.fit());
-        match ran.map_err(|error| context.view.explain(error)) {
-            _ if reads_one && is_torn() => conflicts += 1,
-            Err(CommandError::WrongType | CommandError::NotAnInteger | CommandError::Text(_))
-                if conflicts < 2 && is_torn() =>
-            {
-                conflicts += 1
-            }
-            Ok(()) if context.replies.is_too_long() => {
-                return Err(CommandError::AnswerTooLong { max: server.settings.answer_max });
-            }
-            Ok(()) => {
-                if let Some(needed) = context.replies.needed() {
-                    context.replies.free();
-                    let size = needed + reading.map_or(0, |reading| reading.size);
-                    return Err(CommandError::AnswerMemory(size));
-                }
-                if scope == Scope::Read {
-                    if shard.is_none_or(|shard| server.last_sequence(shard) == before)
-                        && context.view.has_same_tables()?
-                    {
-                        return Ok(Touched::default());
-                    }
-                    conflicts += 1;
-                } else {
-                    let hold = &mut context.session.hold;
-                    match context
-                        .view
-                        .commit(command.is_write(), |it| server.clients.deliver(&it, hold))
-                    {
-                        Ok(Some(shards)) => {
-                            context.session.select(context.client, context.view.db());
-                            return Ok(shards);
-                        }
-                        Ok(None) => {
-                            server.keyspace.turns.note_conflict();
-                            conflicts += 1;
-                        }
-                        Err(Error::Conflict) => needs_all = true,
-                        Err(Error::WouldBlock) if may_block_next => must_block = true,
-                        Err(error) => return Err(error.into()),
-                    }
+        let isolation = Isolation::choose(ladder, context.view.enter_lock()?, conflicts);
+        match attempt(context, command, arguments, isolation, has_memory) {
+            Ok(Attempt::Done(shards)) => return Ok(shards),
+            Ok(Attempt::Conflict) | Err(CommandError::Collection(_)) => {
+                conflicts += 1;
+                if isolation::locks_keys_after(conflicts) || context.view.needs_lock() {
+                    let names = long::declared_keys(context, command, arguments);
+                    context.view.lock_keys(names);
                 }
             }
-            Err(CommandError::Store(Error::Conflict)) => needs_all = true,
-            Err(CommandError::Store(Error::WouldBlock)) if may_block_next => must_block = true,
-            Err(CommandError::Collection(_)) => conflicts += 1,
+            Err(CommandError::Store(Error::Conflict)) => context.view.lock_all(),
             Err(error) => return Err(error),
-        }
-        if needs_all {
-            context.view.lock_all();
-        } else if !must_block && (conflicts >= CONFLICTS_MAX || context.view.needs_lock()) {
-            let names = long::declared_keys(context, command, arguments);
-            context.view.lock_keys(names);
         }
         context.replies.take_back();
         context.replies.begin();
         context.session.inner_calls.clear();
         (*context.tally, context.replies.resp3) = (tally, resp3);
     }
+}
+
+/// Evaluates a command once, and commits its writes.
+fn attempt(
+    context: &mut Context<'_>,
+    command: &Command,
+    arguments: Arguments<'_>,
+    isolation: Isolation,
+    has_memory: bool,
+) -> Result<Attempt, CommandError> {
+    let (server, keyspace) = (context.server, &context.server.keyspace);
+    let sequence = || keyspace.only_shard.and_then(|shard| server.last_sequence(shard));
+    let before = if isolation == Isolation::SameSequence { sequence() } else { None };
+    // Without a commit, nothing validates the reads. They must then not overlap a batch, whose middle they could see.
+    let batch_mark = || keyspace.store().batch_mark(keyspace.shard_of(arguments.get(1)));
+    let has_key = command.keys.0 == 1 && command.runs_again();
+    let mark = (has_key && isolation.doubts_errors()).then(batch_mark);
+    let is_torn = || mark.is_some_and(|mark| mark % 2 == 1 || mark != batch_mark());
+    // A follower has no accepted sequence, so a commit validates its reads.
+    let reads_directly = isolation == Isolation::BetweenBatches || before.is_some();
+    let scope = if reads_directly { Scope::Read } else { Scope::Command };
+    context.view.restart(context.session.db, scope, isolation == Isolation::LockedAll);
+    context.view.set_writer(context.client.id);
+    if matches!(isolation, Isolation::Snapshot | Isolation::LockedKeys) {
+        context.view.begin_snapshot()?;
+    }
+    let reading = if has_memory { None } else { answer_memory::take(context, command, arguments)? };
+    let ran = waiting::run(context, command, arguments).and_then(|()| context.view.fit());
+    match ran.map_err(|error| context.view.explain(error)) {
+        _ if isolation == Isolation::BetweenBatches && is_torn() => return Ok(Attempt::Conflict),
+        Err(CommandError::WrongType | CommandError::NotAnInteger | CommandError::Text(_))
+            if is_torn() =>
+        {
+            return Ok(Attempt::Conflict);
+        }
+        ran => ran?,
+    }
+    if context.replies.is_too_long() {
+        return Err(CommandError::AnswerTooLong { max: server.settings.answer_max });
+    }
+    if let Some(needed) = context.replies.needed() {
+        context.replies.free();
+        return Err(CommandError::AnswerMemory(needed + reading.map_or(0, |reading| reading.size)));
+    }
+    if reads_directly {
+        let holds = (before.is_none() || sequence() == before) && context.view.has_same_tables()?;
+        return Ok(if holds { Attempt::Done(Touched::default()) } else { Attempt::Conflict });
+    }
+    let hold = &mut context.session.hold;
+    let shards = context.view.commit(command.is_write(), |it| server.clients.deliver(&it, hold))?;
+    let Some(shards) = shards else { return Ok(Attempt::Conflict) };
+    context.session.select(context.client, context.view.db());
+    Ok(Attempt::Done(shards))
 }
 
 /// Runs a command of a transaction or script. It reads and writes through `context.view`, and nothing is written before
@@ -374,22 +344,33 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     Ok(())
 }
 
-/// Runs a command of a round. It is counted when the round has been committed.
+/// Runs a command of a round, whose writes may have `size_max` bytes. The caller counts it after the commit.
 ///
 /// # Errors
-/// Any error of the command. The round must then be discarded.
-pub(super) fn call_in_round(
+/// Any error of the command. It then has no answer and no effect on the view, and must run alone.
+pub fn call_in_round(
     context: &mut Context<'_>,
     command: &'static Command,
     arguments: Arguments<'_>,
+    size_max: usize,
 ) -> Result<(), CommandError> {
-    let began = context.tally.began();
     check(context, Some(command), arguments)?;
-    // The savepoint stays open, so that watches get a record of each write to a string or a short list.
-    context.view.mark();
-    (command.run)(context, arguments)?;
+    context.client.command.store(command.number(arguments), Ordering::Relaxed);
+    context.replies.begin();
+    context.replies.limit();
+    let (tally, mark) = (*context.tally, context.view.begin_in_round(context.session.db));
+    let ran = (command.run)(context, arguments);
+    let is_too_large = context.replies.is_too_long()
+        || context.replies.needed().is_some()
+        || context.view.size_of_round() > size_max;
+    if ran.is_err() || is_too_large {
+        context.view.undo_in_round(mark);
+        context.replies.take_back();
+        *context.tally = tally;
+        return ran.and(Err(Error::Conflict.into()));
+    }
     context.tally.commands += 1;
-    if let Some(call) = finish(context, Some(command), arguments, began, &Ok(()), false) {
+    if let Some(call) = finish(context, Some(command), arguments, tally.began(), &Ok(()), false) {
         call.defer(context);
     }
     Ok(())

@@ -3,14 +3,17 @@
 //! Only a command in a lane can be long: one that reads the disk or many elements moves there. A wrong guess costs a
 //! repetition or a needless lock, and never a wrong result.
 
-use crate::commands::command::{Flags, Special, counted};
-use crate::commands::{Command, Context, find, round};
+use crate::commands::command::{Flags, Special, columns, counted};
+use crate::commands::{Command, Context, find};
 use crate::keyspace::locks::Name;
 use crate::stats::counters::Class;
 use slotcask_resp::Arguments;
 
 /// A command on strings is short below this size in bytes.
 const STRINGS_MAX: usize = 1 << 20;
+
+/// A fast command on one key is short below this size in bytes.
+const FAST_MAX: usize = 4 << 10;
 
 /// A pop is short if its count has at most this number of digits.
 const COUNT_DIGITS_MAX: usize = 3;
@@ -37,10 +40,11 @@ pub fn judge(context: &Context<'_>, command: &Command, arguments: Arguments<'_>)
         }
         (Special::Eval, _) => (context.runs_long_scripts(), may_write(command)),
         _ if command.is_write() => {
-            let len = arguments.from(0).map(<[u8]>::len).sum();
+            let len: usize = arguments.from(0).map(<[u8]>::len).sum();
             let pops_many = command.name.contains("pop")
                 && arguments.from(2).any(|count| count.len() > COUNT_DIGITS_MAX);
-            let is_short = round::joins(command, len) && !pops_many
+            let is_fast = command.flags & (Flags::FAST | Flags::BLOCKING) == Flags::FAST;
+            let is_short = is_fast && command.keys == columns::ONE && len < FAST_MAX && !pops_many
                 || command.group == "string" && len < STRINGS_MAX
                 || context.may_wait();
             (!is_short, true)

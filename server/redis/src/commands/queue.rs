@@ -12,6 +12,10 @@ pub struct Queue {
     ends: Vec<usize>,
     /// A command was refused, so none of them may run.
     pub is_aborted: bool,
+    /// One of the commands may write.
+    pub has_writes: bool,
+    /// One of them has an effect beyond keys and messages.
+    pub has_others: bool,
 }
 
 impl Queue {

@@ -52,7 +52,7 @@ pub fn needs_memory(session: &Session, command: &Command) -> bool {
 }
 
 /// Queues a command.
-pub fn queue(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+pub fn queue(context: &mut Context<'_>, command: &Command, arguments: Arguments<'_>) -> Done {
     let (max, buffers) = (context.server.settings.request.size, &context.server.clients.buffers);
     if let Some(queue) = &mut context.session.queue {
         let size = queue.size() + arguments.from(0).map(<[u8]>::len).sum::<usize>();
@@ -68,6 +68,8 @@ pub fn queue(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         // Once a command was refused, the transaction will not run, so later commands need not be stored.
         if !queue.is_aborted {
             queue.push(arguments);
+            queue.has_writes |= command.lane == Some(Lane::Writes);
+            queue.has_others |= !command.runs_again() && !command.has_effects();
         }
     }
     context.replies.simple("QUEUED");

@@ -1,41 +1,50 @@
 //! Answers of a connection that wait to be sent. They keep the order of the commands. The answer to a write waits until
 //! the write is durable.
 
-use crate::backend::replicas::Pending;
-use crate::backend::sync_queue::Syncs;
-use crate::commands::store_error;
+use crate::backend::durable::Outcome;
+use crate::error::store_error;
 use crate::keyspace::Touched;
 use crate::stats::counters::Counters;
 use bytes::BytesMut;
 use slotcask_resp::Replies;
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
-use std::time::Instant;
+use std::task::{Context, Poll};
 
 /// Small answers are joined up to this size, to be sent with one system call.
 const TOGETHER: usize = 16 << 10;
 
-/// The byte range of a write's answer within its batch.
+/// Consecutive answers to writes on the same shards. They become errors if the sync fails.
 #[derive(Debug)]
-pub struct Claim {
-    pub begin: usize,
-    pub end: usize,
-    /// Shards of the write.
+pub struct Span {
+    pub bytes: Range<usize>,
+    pub answers: usize,
     pub shards: Touched,
 }
 
-/// Answers that wait for the same syncs.
+impl Span {
+    /// Appends the span to a list, unless nothing in it waits for a sync.
+    #[inline]
+    pub fn add_to(self, spans: &mut Vec<Self>) {
+        match spans.last_mut() {
+            _ if self.shards.is_empty() || self.bytes.is_empty() => {}
+            Some(last) if (last.bytes.end, last.shards) == (self.bytes.start, self.shards) => {
+                (last.bytes.end, last.answers) = (self.bytes.end, last.answers + self.answers)
+            }
+            _ => spans.push(self),
+        }
+    }
+}
+
+/// Answers that wait for the outcome of one round.
 #[derive(Debug)]
-pub struct Batch {
-    pub bytes: BytesMut,
-    pub claims: Vec<Claim>,
-    pub syncs: Arc<Syncs>,
-    /// The wait for followers, if any. It begins together with the syncs, and ends after them.
-    pub replicas: Option<Pending>,
-    /// Beginning of the wait.
-    pub began: Instant,
-    pub counters: Arc<Counters>,
+struct Batch {
+    bytes: BytesMut,
+    spans: Vec<Span>,
+    outcome: Arc<Outcome>,
+    /// The outcome has the waker of the connection's task.
+    is_awaited: bool,
 }
 
 /// An entry of the queue.
@@ -51,7 +60,7 @@ impl Entry {
         let own = size_of::<Self>();
         own + match self {
             Self::Ready(bytes) => bytes.len(),
-            Self::Waits(batch) => batch.bytes.len() + batch.claims.len() * size_of::<Claim>(),
+            Self::Waits(batch) => batch.bytes.len() + batch.spans.len() * size_of::<Span>(),
         }
     }
 }
@@ -72,6 +81,11 @@ impl Outbox {
     /// Returns whether there are no answers.
     pub fn is_empty(&self) -> bool {
         self.sending.is_empty() && self.queue.is_empty()
+    }
+
+    /// Returns whether all answers wait for the same outcome.
+    pub fn has_only_one_batch(&self) -> bool {
+        self.sending.is_empty() && self.queue.len() == 1 && matches!(self.queue[0], Entry::Waits(_))
     }
 
     /// Bytes of the answers.
@@ -115,8 +129,8 @@ impl Outbox {
     }
 
     /// Adds answers that wait for writes.
-    pub fn push_batch(&mut self, batch: Batch) {
-        self.push_entry(Entry::Waits(batch));
+    pub fn push_batch(&mut self, bytes: BytesMut, spans: Vec<Span>, outcome: Arc<Outcome>) {
+        self.push_entry(Entry::Waits(Batch { bytes, spans, outcome, is_awaited: false }));
     }
 
     fn push_entry(&mut self, entry: Entry) {
@@ -125,24 +139,24 @@ impl Outbox {
     }
 
     /// Completes when there are answers to send. Stays pending while there are none.
-    pub fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        self.gather(context, TOGETHER);
+    pub fn poll_ready(&mut self, context: &Context<'_>, counters: &Counters) -> Poll<()> {
+        self.gather(context, counters, TOGETHER);
         if self.sending.is_empty() { Poll::Pending } else { Poll::Ready(()) }
     }
 
     /// Completes when all answers can be sent.
-    pub fn poll_all(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        self.gather(context, usize::MAX);
+    pub fn poll_all(&mut self, context: &Context<'_>, counters: &Counters) -> Poll<()> {
+        self.gather(context, counters, usize::MAX);
         if self.queue.is_empty() { Poll::Ready(()) } else { Poll::Pending }
     }
 
     /// Moves answers that can be sent to `sending`, until it has `enough` bytes.
-    fn gather(&mut self, context: &mut Context<'_>, enough: usize) {
+    fn gather(&mut self, context: &Context<'_>, counters: &Counters, enough: usize) {
         while self.sending.len() < enough {
             let Some(front) = self.queue.front_mut() else { break };
             let size = front.size();
             if let Entry::Waits(batch) = front
-                && batch.poll(context).is_pending()
+                && batch.poll(context, counters).is_pending()
             {
                 break;
             }
@@ -166,42 +180,28 @@ impl Outbox {
 impl Batch {
     /// Completes when all writes of the batch are durable or have failed. Replaces the answers to failed writes with
     /// errors.
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        ready!(self.syncs.poll(context));
-        let mut errors = Vec::new();
-        for (at, claim) in self.claims.iter().enumerate() {
-            if let Some(error) = self.syncs.failure(claim.shards) {
-                self.counters.refuse(&error);
-                errors.push((at, store_error(&error)));
+    fn poll(&mut self, context: &Context<'_>, counters: &Counters) -> Poll<()> {
+        let waker = (!std::mem::replace(&mut self.is_awaited, true)).then(|| context.waker());
+        let Some((failures, waited)) = self.outcome.get(waker) else { return Poll::Pending };
+        let mut errors = 0;
+        if !failures.is_empty() {
+            let (mut replies, mut from) = (Replies::new(0), 0);
+            for Span { bytes, answers, shards } in &self.spans {
+                let Some((_, error)) = failures.iter().find(|it| shards.has(it.0)) else {
+                    continue;
+                };
+                replies.buffer().extend_from_slice(&self.bytes[from..bytes.start]);
+                for _ in 0..*answers {
+                    counters.refuse(error);
+                    replies.error(&store_error(error));
+                }
+                (from, errors) = (bytes.end, errors + answers);
             }
+            replies.buffer().extend_from_slice(&self.bytes[from..]);
+            self.bytes = replies.take(BytesMut::new());
         }
-        if errors.is_empty()
-            && let Some(replicas) = &mut self.replicas
-        {
-            let missing = ready!(replicas.poll(context));
-            errors.extend(missing.iter().map(|(at, error)| (*at, store_error(error))));
-            // An answer may belong to several writes.
-            errors.dedup_by_key(|(at, _)| *at);
-            missing.iter().for_each(|(_, error)| self.counters.refuse(error));
-        }
-        if !errors.is_empty() {
-            self.replace(&errors);
-        }
-        self.counters.committed(self.began.elapsed(), errors.len());
+        counters.committed(*waited, errors);
         Poll::Ready(())
-    }
-
-    /// Replaces answers with errors. `errors` is sorted by the position of the answers.
-    fn replace(&mut self, errors: &[(usize, String)]) {
-        let (mut replies, mut from) = (Replies::new(0), 0);
-        for (at, error) in errors {
-            let claim = &self.claims[*at];
-            replies.buffer().extend_from_slice(&self.bytes[from..claim.begin]);
-            replies.error(error);
-            from = claim.end;
-        }
-        replies.buffer().extend_from_slice(&self.bytes[from..]);
-        self.bytes = replies.take(BytesMut::new());
     }
 }
 
@@ -214,30 +214,21 @@ mod tests {
 
     #[test]
     fn writes_of_a_failed_shard_become_errors_and_other_answers_stay() {
-        let syncs = Arc::new(Syncs::new(2));
-        let (first, both) = (Touched::all(1), Touched::all(2));
-        let (mut outbox, counters) = (Outbox::default(), Arc::new(Counters::default()));
-        outbox.push_batch(Batch {
-            bytes: (&b"+OK\r\n$1\r\nx\r\n:2\r\n"[..]).into(),
-            claims: vec![
-                Claim { begin: 0, end: 5, shards: first },
-                Claim { begin: 12, end: 16, shards: both },
-            ],
-            syncs: Arc::clone(&syncs),
-            replicas: None,
-            began: Instant::now(),
-            counters: Arc::clone(&counters),
-        });
-        outbox.push((&b"+PONG\r\n"[..]).into());
-        let mut context = Context::from_waker(Waker::noop());
-        syncs.synced(0, &Ok(()));
-        assert!(outbox.poll_ready(&mut context).is_pending());
-        syncs.synced(1, &Err(Arc::new(Error::Poisoned { shard: 1, cause: "no sync".to_owned() })));
-        assert!(outbox.poll_ready(&mut context).is_ready());
+        let (outcome, mut spans) = (Arc::new(Outcome::default()), Vec::new());
+        for (bytes, shards) in [(0..5, 1), (5..12, 0), (12..16, 2), (16..20, 2)] {
+            Span { bytes, answers: 1, shards: Touched::all(shards) }.add_to(&mut spans);
+        }
+        let (mut outbox, counters) = (Outbox::default(), Counters::default());
+        outbox.push_batch("+OK\r\n$1\r\nx\r\n:2\r\n:3\r\n".into(), spans, Arc::clone(&outcome));
+        outbox.push("+PONG\r\n".into());
+        let context = Context::from_waker(Waker::noop());
+        assert!(outbox.poll_ready(&context, &counters).is_pending());
+        outcome.set(vec![(1, Error::Poisoned { shard: 1, cause: "no sync".to_owned() })]);
+        assert!(outbox.poll_ready(&context, &counters).is_ready());
         let sent = String::from_utf8(outbox.sending.to_vec()).unwrap();
         let answers: Vec<&str> = sent.split_terminator("\r\n").collect();
-        assert_eq!((answers[..3].to_vec(), answers[4]), (vec!["+OK", "$1", "x"], "+PONG"));
-        assert!(answers[3].starts_with("-MISCONF "), "{sent}");
-        assert_eq!((counters.errors.load(Ordering::Relaxed), outbox.queued), (1, 0));
+        assert_eq!((answers[..3].to_vec(), answers[5]), (vec!["+OK", "$1", "x"], "+PONG"));
+        assert!(answers[3..5].iter().all(|it| it.starts_with("-MISCONF ")), "{sent}");
+        assert_eq!((counters.errors.load(Ordering::Relaxed), outbox.queued), (2, 0));
     }
 }

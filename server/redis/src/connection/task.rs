@@ -3,18 +3,23 @@
 //! One task does all three concurrently. It reads and runs further commands while earlier answers wait for a sync, for
 //! followers or for the client. `has_room` and `may_read` in `running` limit how far the task runs ahead.
 //!
-//! While there is no store, the same loop passes commands to `loading`. Answers wait in `outbox`. Commands that can
-//! block run on the threads of `lanes`. For a client with TLS, `handshake` runs before this task begins.
+//! `route` decides where a command runs. For a round or a lane, the whole connection moves there, and its task waits for
+//! its return. Answers wait in `outbox`. For a client with TLS, `handshake` runs before this task begins.
 
 mod blocking;
 mod pushes;
+mod rounds;
+mod route;
 mod running;
+mod shares;
 mod waiting;
+
+pub use rounds::Rounds;
 
 use crate::commands::{CommandError, Session};
 use crate::connection::client::{Client, Ended};
 use crate::connection::clients::{Clients, Transfer};
-use crate::connection::outbox::Outbox;
+use crate::connection::outbox::{Outbox, Span};
 use crate::connection::stage::{Ending, Stage};
 use crate::host::LoadingHost;
 use crate::lanes::{self, Lane, Permit};
@@ -56,6 +61,8 @@ enum Flow {
     Run,
     /// Read more: the next command is incomplete, and lacks at least this number of bytes.
     Read(usize),
+    /// Run the next command in a round.
+    Post,
     /// Wait for a thread of this lane, because the next command may block.
     Enter(Lane),
     /// Wait for `Session::lock`. Then run the next command in this lane, if any.
@@ -66,6 +73,12 @@ enum Flow {
     Close,
     /// Leave the input to the next role of the server.
     Leave,
+}
+
+/// The place at which a connection runs its next commands.
+enum Move {
+    Round,
+    Lane(Lane, Permit),
 }
 
 /// Event that a connection can wait for.
@@ -92,6 +105,15 @@ pub enum Backing {
     Loading(Arc<dyn LoadingHost>),
 }
 
+impl Backing {
+    const fn server(&self) -> Option<&Arc<Server>> {
+        match self {
+            Self::Store(server) => Some(server),
+            Self::Loading(_) => None,
+        }
+    }
+}
+
 struct Connection {
     backing: Backing,
     stage: Arc<Stage>,
@@ -112,6 +134,10 @@ struct Connection {
     /// The pending wait for a thread, in `Flow::Enter`.
     permit: Option<Pin<Box<dyn Future<Output = Option<Permit>> + Send>>>,
     replies: Replies,
+    /// The answers to writes among `replies`.
+    spans: Vec<Span>,
+    /// Bytes at the front of `input` whose commands a round has given up.
+    alone: usize,
     outbox: Outbox,
     /// Spare buffer for answers.
     spare: BytesMut,
@@ -158,6 +184,7 @@ async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
     let clients = Arc::clone(&stage.clients);
     let mut replies = Replies::new(clients.settings.answer_max).within(&clients.buffers);
     replies.resp3 = client.resp3.load(Ordering::Relaxed);
+    let server = backing.server().cloned();
     let mut connection = Box::new(Connection {
         backing,
         stage,
@@ -173,6 +200,8 @@ async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
         reader: Reader::default(),
         permit: None,
         replies,
+        spans: Vec::new(),
+        alone: 0,
         outbox: Outbox::default(),
         spare: BytesMut::new(),
         session,
@@ -188,7 +217,11 @@ async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
     connection.outbox.push(unsent);
     let is_there = loop {
         match connection.run().await {
-            Ok(Some((lane, permit))) => {
+            Ok(Some(Move::Round)) => {
+                let Some(server) = &server else { unreachable!("only a store has rounds") };
+                connection = rounds::post(server, connection).await;
+            }
+            Ok(Some(Move::Lane(lane, permit))) => {
                 let answer = move || {
                     connection.flow = connection.answer(Some(lane));
                     drop(permit);
@@ -200,6 +233,7 @@ async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
             ended => break ended.is_ok(),
         }
     };
+    drop(server);
     connection.leave(is_there).await;
 }
 
@@ -229,8 +263,8 @@ impl Connection {
         stage.remove(1);
     }
 
-    /// Serves the client until the connection ends, or until its next commands need a thread of this lane.
-    async fn run(&mut self) -> Result<Option<(Lane, Permit)>, Gone> {
+    /// Serves the client until the connection ends, or until its next commands run elsewhere.
+    async fn run(&mut self) -> Result<Option<Move>, Gone> {
         self.client.wake_up().await;
         loop {
             match self.flow {
@@ -239,7 +273,9 @@ impl Connection {
                     let is_urgent = lane != Lane::Pause && self.locks_all_keys();
                     let pool = if is_urgent { Lane::Reserve } else { lane };
                     match self.stage.lanes.try_enter(pool) {
-                        Some(permit) => return self.send().map(|()| Some((lane, permit))),
+                        Some(permit) => {
+                            return self.send().map(|()| Some(Move::Lane(lane, permit)));
+                        }
                         None => self.permit = Some(self.stage.lanes.enter(pool, &self.stage.drain)),
                     }
                 }
@@ -252,6 +288,9 @@ impl Connection {
             if ended != self.ended {
                 self.ended = ended;
                 self.notice(ended)?;
+            }
+            if self.flow == Flow::Post {
+                return Ok(Some(Move::Round));
             }
             if self.may_run() && self.has_room() {
                 // Let other tasks run.
@@ -293,7 +332,7 @@ impl Connection {
                         self.flow = Flow::Run;
                     }
                 }
-                Event::Entered(lane, Some(permit)) => return Ok(Some((lane, permit))),
+                Event::Entered(lane, Some(permit)) => return Ok(Some(Move::Lane(lane, permit))),
                 Event::Entered(_, None) => match self.flow_after_input() {
                     Flow::Leave => self.flow = Flow::Leave,
                     _ => self.refuse(NOT_RUN),
@@ -351,7 +390,7 @@ impl Connection {
     /// Adds an error after the waiting answers, and closes the connection.
     fn refuse(&mut self, why: &str) {
         self.replies.error(why);
-        self.push_written(Default::default());
+        self.push_written();
         self.flow = Flow::Close;
     }
 }

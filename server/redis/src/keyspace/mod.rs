@@ -16,14 +16,12 @@ pub mod owners;
 pub mod sweeper;
 pub mod tables;
 pub mod timers;
-mod turns;
 pub mod view;
 
 use crate::keyspace::absent::AbsentKeys;
 use crate::keyspace::locks::Locks;
 use crate::keyspace::owners::Owners;
 use crate::keyspace::tables::{Mapping, Slot, Table};
-use crate::keyspace::turns::Turns;
 use crate::lanes::may_block;
 use crate::pubsub::audience::Audience;
 use crate::tracking::registry::Tracking;
@@ -57,7 +55,6 @@ pub struct Keyspace {
     /// The clients that cache answers.
     pub(crate) tracking: Tracking,
     /// Orders short writes after a conflict.
-    pub(crate) turns: Turns,
     /// The shard that holds all keys; `None` if they are spread over several.
     pub only_shard: Option<u32>,
     locks: Arc<Locks>,
@@ -210,7 +207,6 @@ impl Keyspace {
             audience: Audience::default(),
             keys_of_notes: OnceLock::new(),
             tracking: Tracking::default(),
-            turns: Turns::default(),
             only_shard,
             locks: Arc::default(),
             publishers: Mutex::new(()),

@@ -16,10 +16,10 @@ mod commit;
 mod databases;
 mod events;
 mod excerpts;
-mod held;
 mod listing;
 mod locking;
 mod marks;
+mod open;
 mod parts;
 mod receipts;
 mod spill;
@@ -69,9 +69,8 @@ pub struct Evaluation {
     /// The written keys by table. Built at the first listing and then kept up to date, so that a loop of `SCAN` and `DEL`
     /// takes linear time.
     own: BTreeMap<Slot, listing::OwnKeys>,
-    /// The commands are those of a round.
-    is_round: bool,
-    held: Option<Box<held::Held>>,
+    /// The changed collections, if the commands are those of a round.
+    open: Option<Box<open::Open>>,
     builds: Builds,
     /// Keyspace events, in the order of the writes.
     events: events::Events,
@@ -270,8 +269,8 @@ impl<'a> View<'a> {
         if let Some(frozen) = &self.evaluation.frozen {
             return frozen.stored(&table.cask, key);
         }
-        if let Some(held) = self.evaluation.held_value(slot, key) {
-            return Ok(Some(held.to_vec()));
+        if let Some(head) = self.evaluation.open_head(slot, key) {
+            return Ok(Some(head.to_vec()));
         }
         let Some(pending) = self.read(slot, key)? else { return Ok(None) };
         let stored = pending.get(&table.cask, key).map_err(|it| self.repeat_if_over(it))?;
@@ -361,7 +360,7 @@ impl<'a> View<'a> {
     pub fn put_last(&mut self, key: &[u8], value: &[u8], until: Until) -> Result<(), CommandError> {
         let (keyspace, evaluation) = (self.keyspace, &mut *self.evaluation);
         let is_alone = evaluation.scope == Scope::Command
-            && !evaluation.is_round
+            && evaluation.open.is_none()
             && evaluation.parts.is_empty()
             && evaluation.missing.get().is_empty()
             && evaluation.events.len() == 0
@@ -433,7 +432,12 @@ impl<'a> View<'a> {
     ) -> Result<(), CommandError> {
         self.remove_spent(slot, key)?;
         let table = &self.writable(slot)?.cask;
-        self.stage_held()?;
+        // A part or an owner row may belong to any open collection.
+        if slot < Slot::PARTS {
+            self.close(key)?
+        } else {
+            self.close_all()?
+        }
         Ok(self.stage_in((slot, table), key, value)?)
     }
 
@@ -481,9 +485,7 @@ impl<'a> View<'a> {
         if self.has_removed(slot, &table.cask, key) {
             return Ok(None);
         }
-        if self.evaluation.held_value(slot, key).is_some() {
-            self.stage_held()?;
-        }
+        self.close(key)?;
         let part = self.part_of_row(slot, key)?;
         part.has_reads = true;
         Ok(Some(&part.transaction))

@@ -146,6 +146,12 @@ impl Tally {
         self.ended
     }
 
+    /// Lets the next command begin now, and returns that time.
+    pub fn restart(&mut self) -> Instant {
+        self.ended = Instant::now();
+        self.ended
+    }
+
     /// Records the duration of the command that has just ended, and returns it. Reads the clock once for each command.
     pub fn ran(&mut self, began: Instant, class: Class, counters: &Counters) -> Duration {
         let now = Instant::now();

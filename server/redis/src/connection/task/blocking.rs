@@ -9,7 +9,6 @@ use crate::stats::calls::Outcome;
 use crate::stats::counters::Tally;
 use crate::waiters::blocked::{Blocked, Step, Words};
 use crate::waiters::queues::Class;
-use bytes::Buf;
 use slotcask_resp::Arguments;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -105,9 +104,8 @@ impl Connection {
             self.replies.take_back();
         }
         self.session.end_wait(answer.as_ref().is_some_and(|replied| replied.has_run));
-        self.input.advance(len);
-        self.begun_ms = None;
-        self.push_written(Default::default());
+        self.consume(len);
+        self.push_written();
         if let Some(receipt) = answer.and_then(|replied| replied.receipt) {
             self.session.unsent.add(receipt, self.outbox.unsent_len(), &self.stream);
         }

@@ -21,7 +21,7 @@ impl Connection {
         let is_due = self.has_pushes() && self.outbox.size() < SEND_AT;
         if is_due {
             self.write_pushes();
-            self.push_written(Default::default());
+            self.push_written();
         }
         is_due
     }

@@ -1,48 +1,29 @@
 //! Runs the commands of a connection, and queues their answers.
 
-use super::{AHEAD, Backing, Connection, Flow, READ, SEND_AT};
+use super::route::{Call, Route};
+use super::{AHEAD, Backing, Connection, Flow, READ, SEND_AT, rounds};
 use crate::backend::forward::{self, Taken};
-use crate::backend::replicas;
-use crate::commands::{self, Context, Ran, prefetch, round};
+use crate::commands::{self, Context, Ran, prefetch};
 use crate::connection::client::Phase;
 use crate::connection::loading;
-use crate::connection::outbox::{Batch, Claim};
-use crate::keyspace::Touched;
+use crate::connection::outbox::Span;
 use crate::keyspace::locks::Mode;
 use crate::keyspace::view::{Evaluation, View};
 use crate::lanes::Lane;
-use crate::server::Server;
 use crate::stats::counters::Tally;
 use bytes::Buf;
 use slotcask_resp::{KEPT, Next, RequestLimits};
-use std::sync::Arc;
+use std::mem::take;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
-/// Writes of at least this size may block even if the log has room, because they may wait for earlier writes to reach
-/// the disk.
-const LARGE: usize = 16 << 10;
-
-/// The answers that wait for syncs.
-#[derive(Default)]
-pub(super) struct Claims {
-    claims: Vec<Claim>,
-    /// The writes that followers must confirm: the index of a claim, a shard and its sequence.
-    writes: Vec<(usize, (u32, u64))>,
-}
-
-impl Claims {
-    #[inline]
-    fn add(&mut self, server: &Server, claim: Claim) {
-        // Without an answer, nothing waits for the sync.
-        if !claim.shards.is_empty() && claim.end > claim.begin {
-            if server.replicas.is_some() {
-                let last = claim.shards.shards().filter_map(|shard| server.last_sequence(shard));
-                self.writes.extend(last.map(|write| (self.claims.len(), write)));
-            }
-            self.claims.push(claim);
-        }
-    }
+/// What has become of the command at the front of the input.
+enum Step {
+    /// It is done, and the next command may follow.
+    Next,
+    /// It is done, and the connection must do this first.
+    Then(Flow),
+    /// It stays in the input, and the connection must do this first.
+    Stay(Flow),
 }
 
 impl Connection {
@@ -75,7 +56,7 @@ impl Connection {
     pub(super) fn lacking(&self) -> usize {
         let needed = match self.flow {
             Flow::Read(_) if self.input.len() > KEPT => self.growth(),
-            Flow::Run | Flow::Enter(_) => self.large_answer,
+            Flow::Run | Flow::Post | Flow::Enter(_) => self.large_answer,
             Flow::Read(_) | Flow::Lock(_) | Flow::Count | Flow::Close | Flow::Leave => 0,
         };
         let has_room = || self.overdraft.is_some() || self.clients.buffers.has_room_for(needed);
@@ -89,7 +70,7 @@ impl Connection {
             _ if self.input_ended => false,
             Flow::Close | Flow::Leave => false,
             Flow::Read(_) => true,
-            Flow::Run | Flow::Enter(_) | Flow::Lock(_) | Flow::Count => {
+            Flow::Run | Flow::Post | Flow::Enter(_) | Flow::Lock(_) | Flow::Count => {
                 self.input.len() < READ
                     || self.input.len() < self.clients.settings.answers_max
                         && self.clients.buffers.has_room_for_answers()
@@ -102,12 +83,27 @@ impl Connection {
         self.session.lock.as_ref().is_some_and(|lock| lock.mode() == Mode::All)
     }
 
+    /// The limits of the next command.
+    pub(super) fn limits(&self) -> RequestLimits {
+        match self.client.trusted.load(Ordering::Relaxed) {
+            true => self.clients.settings.request,
+            false => RequestLimits::STRANGER,
+        }
+    }
+
+    /// Removes finished commands from the input.
+    pub(super) fn consume(&mut self, len: usize) {
+        if len > 0 {
+            self.input.advance(len);
+            (self.alone, self.begun_ms) = (self.alone.saturating_sub(len), None);
+        }
+    }
+
     /// Runs received commands until there are enough answers to send. `lane` is the lane of this thread, if any.
     pub(super) fn answer(&mut self, lane: Option<Lane>) -> Flow {
         self.client.mark(Phase::Working, self.clients.now_ms());
-        let (mut used, mut tally) = (0, Tally::default());
-        let (mut claims, mut prefetched) = (Claims::default(), 0);
-        let mut has_rounds = true;
+        let (input, mut reader) = (take(&mut self.input), take(&mut self.reader));
+        let (mut used, mut prefetched, mut tally) = (0, 0, Tally::default());
         // A thread of the reserve runs only one command.
         let is_reserve = lane.is_some() && self.locks_all_keys();
         let flow = loop {
@@ -115,152 +111,30 @@ impl Connection {
                 break Flow::Run;
             }
             if prefetched == 0
-                && (1..self.input.len()).contains(&used)
+                && (1..input.len()).contains(&used)
                 && let Backing::Store(server) = &self.backing
             {
-                prefetch::commands(server, self.session.db, &self.input[used..]);
+                prefetch::commands(server, self.session.db, &input[used..]);
                 prefetched = prefetch::COUNT;
             }
             prefetched = prefetched.saturating_sub(1);
             if self.has_pushes() {
                 self.write_pushes();
             }
-            let limits = match self.client.trusted.load(Ordering::Relaxed) {
-                true => self.clients.settings.request,
-                false => RequestLimits::STRANGER,
-            };
-            match self.reader.next(&self.input[used..], &limits) {
+            match reader.next(&input[used..], &self.limits()) {
                 Ok(Next::Command(arguments, len)) => {
-                    let command = commands::find(arguments.get(0));
-                    let server = match &self.backing {
-                        Backing::Store(server) => server,
-                        Backing::Loading(_) if lane.is_none() && loading::may_block(command) => {
-                            break Flow::Enter(Lane::Statistics);
-                        }
-                        Backing::Loading(host) => {
-                            let (session, replies) = (&mut self.session, &mut self.replies);
-                            let (caller, begin) =
-                                ((&*self.clients, &*self.client, session), replies.len());
-                            loading::run(&**host, caller, replies, command, arguments);
+                    match self.step(Call::new(arguments, used, len), lane, &mut tally) {
+                        Step::Next => used += len,
+                        Step::Then(flow) => {
                             used += len;
-                            if self.session.closing {
-                                break Flow::Close;
-                            }
-                            if self.session.failed_logins.is_due {
-                                break self.delay_answer(begin);
-                            }
-                            continue;
+                            break flow;
                         }
-                    };
-                    if used + len < self.input.len()
-                        && has_rounds
-                        && self.session.lock.is_none()
-                        && command.is_some_and(|command| round::joins(command, len))
-                        && round::is_possible(server, &self.session, lane)
-                    {
-                        match self.run_round(used, &limits, &mut tally, &mut claims) {
-                            Some(len) => used += len,
-                            None => has_rounds = false,
-                        }
-                        if self.session.hold.is_some() {
-                            break Flow::Count;
-                        }
-                        continue;
-                    }
-                    let mut again = None;
-                    if let Some(command) = command
-                        && let Some(class) = commands::waiting::class_of(command, arguments)
-                        && limits.trusted
-                        && self.session.queue.is_none()
-                    {
-                        if self.session.asked.has_commands() {
-                            break Flow::Run;
-                        }
-                        let caller = (&*self.clients, &self.client);
-                        again =
-                            self.session.begin_attempt(caller, (command, arguments, len), class);
-                    }
-                    let arguments = again.as_ref().map_or(arguments, |words| words.arguments());
-                    self.session.track(command, arguments);
-                    if server.cluster.is_some() {
-                        let begin = self.replies.len();
-                        let caller = (&*self.client, &mut self.session);
-                        match forward::take(server, caller, &mut self.replies, command, arguments) {
-                            // A blocking command stays in the input, to be retried until the leader returns an item or the
-                            // timeout passes.
-                            Taken::Yes if self.session.blocked.is_some() => break Flow::Run,
-                            Taken::Yes => {
-                                // The member may have answered locally, without the leader.
-                                if self.replies.len() > begin && self.session.is_muted() {
-                                    self.replies.take_back();
-                                }
-                                self.session.tracked(command);
-                                used += len;
-                                continue;
-                            }
-                            Taken::Later => break Flow::Run,
-                            Taken::No => {}
-                        }
-                    }
-                    let has_backpressure = || len >= LARGE || server.has_backpressure();
-                    match command.and_then(|command| command.lane(has_backpressure)) {
-                        needed if needed == lane => {}
-                        Some(_) if command.is_some_and(|it| it.is_health(arguments)) => {}
-                        Some(needed) => break Flow::Enter(needed),
-                        // The command needs no lane, but keep it in the current lane: the log may have regained room,
-                        // or the read may not need the disk.
-                        None if matches!(
-                            lane,
-                            Some(Lane::Writes | Lane::Reads | Lane::Scripts)
-                        ) => {}
-                        None => break Flow::Run,
-                    }
-                    let (begin, mut evaluation) = (self.replies.len(), Evaluation::default());
-                    let mut context = Context {
-                        server,
-                        client: &self.client,
-                        session: &mut self.session,
-                        replies: &mut self.replies,
-                        view: View::new(&server.keyspace, &mut evaluation),
-                        tally: &mut tally,
-                    };
-                    let has_memory = self.overdraft.is_some();
-                    let shards = match commands::run(&mut context, command, arguments, has_memory) {
-                        Ran::Done(shards) => shards,
-                        Ran::MustBlock(lane) => break Flow::Enter(lane),
-                        Ran::Locked => break Flow::Lock(lane),
-                        Ran::Blocked => {
-                            self.session.pause_attempts(server);
-                            break Flow::Count;
-                        }
-                        Ran::NeedsMemory(size) => {
-                            self.large_answer = size;
-                            break Flow::Run;
-                        }
-                    };
-                    (self.large_answer, self.session.lock) = (0, None);
-                    self.session.end_wait(true);
-                    self.session.expects_short_scripts = true;
-                    self.session.tracked(command);
-                    used += len;
-                    claims.add(server, Claim { begin, end: self.replies.len(), shards });
-                    if self.session.closing {
-                        break Flow::Close;
-                    }
-                    if self.session.failed_logins.is_due {
-                        // The answer of a transaction that has written belongs to its claim.
-                        let begin = if shards.is_empty() { begin } else { self.replies.len() };
-                        break self.delay_answer(begin);
-                    }
-                    if self.session.count.is_some() || self.session.hold.is_some() {
-                        break Flow::Count;
+                        Step::Stay(flow) => break flow,
                     }
                 }
                 Ok(Next::Nothing(len)) => used += len,
                 // Clients repeat a whole pipeline if the connection closes before its last answer.
-                Ok(Next::Incomplete(_))
-                    if self.session.asked.is_lost() && used == self.input.len() =>
-                {
+                Ok(Next::Incomplete(_)) if self.session.asked.is_lost() && used == input.len() => {
                     break Flow::Close;
                 }
                 Ok(Next::Incomplete(missing)) => break Flow::Read(missing),
@@ -274,17 +148,130 @@ impl Connection {
                 }
             }
         };
-        if used > 0 {
-            self.input.advance(used);
-            self.begun_ms = None;
-        }
+        (self.input, self.reader) = (input, reader);
+        self.consume(used);
         self.clients.counters.add(&tally);
-        self.push_written(claims);
+        if flow == Flow::Post {
+            // The round adds its answers to these.
+            return flow;
+        }
+        self.push_written();
         match &self.backing {
             Backing::Store(server) if self.session.asked.send(server, self.replies.resp3) => {
                 Flow::Count
             }
             _ => flow,
+        }
+    }
+
+    /// Sends a command on its route.
+    fn step(&mut self, call: Call<'_>, lane: Option<Lane>, tally: &mut Tally) -> Step {
+        let mut again = None;
+        if self.backing.server().is_some() {
+            if let Some(command) = call.command
+                && let Some(class) = commands::waiting::class_of(command, call.arguments)
+                && self.client.trusted.load(Ordering::Relaxed)
+                && self.session.queue.is_none()
+            {
+                if self.session.asked.has_commands() {
+                    return Step::Stay(Flow::Run);
+                }
+                let (caller, first) =
+                    ((&*self.clients, &self.client), (command, call.arguments, call.len));
+                again = self.session.begin_attempt(caller, first, class);
+            }
+            self.session
+                .track(call.command, again.as_ref().map_or(call.arguments, |it| it.arguments()));
+        }
+        let call =
+            again.as_ref().map_or(call, |words| Call { arguments: words.arguments(), ..call });
+        let mut route = self.route(&call, lane);
+        loop {
+            match route {
+                Route::Here => return self.run_here(&call, lane, tally),
+                Route::Round => return Step::Stay(Flow::Post),
+                Route::Lane(lane) => return Step::Stay(Flow::Enter(lane)),
+                Route::Loop => return Step::Stay(Flow::Run),
+                Route::Cluster => match self.forward(&call) {
+                    Some(step) => return step,
+                    None => route = self.route_alone(&call, lane),
+                },
+            }
+        }
+    }
+
+    /// Passes a command to the cluster. Returns `None` if it concerns only this member.
+    fn forward(&mut self, call: &Call<'_>) -> Option<Step> {
+        let (server, begin) = (self.backing.server()?, self.replies.len());
+        let caller = (&*self.client, &mut self.session);
+        match forward::take(server, caller, &mut self.replies, call.command, call.arguments) {
+            Taken::No => None,
+            Taken::Later => Some(Step::Stay(Flow::Run)),
+            // A blocking command is retried until the leader returns an item or the timeout passes.
+            Taken::Yes if self.session.blocked.is_some() => Some(Step::Stay(Flow::Run)),
+            Taken::Yes => {
+                // The member may have answered locally, without the leader.
+                if self.replies.len() > begin && self.session.is_muted() {
+                    self.replies.take_back();
+                }
+                self.session.tracked(call.command);
+                Some(Step::Next)
+            }
+        }
+    }
+
+    /// Runs a command on this thread, with a commit of its own.
+    fn run_here(&mut self, call: &Call<'_>, lane: Option<Lane>, tally: &mut Tally) -> Step {
+        let begin = self.replies.len();
+        let server = match &self.backing {
+            Backing::Store(server) => server,
+            Backing::Loading(host) => {
+                let caller = (&*self.clients, &*self.client, &mut self.session);
+                loading::run(&**host, caller, &mut self.replies, call.command, call.arguments);
+                return self.after_answer(begin);
+            }
+        };
+        let mut evaluation = Evaluation::default();
+        let mut context = Context {
+            server,
+            client: &self.client,
+            session: &mut self.session,
+            replies: &mut self.replies,
+            view: View::new(&server.keyspace, &mut evaluation),
+            tally,
+        };
+        let has_memory = self.overdraft.is_some();
+        let shards = match commands::run(&mut context, call.command, call.arguments, has_memory) {
+            Ran::Done(shards) => shards,
+            Ran::MustBlock(lane) => return Step::Stay(Flow::Enter(lane)),
+            Ran::Locked => return Step::Stay(Flow::Lock(lane)),
+            Ran::Blocked => {
+                self.session.pause_attempts(server);
+                return Step::Stay(Flow::Count);
+            }
+            Ran::NeedsMemory(size) => {
+                self.large_answer = size;
+                return Step::Stay(Flow::Run);
+            }
+        };
+        (self.large_answer, self.session.lock) = (0, None);
+        self.session.end_wait(true);
+        self.session.expects_short_scripts = true;
+        self.session.tracked(call.command);
+        let end = self.replies.len();
+        Span { bytes: begin..end, answers: 1, shards }.add_to(&mut self.spans);
+        // The answer of a transaction that has written belongs to its span.
+        self.after_answer(if shards.is_empty() { begin } else { end })
+    }
+
+    /// Decides whether the next command may run at once. The last answer begins at the byte `begin`.
+    #[inline]
+    fn after_answer(&mut self, begin: usize) -> Step {
+        match &self.session {
+            session if session.closing => Step::Then(Flow::Close),
+            session if session.failed_logins.is_due => Step::Then(self.delay_answer(begin)),
+            session if session.count.is_some() || session.hold.is_some() => Step::Then(Flow::Count),
+            _ => Step::Next,
         }
     }
 
@@ -298,50 +285,16 @@ impl Connection {
         Flow::Count
     }
 
-    /// Runs a round from the byte `at` of the input on. Returns the bytes of its commands, or `None` if it had no effect.
-    fn run_round(
-        &mut self,
-        at: usize,
-        limits: &RequestLimits,
-        tally: &mut Tally,
-        claims: &mut Claims,
-    ) -> Option<usize> {
-        let Backing::Store(server) = &self.backing else { return None };
-        let (mut begin, mut evaluation) = (self.replies.len(), Evaluation::default());
-        let mut context = Context {
-            server,
-            client: &self.client,
-            session: &mut self.session,
-            replies: &mut self.replies,
-            view: View::new(&server.keyspace, &mut evaluation),
-            tally,
-        };
-        let round = round::run(&mut context, &mut self.reader, &self.input[at..], limits)?;
-        for end in round.ends {
-            let begin = std::mem::replace(&mut begin, end);
-            claims.add(server, Claim { begin, end, shards: round.shards });
-        }
-        (self.large_answer, self.session.expects_short_scripts) = (0, true);
-        Some(round.len)
-    }
-
-    /// Queues the written answers. Those with claims are sent only after their writes are durable.
-    pub(super) fn push_written(&mut self, Claims { claims, writes }: Claims) {
+    /// Queues the written answers. If there are writes among them, they wait for the outcome of the next round.
+    pub(super) fn push_written(&mut self) {
         if self.replies.is_empty() {
             return;
         }
         self.replies.pass_count(&mut self.counted);
-        let bytes = self.replies.take(std::mem::take(&mut self.spare));
-        let (Backing::Store(server), false) = (&self.backing, claims.is_empty()) else {
-            return self.outbox.push(bytes);
-        };
-        let mut shards = Touched::default();
-        claims.iter().for_each(|claim| shards.merge(claim.shards));
-        let syncs = server.commit.begin(shards);
-        let replicas = server.replicas.as_ref();
-        let replicas =
-            replicas.map(|wanted| replicas::Pending::new(wanted, writes, &self.stage.drain));
-        let (began, counters) = (Instant::now(), Arc::clone(&self.clients.counters));
-        self.outbox.push_batch(Batch { bytes, claims, syncs, replicas, began, counters });
+        let bytes = self.replies.take(take(&mut self.spare));
+        match self.backing.server().and_then(|server| rounds::outcome_for(server, &self.spans)) {
+            Some(outcome) => self.outbox.push_batch(bytes, take(&mut self.spans), outcome),
+            None => self.outbox.push(bytes),
+        }
     }
 }

@@ -28,7 +28,7 @@ impl Connection {
             if matches!(self.flow, Flow::Close | Flow::Leave) && self.outbox.is_empty() {
                 return Poll::Ready(Ok(Event::Answered));
             }
-            if self.outbox.poll_ready(context).is_ready() {
+            if self.outbox.poll_ready(context, &self.clients.counters).is_ready() {
                 return Poll::Ready(Ok(Event::Send));
             }
         } else if let Poll::Ready(ready) = self.stream.poll_write_ready(context) {
@@ -40,7 +40,7 @@ impl Connection {
         // The client does not read its answers now, so the next role of the server sends them.
         if matches!(self.flow, Flow::Close | Flow::Leave)
             && self.stage.is_changing_role()
-            && self.outbox.poll_all(context).is_ready()
+            && self.outbox.poll_all(context, &self.clients.counters).is_ready()
         {
             return Poll::Ready(Ok(Event::Left));
         }
@@ -66,7 +66,7 @@ impl Connection {
                 Ok(followers) => count.write(followers, &mut self.replies),
                 Err(error) => self.replies.error(&commands::store_error(&error)),
             }
-            self.push_written(Default::default());
+            self.push_written();
             self.flow = Flow::Run;
             return Poll::Ready(Ok(Event::Answered));
         }
@@ -82,7 +82,7 @@ impl Connection {
             if !replied.bytes.is_empty() && !self.session.is_muted() {
                 self.replies.buffer().extend_from_slice(&replied.bytes);
             }
-            self.push_written(Default::default());
+            self.push_written();
             self.flow = Flow::Run;
             return Poll::Ready(Ok(Event::Answered));
         }
@@ -131,7 +131,7 @@ impl Connection {
             if !goes_on {
                 self.session.feed = None;
             }
-            self.push_written(Default::default());
+            self.push_written();
             return Poll::Ready(Ok(Event::Answered));
         }
         if self.blocked_ms.is_some() && !self.is_stalled && self.outbox.size() >= AHEAD {

@@ -33,6 +33,7 @@ impl View<'_> {
         is_write: bool,
         deliver: impl FnOnce(Effects),
     ) -> Result<Option<Touched>, Error> {
+        self.close_all()?;
         // Release the snapshot, or the commit would keep old rows for it.
         self.evaluation.snapshot.take();
         let Evaluation { parts, cleared, absent, effects, written, .. } = &*self.evaluation;

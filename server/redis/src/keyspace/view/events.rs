@@ -22,7 +22,7 @@ const ROW_REST: usize = 256;
 pub(super) struct Events {
     list: Vec<Event>,
     /// Bytes of all events that were recorded.
-    size: usize,
+    pub(super) size: usize,
     /// The events since `size` has reached [`REPEATED_MAX`].
     seen: Option<HashSet<Event>>,
     /// In a cluster's batch: each change of the writer, as the index of its first event and its token.
@@ -34,7 +34,7 @@ pub(super) struct Events {
     /// Number of those that are implied by the tag of a short list.
     of_lists: usize,
     /// A record implies no event, or the writes do not show which.
-    is_irregular: bool,
+    pub(super) is_irregular: bool,
 }
 
 impl Events {

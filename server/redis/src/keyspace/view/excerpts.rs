@@ -107,7 +107,7 @@ impl View<'_> {
     }
 
     fn open_long(&mut self, table: &CaskTable, key: &[u8]) -> Result<Option<LongValue>, Error> {
-        // This records the read, and stages a held value.
+        // This records the read, and closes an open collection.
         if self.evaluation.scope != Scope::Read && !self.exists(key)? {
             return Ok(None);
         }

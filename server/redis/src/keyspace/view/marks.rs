@@ -8,8 +8,9 @@ use slotcask::{Error, Savepoint};
 #[derive(Debug, Clone, Copy)]
 pub struct Mark {
     writes: Savepoint,
-    /// Numbers of writes, builds and events.
+    /// Numbers of writes, changes of open collections, builds and events.
     count: usize,
+    changes: usize,
     builds: usize,
     events: usize,
     cleared: Slots,
@@ -39,7 +40,16 @@ impl View<'_> {
         let Evaluation { ref parts, count, cleared, swapped, .. } = *self.evaluation;
         let writes = parts.first().map(|part| part.transaction.with_backend(|all| all.mark()));
         let (builds, events) = (self.evaluation.builds.len(), self.evaluation.events.len());
-        Mark { writes: writes.unwrap_or_default(), count, builds, events, cleared, swapped }
+        let changes = self.evaluation.open.as_ref().map_or(0, |open| open.changes());
+        Mark {
+            writes: writes.unwrap_or_default(),
+            count,
+            changes,
+            builds,
+            events,
+            cleared,
+            swapped,
+        }
     }
 
     /// Closes `mark` and all later savepoints, and keeps the writes.
@@ -55,10 +65,12 @@ impl View<'_> {
         evaluation.refused_size = None;
         evaluation.builds.split_off(mark.builds);
         evaluation.events.truncate(mark.events);
+        evaluation.open.iter_mut().for_each(|open| open.undo(mark.changes));
         if evaluation.count == mark.count && evaluation.cleared == mark.cleared {
             return;
         }
         evaluation.own.clear();
+        evaluation.events.is_irregular = true;
         (evaluation.count, evaluation.cleared, evaluation.swapped) =
             (mark.count, mark.cleared, mark.swapped);
         for part in &mut evaluation.parts {

@@ -36,7 +36,7 @@ impl View<'_> {
         Ok(Some(Rows {
             table: table.cask.clone(),
             summary,
-            held: evaluation.held_parts(id),
+            open: evaluation.open_parts(),
             pending: evaluation.parts.first().map(|part| Rc::clone(&part.transaction)),
             build: evaluation.builds.get(id),
             stored: self.stored_rows()?,
@@ -134,9 +134,9 @@ impl View<'_> {
         let has_same_owner = summary.id == old_id
             && before
                 .is_none_or(|it| it == summary.extent || it.rounded() == summary.extent.rounded());
-        if self.evaluation.is_round && has_same_owner && until.is_none() {
+        if self.evaluation.open.is_some() && has_same_owner && until.is_none() {
             self.writable(self.slot()?)?;
-            return Ok(self.hold(key, stored, (summary.id, parts))?);
+            return Ok(self.put_open(key, stored, (summary.id, parts))?);
         }
         if summary.id != 0 {
             // A change that a transaction cannot hold goes into a copy.

@@ -1,9 +1,10 @@
 //! Reads the parts of an open collection. Parts that are not in memory are fetched together, if the collection names
 //! them in advance, or once a command has read a share of all parts singly.
 
-use crate::keyspace::build::{Build, Changes};
+use crate::keyspace::build::Build;
 use crate::keyspace::owners::part_key;
 use crate::keyspace::view::excerpts::Stored;
+use crate::keyspace::view::open::OpenParts;
 use crate::lanes::may_block;
 use slotcask::{CachedRecord, CaskTable, Error, Excerpt, Transaction};
 use slotcask_collections::{self as collections, Source, Summary};
@@ -35,7 +36,7 @@ pub(super) struct Reader {
 pub(super) struct Rows {
     pub table: CaskTable,
     pub summary: Summary,
-    pub held: Option<Rc<RefCell<Changes>>>,
+    pub open: Option<OpenParts>,
     pub pending: Option<Rc<Transaction>>,
     pub build: Option<Arc<Build>>,
     pub stored: Stored,
@@ -66,9 +67,9 @@ impl Rows {
     /// If the evaluation has changed a part, calls `f` with it. The inner `None` stands for a deleted part.
     pub(super) fn pending<T>(&self, number: u32, f: impl Fn(&[u8]) -> T) -> Option<Option<T>> {
         let pass = |part: &Option<Vec<u8>>| part.as_deref().map(&f);
-        if let Some(held) = self.held.as_ref().and_then(|held| held.borrow().get(&number).map(pass))
-        {
-            return Some(held);
+        let name = (self.summary.id, number);
+        if let Some(open) = self.open.as_ref().and_then(|all| all.borrow().get(&name).map(pass)) {
+            return Some(open);
         }
         let key = part_key(self.summary.id, number);
         let staged = self.pending.as_ref().and_then(|pending| {

@@ -1,0 +1,193 @@
+//! Rounds: the writes that arrive together share one sync and one outcome.
+//!
+//! The first connection with a write starts a task on its loop, which leads rounds until none is left. A round
+//!
+//! 1. lets the other connections run the commands that they have received,
+//! 2. runs the short writes of the posted connections, from all loops, with one commit (`shares`),
+//! 3. syncs, on the loop if that delays nobody else, and
+//! 4. returns the connections to their tasks, which send the answers.
+//!
+//! A write that has run alone joins only the sync.
+
+use super::shares::{self, Budget};
+use super::{Connection, Flow};
+use crate::backend::durable::{self, Outcome};
+use crate::connection::outbox::Span;
+use crate::keyspace::Touched;
+use crate::server::Server;
+use parking_lot::{Mutex, MutexGuard};
+use slotcask_format::mutants;
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use tokio::sync::oneshot;
+use tokio::task::{spawn_blocking, yield_now};
+
+/// Number of times to yield before a round begins. First the connections run the commands that they have received, and then
+/// those that have arrived meanwhile.
+const YIELDS: usize = 2;
+
+/// If more bytes than this have arrived since the last round, the loop probably has work during a sync.
+const QUIET_BYTES: u64 = 8 << 10;
+
+/// Readers are counted up to this number, so that loops without writers share no counter.
+const READERS_MAX: usize = 1024;
+
+/// A connection whose task waits for its return.
+pub(super) struct Post {
+    pub connection: Box<Connection>,
+    back: oneshot::Sender<Box<Connection>>,
+}
+
+/// The rounds of a server.
+#[derive(Default)]
+pub struct Rounds {
+    next: Mutex<Next>,
+    /// Groups of answers that have needed no sync, since the last round.
+    readers: AtomicUsize,
+    /// The server's count of received bytes at the last round.
+    received: AtomicU64,
+}
+
+#[derive(Default)]
+struct Next {
+    is_led: bool,
+    posts: VecDeque<Post>,
+    written: Option<Written>,
+}
+
+/// Accepted writes whose answers wait.
+#[derive(Default)]
+struct Written {
+    shards: Touched,
+    /// Number of groups of answers.
+    writers: usize,
+    outcome: Arc<Outcome>,
+}
+
+/// Runs the next commands of a connection in a round.
+pub(super) async fn post(server: &Arc<Server>, connection: Box<Connection>) -> Box<Connection> {
+    let (back, returned) = oneshot::channel();
+    {
+        let mut next = server.rounds.next.lock();
+        next.posts.push_back(Post { connection, back });
+        ensure_leader(server, next);
+    }
+    // A panic of the round was reported, and ends its connections.
+    returned.await.unwrap_or_else(|_| std::panic::resume_unwind(Box::new(())))
+}
+
+/// Returns the outcome for which a group of answers must wait, if there are writes among them.
+#[inline]
+pub(super) fn outcome_for(server: &Arc<Server>, spans: &[Span]) -> Option<Arc<Outcome>> {
+    let rounds = &server.rounds;
+    if spans.is_empty() {
+        if rounds.readers.load(Relaxed) < READERS_MAX {
+            rounds.readers.fetch_add(1, Relaxed);
+        }
+        return None;
+    }
+    let mut next = rounds.next.lock();
+    let written = next.written.get_or_insert_default();
+    spans.iter().for_each(|span| written.shards.merge(span.shards));
+    written.writers += 1;
+    let outcome = Arc::clone(&written.outcome);
+    ensure_leader(server, next);
+    Some(outcome)
+}
+
+fn ensure_leader(server: &Arc<Server>, mut next: MutexGuard<'_, Next>) {
+    if !std::mem::replace(&mut next.is_led, true) {
+        drop(next);
+        tokio::spawn(lead(Arc::clone(server)));
+    }
+}
+
+async fn lead(server: Arc<Server>) {
+    loop {
+        // The task of a round may panic.
+        let _ = tokio::spawn(round(Arc::clone(&server))).await;
+        let mut next = server.rounds.next.lock();
+        if next.posts.is_empty() && next.written.is_none() {
+            next.is_led = false;
+            return;
+        }
+    }
+}
+
+async fn round(server: Arc<Server>) {
+    for _ in 0..YIELDS {
+        yield_now().await;
+    }
+    let posts = std::mem::take(&mut server.rounds.next.lock().posts);
+    let mut done = if !posts.is_empty() && server.has_backpressure() {
+        // The commit may wait for room in the log.
+        let server = Arc::clone(&server);
+        spawn_blocking(move || run(&server, posts)).await.unwrap_or_default()
+    } else {
+        run(&server, posts)
+    };
+    let give_back = |post: Post| drop(post.back.send(post.connection));
+    // The others have nothing to do before the outcome, so one wake-up serves them.
+    done.extract_if(.., |post| !post.connection.only_awaits_outcome()).for_each(give_back);
+    let written = server.rounds.next.lock().written.take();
+    if let Some(written) = written {
+        sync(server, written).await;
+    }
+    done.into_iter().for_each(give_back);
+}
+
+/// Runs the commands of posted connections, and returns these. Those that it does not reach are first in the next round.
+fn run(server: &Arc<Server>, mut posts: VecDeque<Post>) -> Vec<Post> {
+    let (mut done, mut budget) = (Vec::with_capacity(posts.len()), Budget::new(server));
+    let mut unreached = posts.len();
+    while !posts.is_empty() && !budget.is_spent() {
+        // A pipeline needs a further commit for the writes after a read.
+        let count = shares::run(server, posts.make_contiguous(), &mut budget);
+        unreached = unreached.saturating_sub(count);
+        for _ in 0..count {
+            match posts.pop_front() {
+                Some(post) if post.connection.flow == Flow::Post => posts.push_back(post),
+                post => done.extend(post),
+            }
+        }
+    }
+    for mut post in posts.drain(unreached..) {
+        post.connection.push_written();
+        post.connection.flow = Flow::Run;
+        done.push(post);
+    }
+    let mut next = server.rounds.next.lock();
+    posts.append(&mut next.posts);
+    next.posts = posts;
+    done
+}
+
+/// Returns when the sync has ended on this loop, or has begun beside it.
+async fn sync(server: Arc<Server>, Written { shards, writers, outcome }: Written) {
+    if mutants::active("round_answers_before_sync") {
+        return outcome.set(Vec::new());
+    }
+    let (rounds, received) = (&server.rounds, server.counters.received_bytes.load(Relaxed));
+    let arrived = received - rounds.received.swap(received, Relaxed);
+    let is_quiet = rounds.readers.swap(0, Relaxed) <= writers
+        && arrived <= QUIET_BYTES
+        && rounds.next.lock().posts.is_empty();
+    if is_quiet && let Some(failures) = durable::sync_on_loop(&server, shards).await {
+        return outcome.set(failures);
+    }
+    tokio::spawn(async move { outcome.set(durable::sync_beside(server, shards).await) });
+}
+
+impl Connection {
+    fn only_awaits_outcome(&self) -> bool {
+        matches!(self.flow, Flow::Read(_)) && self.outbox.has_only_one_batch()
+    }
+}
+
+impl fmt::Debug for Rounds {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Rounds").finish_non_exhaustive()
+    }
+}
