@@ -169,8 +169,6 @@ pub struct Parts {
     trunk: u32,
     /// New parts without their stamps, and `None` for deleted ones.
     changed: BTreeMap<u32, Option<Vec<u8>>>,
-    /// Bytes of the parts in `changed`.
-    changed_size: usize,
     /// Parts as they were read, because a command often changes what it has just looked up. `changed` overrides them.
     kept: [OnceCell<(u32, Vec<u8>)>; KEPT_MAX],
 }
@@ -178,7 +176,7 @@ pub struct Parts {
 impl Parts {
     pub(crate) fn new(source: Rc<dyn Source>) -> Self {
         let (summary, stored, free, changed, kept) = Default::default();
-        Self { source, summary, stored, stamp: 0, free, trunk: 0, changed, changed_size: 0, kept }
+        Self { source, summary, stored, stamp: 0, free, trunk: 0, changed, kept }
     }
 
     pub(crate) fn decode(source: Rc<dyn Source>, input: &mut Input<'_>) -> Result<Self> {
@@ -219,12 +217,6 @@ impl Parts {
         self.summary.id
     }
 
-    /// Bytes of the changed parts with their stamps, in constant time. A deleted part counts as an empty one.
-    #[must_use]
-    pub fn changed_size(&self) -> usize {
-        self.changed_size + self.changed.len() * size_of::<u64>()
-    }
-
     /// Returns whether the collection may have parts.
     #[must_use]
     pub fn may_split(&self) -> bool {
@@ -257,9 +249,7 @@ impl Parts {
     /// Takes a part out for a change in place. The caller must then put, restore or remove it.
     pub(crate) fn take(&mut self, number: u32) -> Result<Vec<u8>> {
         if let Some(part) = self.changed.get_mut(&number) {
-            let Some(part) = part.take() else { return Err(Error::Outdated(number)) };
-            self.changed_size -= part.len();
-            return Ok(part);
+            return part.take().ok_or(Error::Outdated(number));
         }
         let cell = self.kept.iter_mut().find(|cell| cell.get().is_some_and(|it| it.0 == number));
         if let Some((_, part)) = cell.and_then(OnceCell::take) {
@@ -275,7 +265,6 @@ impl Parts {
     /// Hands back a part with the bytes that [`Parts::take`] has returned.
     pub(crate) fn restore(&mut self, number: u32, part: Vec<u8>) {
         if let Some(changed @ None) = self.changed.get_mut(&number) {
-            self.changed_size += part.len();
             *changed = Some(part);
         }
     }
@@ -346,12 +335,7 @@ impl Parts {
 
     /// Replaces a part.
     pub fn put(&mut self, number: u32, part: Vec<u8>) {
-        self.set(number, Some(part));
-    }
-
-    fn set(&mut self, number: u32, part: Option<Vec<u8>>) {
-        self.changed_size += part.as_ref().map_or(0, Vec::len);
-        self.changed_size -= self.changed.insert(number, part).flatten().map_or(0, |old| old.len());
+        self.changed.insert(number, Some(part));
     }
 
     /// Adds a part, and returns its number.
@@ -379,7 +363,7 @@ impl Parts {
         self.summary.count = self.summary.count.saturating_sub(1);
         if self.free.len() < FREE_MAX {
             self.free.push(number);
-            self.set(number, None);
+            self.changed.insert(number, None);
         } else {
             let mut trunk = Vec::new();
             encode_free(&mut trunk, self.trunk, &std::mem::take(&mut self.free));
@@ -405,7 +389,7 @@ impl Parts {
 
     pub(crate) fn remove_bucket(&mut self, index: u32) {
         self.summary.count = self.summary.count.saturating_sub(1);
-        self.set(Self::bucket(index), None);
+        self.changed.insert(Self::bucket(index), None);
     }
 
     /// Returns a part for a check, which must not have reached it before.

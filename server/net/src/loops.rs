@@ -52,10 +52,13 @@ impl Loops {
     /// Runs a blocking call on the thread of the calling task's loop, which saves two switches of threads. If the call takes
     /// long, a standby thread takes over the loop.
     ///
-    /// Returns `None` without running it if the task is on no loop, or the loop has no free standby.
+    /// Returns `None` in that case, while the call goes on. Also returns `None`, without the call, if the task is on no loop or
+    /// the loop has no free standby.
     pub async fn block_briefly<T: Send + 'static>(
         call: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        standby::submit(call)?.await.ok()
+        let (sender, mut result) = tokio::sync::oneshot::channel();
+        let _ = standby::submit(Box::new(|| drop(sender.send(call()))))?.await;
+        result.try_recv().ok()
     }
 }

@@ -16,9 +16,7 @@ use tokio::sync::oneshot;
 /// The standby takes over when it finds the same call twice in a row, at this interval.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// A blocking call. It returns the step that passes on its result.
-type Call = Box<dyn FnOnce() -> Delivery + Send>;
-type Delivery = Box<dyn FnOnce()>;
+type Call = Box<dyn FnOnce() + Send>;
 
 thread_local! {
     static OWN: OnceCell<Arc<Pair>> = const { OnceCell::new() };
@@ -34,6 +32,8 @@ struct Pair {
 #[derive(Default)]
 struct State {
     next: Option<Call>,
+    /// Dropping this resumes the task that has asked for the call.
+    caller: Option<oneshot::Sender<()>>,
     /// Makes the loop's thread look at `next`.
     waker: Option<Waker>,
     /// Number of calls that have begun.
@@ -60,10 +60,8 @@ pub fn start(runtime: Runtime, ring: Option<Arc<Ring>>) -> io::Result<()> {
     Arc::new(Pair { runtime, ring, state: Mutex::default(), bell: Condvar::new() }).spawn(false)
 }
 
-/// Asks this thread to make a call after the tasks that are ready.
-pub fn submit<T: Send + 'static>(
-    call: impl FnOnce() -> T + Send + 'static,
-) -> Option<oneshot::Receiver<T>> {
+/// Asks this thread to make a call after the tasks that are ready. The channel closes when the loop runs again.
+pub fn submit(call: Call) -> Option<oneshot::Receiver<()>> {
     let pair = OWN.with(|own| own.get().cloned())?;
     let mut state = pair.state.lock();
     if state.standby == Standby::Missing {
@@ -74,10 +72,7 @@ pub fn submit<T: Send + 'static>(
         return None;
     }
     let (sender, receiver) = oneshot::channel();
-    state.next = Some(Box::new(|| {
-        let result = call();
-        Box::new(|| drop(sender.send(result)))
-    }));
+    (state.next, state.caller) = (Some(call), Some(sender));
     state.waker.take().into_iter().for_each(Waker::wake);
     Some(receiver)
 }
@@ -100,19 +95,18 @@ impl Pair {
 
     /// Runs the loop, until the other thread has taken it over.
     fn run(&self) {
-        let mut delivery: Option<Delivery> = None;
         loop {
             let call = self.runtime.block_on(async {
                 // Within the runtime, waking a task needs no system call.
-                delivery.take().into_iter().for_each(|deliver| deliver());
+                self.state.lock().caller = None;
                 poll_fn(|context| self.poll_call(context)).await
             });
-            delivery = catch_unwind(AssertUnwindSafe(call)).ok();
+            // A panic was reported when it happened.
+            let _ = catch_unwind(AssertUnwindSafe(call));
             let mut state = self.state.lock();
             if !std::mem::take(&mut state.is_vacant) {
                 state.standby = Standby::Watching;
-                drop(state);
-                return delivery.into_iter().for_each(|deliver| deliver());
+                return;
             }
         }
     }
@@ -159,18 +153,23 @@ mod tests {
     #[test]
     fn the_threads_of_a_loop_take_it_over_from_each_other_while_a_call_hangs() {
         let (loops, limit) = (Loops::start(1, true).unwrap(), Duration::from_secs(60));
-        let mut stuck_threads = Vec::new();
-        for _ in 0..3 {
-            let ((began, has_begun), (release, released)) = (channel(), channel());
-            let stuck = loops.of(0).spawn(Loops::block_briefly(move || {
-                began.send(current().id()).unwrap();
-                released.recv_timeout(limit)
-            }));
-            stuck_threads.push(has_begun.recv_timeout(limit).unwrap());
-            // No second call may block the only free thread.
-            loops.of(0).spawn(async move { release.send(Loops::block_briefly(|| ()).await) });
-            assert_eq!(loops.of(0).block_on(stuck).unwrap(), Some(Ok(None)));
-        }
-        assert!(stuck_threads[0] != stuck_threads[1] && stuck_threads[0] == stuck_threads[2]);
+        let run = |call| loops.of(0).block_on(loops.of(0).spawn(call)).unwrap();
+        let stuck_threads = [(); 3].map(|()| {
+            let ((began, has_begun), (_release, released)) = (channel(), channel::<()>());
+            run(async move {
+                // The other thread may still be in the previous call.
+                while Loops::block_briefly(|| ()).await.is_none() {
+                    tokio::task::yield_now().await;
+                }
+                let stuck = move || (began.send(current().id()), released.recv_timeout(limit));
+                assert_eq!(Loops::block_briefly(stuck).await, None);
+                assert!(
+                    super::submit(Box::new(|| ())).is_none(),
+                    "the only free thread would block"
+                );
+                (has_begun.recv_timeout(limit).unwrap(), current().id())
+            })
+        });
+        assert!(stuck_threads.iter().all(|(stuck, running)| stuck != running));
     }
 }

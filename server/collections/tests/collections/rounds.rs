@@ -59,11 +59,7 @@ fn compare<C: Collection>(change: Change<C>) {
         for _ in 0..4000 / round {
             let mut collection = C::open(memory.clone(), &head).unwrap();
             (0..round).try_for_each(|_| change(&mut collection, rng.usize(..3000))).unwrap();
-            let size = collection.parts().changed_size();
-            memory.written.set(0);
             head = memory.store(collection);
-            let written = memory.written.get() - head.len();
-            assert!((written..=written + 32 * round).contains(&size), "{size}, {written}");
         }
         C::open(memory.clone(), &head).unwrap().check().unwrap();
         let mut parts = memory.parts.take();

@@ -104,7 +104,7 @@ impl Syncer {
     }
 }
 
-/// Syncs the accepted writes of the shards while the calling loop stands still. Returns `None` if that could take long.
+/// Syncs the accepted writes of the shards while the calling loop stands still. Returns `None` if that takes long, or could.
 pub async fn sync_on_loop(server: &Server, shards: Touched) -> Option<Failures> {
     let is_fast = server.replicas.is_none() && server.syncer.recent_us.load(Relaxed) <= SLOW_US;
     let shard = server.keyspace.only_shard.filter(|only| is_fast && shards.shards().eq([*only]))?;

@@ -138,6 +138,8 @@ struct Connection {
     spans: Vec<Span>,
     /// Bytes at the front of `input` whose commands a round has given up.
     alone: usize,
+    /// The last script has written, so the next one runs in a round.
+    scripts_write: bool,
     outbox: Outbox,
     /// Spare buffer for answers.
     spare: BytesMut,
@@ -202,6 +204,7 @@ async fn serve(stage: Arc<Stage>, backing: Backing, transfer: Transfer) {
         replies,
         spans: Vec::new(),
         alone: 0,
+        scripts_write: false,
         outbox: Outbox::default(),
         spare: BytesMut::new(),
         session,

@@ -19,6 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use slotcask_format::mutants;
 use std::collections::VecDeque;
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::sync::oneshot;
@@ -106,7 +107,7 @@ fn ensure_leader(server: &Arc<Server>, mut next: MutexGuard<'_, Next>) {
 
 async fn lead(server: Arc<Server>) {
     loop {
-        // The task of a round may panic.
+        // A round panics if the system refuses its thread.
         let _ = tokio::spawn(round(Arc::clone(&server))).await;
         let mut next = server.rounds.next.lock();
         if next.posts.is_empty() && next.written.is_none() {
@@ -122,29 +123,36 @@ async fn round(server: Arc<Server>) {
     }
     let posts = std::mem::take(&mut server.rounds.next.lock().posts);
     let mut done = if !posts.is_empty() && server.has_backpressure() {
-        // The commit may wait for room in the log.
+        // The commit may wait for room in the log, and earlier writes must not wait for it.
+        sync(&server, false).await;
         let server = Arc::clone(&server);
         spawn_blocking(move || run(&server, posts)).await.unwrap_or_default()
     } else {
         run(&server, posts)
     };
+    let is_idle = done.iter().all(|post| post.connection.flow != Flow::Run);
     let give_back = |post: Post| drop(post.back.send(post.connection));
     // The others have nothing to do before the outcome, so one wake-up serves them.
     done.extract_if(.., |post| !post.connection.only_awaits_outcome()).for_each(give_back);
-    let written = server.rounds.next.lock().written.take();
-    if let Some(written) = written {
-        sync(server, written).await;
-    }
+    sync(&server, is_idle).await;
     done.into_iter().for_each(give_back);
 }
 
 /// Runs the commands of posted connections, and returns these. Those that it does not reach are first in the next round.
-fn run(server: &Arc<Server>, mut posts: VecDeque<Post>) -> Vec<Post> {
+fn run(server: &Arc<Server>, posts: VecDeque<Post>) -> Vec<Post> {
     let (mut done, mut budget) = (Vec::with_capacity(posts.len()), Budget::new(server));
-    let mut unreached = posts.len();
+    // Their tasks decide whether the commands of ended connections still run.
+    let is_ended = |post: &Post| post.connection.client.ended() != post.connection.ended;
+    let mut posts = Vec::from(posts);
+    done.extend(posts.extract_if(.., |post| is_ended(post)));
+    let (mut unreached, mut posts) = (posts.len(), VecDeque::from(posts));
     while !posts.is_empty() && !budget.is_spent() {
         // A pipeline needs a further commit for the writes after a read.
-        let count = shares::run(server, posts.make_contiguous(), &mut budget);
+        let run = || shares::run(server, posts.make_contiguous(), &mut budget);
+        let count = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| {
+            posts.iter_mut().for_each(|post| post.connection.abandon());
+            posts.len()
+        });
         unreached = unreached.saturating_sub(count);
         for _ in 0..count {
             match posts.pop_front() {
@@ -164,23 +172,34 @@ fn run(server: &Arc<Server>, mut posts: VecDeque<Post>) -> Vec<Post> {
     done
 }
 
-/// Returns when the sync has ended on this loop, or has begun beside it.
-async fn sync(server: Arc<Server>, Written { shards, writers, outcome }: Written) {
+/// Syncs the accepted writes. Returns when that has ended on this loop, or has begun beside it. `is_idle` tells that the
+/// round's connections have no commands left.
+async fn sync(server: &Arc<Server>, is_idle: bool) {
+    let written = server.rounds.next.lock().written.take();
+    let Some(Written { shards, writers, outcome }) = written else { return };
     if mutants::active("round_answers_before_sync") {
         return outcome.set(Vec::new());
     }
     let (rounds, received) = (&server.rounds, server.counters.received_bytes.load(Relaxed));
     let arrived = received - rounds.received.swap(received, Relaxed);
     let is_quiet = rounds.readers.swap(0, Relaxed) <= writers
+        && is_idle
         && arrived <= QUIET_BYTES
         && rounds.next.lock().posts.is_empty();
-    if is_quiet && let Some(failures) = durable::sync_on_loop(&server, shards).await {
+    if is_quiet && let Some(failures) = durable::sync_on_loop(server, shards).await {
         return outcome.set(failures);
     }
+    let server = Arc::clone(server);
     tokio::spawn(async move { outcome.set(durable::sync_beside(server, shards).await) });
 }
 
 impl Connection {
+    /// After a panic, it is unknown which of the unqueued answers hold.
+    fn abandon(&mut self) {
+        self.replies.truncate(0);
+        (self.spans, self.flow) = (Vec::new(), Flow::Close);
+    }
+
     fn only_awaits_outcome(&self) -> bool {
         matches!(self.flow, Flow::Read(_)) && self.outbox.has_only_one_batch()
     }

@@ -85,6 +85,14 @@ impl Connection {
         }
     }
 
+    /// Notes whether a finished command has written.
+    #[inline]
+    pub(super) fn note_writes(&mut self, command: Option<&Command>, has_writes: bool) {
+        if command.is_some_and(|command| command.special == Special::Eval) {
+            self.scripts_write = has_writes;
+        }
+    }
+
     /// Returns whether a command of a single server may run in a round that has written `pending` bytes.
     #[inline]
     pub(super) fn suits_round(&self, server: &Server, call: &Call<'_>, pending: usize) -> bool {
@@ -92,6 +100,7 @@ impl Connection {
         let is_exec = command.special == Special::Exec;
         let is_short_write = command.lane == Some(Lane::Writes)
             && match &session.queue {
+                None if command.special == Special::Eval && !self.scripts_write => false,
                 None => !is_exec && !command.flags.contains(Flags::BLOCKING) && call.len < LARGE,
                 // The versions of watched keys do not reflect the writes of a round.
                 Some(queue) => {

@@ -258,6 +258,7 @@ impl Connection {
         self.session.end_wait(true);
         self.session.expects_short_scripts = true;
         self.session.tracked(call.command);
+        self.note_writes(call.command, !shards.is_empty());
         let end = self.replies.len();
         Span { bytes: begin..end, answers: 1, shards }.add_to(&mut self.spans);
         // The answer of a transaction that has written belongs to its span.

@@ -174,6 +174,7 @@ impl Connection {
     fn finish_share(&mut self, server: &Server, share: &Share, has_called: bool) -> Flow {
         self.session.inner_calls.count(&server.clients.slow_log, &server.counters.error_codes);
         share.last.inspect(|command| transaction::after(&mut self.session, command));
+        self.note_writes(share.last, share.has_writes);
         self.consume(share.len);
         let mut shards = Touched::default();
         server.keyspace.only_shard.filter(|_| share.has_writes).inspect(|only| shards.add(*only));
