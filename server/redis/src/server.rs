@@ -142,11 +142,12 @@ impl Server {
         Ok(server)
     }
 
-    /// Returns whether a write may have to wait for room in the log, or for merges.
+    /// Returns whether a write may have to wait for room in the log, for merges or for the disk.
     pub(crate) fn has_backpressure(&self) -> bool {
         let received = self.counters.received_bytes.load(Ordering::Relaxed);
         received >= self.backpressure_from.load(Ordering::Relaxed)
             || self.stage.lanes.is_busy(Lane::Writes)
+            || self.syncer.is_stalled()
     }
 
     /// Returns the shard with its last accepted sequence; `None` for a copy, which accepts no writes.

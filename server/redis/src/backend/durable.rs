@@ -14,6 +14,9 @@ use tokio::sync::Semaphore;
 /// A disk is slow if its recent syncs took more microseconds than this on average.
 const SLOW_US: u32 = 1000;
 
+/// After a sync has lasted this long, the log's queue may fill, and writes leave the loops.
+const STALLED_AFTER: Duration = Duration::from_millis(20);
+
 /// Number of threads that wait for one shard. The second one begins the next sync as soon as the first has ended.
 const THREADS: usize = 2;
 
@@ -58,12 +61,20 @@ pub struct Syncer {
     threads: Vec<Semaphore>,
     /// Moving average of the syncs' durations.
     recent_us: AtomicU32,
+    /// Number of syncs that have stalled, and not ended.
+    stalled: AtomicU32,
 }
 
 impl Syncer {
     pub fn new(store: &Store) -> Self {
         let threads = (0..store.shard_count()).map(|_| Semaphore::new(THREADS)).collect();
-        Self { threads, recent_us: AtomicU32::new(0) }
+        Self { threads, recent_us: AtomicU32::new(0), stalled: AtomicU32::new(0) }
+    }
+
+    /// Returns whether the disk hangs, or is very slow.
+    #[inline]
+    pub fn is_stalled(&self) -> bool {
+        self.stalled.load(Relaxed) > 0
     }
 
     /// Blocks until a ticket is durable.
@@ -100,13 +111,22 @@ impl Syncer {
             return Some(Ok(()));
         }
         let own = Arc::clone(&self);
-        tokio::task::spawn_blocking(move || own.wait(ticket)).await.ok()
+        let mut sync = tokio::task::spawn_blocking(move || own.wait(ticket));
+        if let Ok(result) = tokio::time::timeout(STALLED_AFTER, &mut sync).await {
+            return result.ok();
+        }
+        self.stalled.fetch_add(1, Relaxed);
+        let result = sync.await;
+        self.stalled.fetch_sub(1, Relaxed);
+        result.ok()
     }
 }
 
 /// Syncs the accepted writes of the shards while the calling loop stands still. Returns `None` if that takes long, or could.
 pub async fn sync_on_loop(server: &Server, shards: Touched) -> Option<Failures> {
-    let is_fast = server.replicas.is_none() && server.syncer.recent_us.load(Relaxed) <= SLOW_US;
+    let is_fast = server.replicas.is_none()
+        && !server.syncer.is_stalled()
+        && server.syncer.recent_us.load(Relaxed) <= SLOW_US;
     let shard = server.keyspace.only_shard.filter(|only| is_fast && shards.shards().eq([*only]))?;
     let ticket = server.keyspace.store().accepted(shard).ok()?;
     let syncer = Arc::clone(&server.syncer);
