@@ -25,6 +25,12 @@ fn with_key(name: &str, key: &[u8], rest: &str) -> Words {
 pub fn compare(ours: &Answer, theirs: &Answer) -> Result<(), String> {
     let has_same_frame = match (ours, theirs) {
         _ if ours == theirs || is_same_double(ours, theirs) => return Ok(()),
+        // Redis 8 refuses an empty weight of `SORT`, which is 0 here. The comparison with Redis 7 checks this error.
+        (Answer::Many(..), Answer::One(b'-', text))
+            if text.starts_with(b"ERR One or more scores") =>
+        {
+            return Ok(());
+        }
         (Answer::Many(kind, ours), Answer::Many(other, theirs)) => {
             kind == other && ours.len() == theirs.len()
         }
