@@ -34,7 +34,7 @@ pub fn manifest(text: &[u8]) -> Result<Vec<Vec<u8>>, u64> {
         if matches!(line.trim_ascii(), [] | [b'#', ..]) {
             continue;
         }
-        let words = split(line).filter(|it| it.len() % 2 == 0).ok_or(offset)?;
+        let words = split(line).filter(|it| it.len().is_multiple_of(2)).ok_or(offset)?;
         let field = |name: &[u8]| {
             words.chunks(2).find(|it| it[0] == name).map(|it| &it[1][..]).ok_or(offset)
         };

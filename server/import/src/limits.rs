@@ -33,6 +33,8 @@ pub struct Limits {
     table: (usize, usize),
     /// The reason why the target takes only strings and short lists in database 0.
     no_types: Option<String>,
+    /// The reason why fields cannot expire there.
+    no_field_expiry: Option<String>,
 }
 
 impl Limits {
@@ -65,6 +67,11 @@ impl Limits {
             request: size(request),
             is_cluster: target.info("cluster")?.iter().any(|(name, _)| name == "raft_role"),
             table: (size(key), size(value)),
+            no_field_expiry: match fields.get(6) {
+                Some(Reply::Bulk(text)) => Some(String::from_utf8_lossy(text).into_owned()),
+                Some(_) => None,
+                None => Some("expiry times of hash fields need a newer release".into()),
+            },
             no_types: match reason {
                 Reply::Bulk(text) => Some(String::from_utf8_lossy(text).into_owned()),
                 _ => None,
@@ -117,6 +124,13 @@ impl Limits {
         })
     }
 
+    /// Fails if no field can expire in the target.
+    pub fn admit_field_expiry(&self, database: u64, name: &[u8]) -> Result<(), Error> {
+        self.no_field_expiry
+            .clone()
+            .map_or(Ok(()), |reason| Err(Error::Unable { key: describe(database, name), reason }))
+    }
+
     /// Fails if the target could refuse a key in `database`.
     pub fn admit(&self, key: &Key, database: u64, needs: &Needs) -> Result<(), Error> {
         let name = || describe(key.database, &key.name);
@@ -151,6 +165,9 @@ impl Limits {
             && (database > 0 || !is_string && key.kind != Kind::List)
         {
             return Err(Error::Unable { key: name(), reason: answer.clone() });
+        }
+        if needs.has_field_expiry {
+            self.admit_field_expiry(key.database, &key.name)?;
         }
         if let Some(collection_max) = self.unsplit {
             let room = row_max.saturating_sub(2 * key.name.len());

@@ -104,7 +104,7 @@ pub fn read_logs(
                 },
             }
             count += 1;
-            if count % 64 == 0 {
+            if count.is_multiple_of(64) {
                 step(progress, log.whole())?;
             }
         }

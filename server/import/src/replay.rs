@@ -165,6 +165,14 @@ fn stream_write(mut words: Vec<Vec<u8>>) -> Step {
     Step::Write(words)
 }
 
+/// Redis replaces the bound of `MINID ~` by the stream's first id, although `ACKED` also removes entries after that one.
+pub(crate) fn may_trim_less(words: &[Vec<u8>]) -> bool {
+    let has = |option: &str| {
+        words.iter().skip(2).take(5).any(|it| it.eq_ignore_ascii_case(option.as_bytes()))
+    };
+    has("ACKED") && has("MINID") && has("=")
+}
+
 /// Returns a command that must follow a write. Redis sends a read of a consumer group as `XCLAIM`, and older releases omit
 /// the group's new count of read entries. The count is marked as unknown, so that the lag is not computed from a stale one.
 /// Newer releases then send the count.

@@ -76,7 +76,7 @@ impl<'a> Run<'a> {
         let (options, mut repeated, mut count) = (self.sieve.options, None, 0_u64);
         let trailing = loop {
             count += 1;
-            if count % 64 == 0 {
+            if count.is_multiple_of(64) {
                 step(progress, reader.offset())?;
             }
             let key = match reader.next_key() {

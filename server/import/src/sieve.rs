@@ -170,7 +170,7 @@ impl Routing<'_, '_> {
             // The source sends only commands that took effect, so their conditions are left out.
             (b"DEL" | b"UNLINK", keys) => self.remove(keys),
             (b"DELEX" | b"DELIFEQ" | b"GETDEL", [_, ..]) => self.remove(&words[1..2]),
-            (b"MSET" | b"MSETNX", pairs) if pairs.len() % 2 == 0 => {
+            (b"MSET" | b"MSETNX", pairs) if pairs.len().is_multiple_of(2) => {
                 if self.is_whole()
                     && self
                         .sieve
@@ -244,6 +244,9 @@ impl Routing<'_, '_> {
             (b"RESTORE-ASKING" | b"TRIMSLOTS", _) if is_shared => {
                 return Err(ImportError::Resharded);
             }
+            // Redis reports the state of a migration in this way, and sends its keys as ordinary writes.
+            (b"CLUSTER", [verb, step, ..])
+                if !is_shared && is(verb, "SYNCSLOTS") && is(step, "CONF") => {}
             (b"CLUSTER", [verb, ..]) if is(verb, "SYNCSLOTS") => {
                 return Err(ImportError::Resharded);
             }
@@ -289,7 +292,10 @@ impl Routing<'_, '_> {
                     self.now_ms,
                 )
                 .ok_or_else(invalid)?;
-                self.keyed(words);
+                match self.sieve.limits.admit_field_expiry(database, &key) {
+                    Err(error) if has_times => self.refuse((database, &key), error),
+                    _ => self.keyed(words),
+                }
                 if has_times && self.sieve.place((database, &key)).is_some() {
                     self.sieve.marks.set(database, &key, Some(Mark::Expiring));
                 }
@@ -419,6 +425,9 @@ impl Routing<'_, '_> {
             }
         }
         let Some(number) = self.open((database, &words[at]), replaces, &words) else { return };
+        if matches!(&name[..], b"XADD" | b"XTRIM") && replay::may_trim_less(&words) {
+            self.notice("warning: Redis 8.8 replicates trimming by MINID ~ with ACKED wrongly, so streams may keep acknowledged entries until their next trim");
+        }
         let correction =
             replay::correction(&words).filter(|_| !self.sieve.sends_counts).map(|it| owned(&it));
         self.actions

@@ -119,7 +119,7 @@ pub fn extend(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         }
         let unsplit_max = if context.view.may_split() { -1 } else { UNSPLIT_MAX as i64 };
         if is(key, "LIMITS") {
-            limits(context, unsplit_max);
+            limits(context, unsplit_max)?;
         } else {
             context.replies.integer(unsplit_max);
         }
@@ -131,23 +131,28 @@ pub fn extend(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// Answers with the maximum bytes of a collection, a transaction, a command, a key and a value. The last element is the
-/// reason why new types are refused, or null.
-fn limits(context: &mut Context<'_>, unsplit_max: i64) {
+/// Answers with the maximum bytes of a collection, a transaction, a command, a key and a value. The last elements are the
+/// reasons why new types and expiring fields are refused, or null.
+fn limits(context: &mut Context<'_>, unsplit_max: i64) -> Done {
     let (keyspace, request) = (&context.server.keyspace, context.server.settings.request.size);
     let table = keyspace.table().info();
-    context.replies.array(6);
+    let no_field_expiry = match keyspace.may_expire_fields() {
+        Err(reason @ CommandError::NotUpgraded(_)) => Some(reason),
+        other => other.map(|()| None)?,
+    };
+    context.replies.array(7);
     context.replies.integer(unsplit_max);
     for size in [keyspace.transaction_max(), request, table.key_len, table.value_len] {
         context.replies.integer(i64::try_from(size).unwrap_or(i64::MAX));
     }
-    match keyspace.may_extend() {
-        Err(reason) if unsplit_max >= 0 => {
-            let reason = reason.to_string();
-            context.replies.bulk(reason.trim_start_matches("ERR ").as_bytes());
+    let no_types = keyspace.may_extend().err().filter(|_| unsplit_max >= 0);
+    for reason in [no_types, no_field_expiry] {
+        match reason {
+            Some(it) => context.replies.bulk(it.to_string().trim_start_matches("ERR ").as_bytes()),
+            None => context.replies.null(),
         }
-        _ => context.replies.null(),
     }
+    Ok(())
 }
 
 fn payload(bytes: &[u8]) -> Result<Payload<'_>, CommandError> {

@@ -137,12 +137,28 @@ impl Keyspace {
     /// # Errors
     /// If a member or a connected follower lacks it. [`Error::WouldBlock`] if this thread must not wait.
     pub(crate) fn require_field_expiry(&self) -> Result<(), CommandError> {
-        let Feature { host, cluster, has_field_expiry, needs_field_expiry, .. } = &self.feature;
+        let Feature { cluster, has_field_expiry, needs_field_expiry, .. } = &self.feature;
         if has_field_expiry.load(Ordering::Relaxed) {
             return Ok(());
         }
         if self.store.open_cask(FIELD_EXPIRY_TABLE).is_ok() {
             has_field_expiry.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
+        self.may_expire_fields()?;
+        if cluster.is_some() {
+            needs_field_expiry.store(true, Ordering::Relaxed);
+        } else {
+            self.store.cask_or_create(FIELD_EXPIRY_TABLE, CaskOptions::new())?;
+            self.owners.ring();
+        }
+        Ok(())
+    }
+
+    /// Fails as [`Keyspace::require_field_expiry`] would, and changes nothing.
+    pub(crate) fn may_expire_fields(&self) -> Result<(), CommandError> {
+        let Feature { host, cluster, .. } = &self.feature;
+        if self.store.open_cask(FIELD_EXPIRY_TABLE).is_ok() {
             return Ok(());
         }
         if !may_block() {
@@ -151,7 +167,6 @@ impl Keyspace {
         let remedy = if let Some(cluster) = cluster {
             let older = cluster.members_without_field_expiry(PROBED_WITHIN);
             if older.is_empty() {
-                needs_field_expiry.store(true, Ordering::Relaxed);
                 return Ok(());
             }
             format!("all members: upgrade and start, or remove, {}", older.join(", "))
@@ -160,8 +175,6 @@ impl Keyspace {
         {
             format!("all followers: upgrade or stop the one at {}", at.ip())
         } else {
-            self.store.cask_or_create(FIELD_EXPIRY_TABLE, CaskOptions::new())?;
-            self.owners.ring();
             return Ok(());
         };
         Err(CommandError::NotUpgraded(format!(
