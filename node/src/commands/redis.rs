@@ -17,7 +17,7 @@ use crate::text::count;
 use clap::Subcommand;
 use serde_json::json;
 use slotcask_import::{Connection, Error, Side, Stage};
-use slotcask_rdb::{Cause, Version};
+use slotcask_rdb::{Cause, Dialect, Version};
 use slotcask_redis::{Export, Keyspace};
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -53,9 +53,9 @@ enum Action {
         ours: Ours,
         /// The new file
         file: PathBuf,
-        /// 11 for Redis 7.2 and later, and for Valkey; 10 for Redis 7.0; 9 for Redis 5 and 6
+        /// 11 for Redis 7.2 and later, and for Valkey; 10 for Redis 7.0; 9 for Redis 5 and 6. If fields of hashes expire, 11 becomes 12, for Redis 7.4; choose 80 for Valkey 9
         #[arg(long, value_name = "N", default_value = "11", value_parser = parse_version)]
-        rdb_version: Version,
+        rdb_version: (Version, Option<Dialect>),
     },
     /// Copy chosen keys from a restored store to a running server or cluster
     Copy(copy::CopyArgs),
@@ -86,8 +86,10 @@ impl Ours {
     }
 }
 
-fn parse_version(text: &str) -> Result<Version, &'static str> {
-    text.parse().ok().and_then(Version::of).ok_or("9, 10 or 11")
+fn parse_version(text: &str) -> Result<(Version, Option<Dialect>), &'static str> {
+    let number = text.parse().unwrap_or(0);
+    let timed = Dialect::of(number).map(|dialect| (Version::V11, Some(dialect)));
+    Version::of(number).map(|version| (version, None)).or(timed).ok_or("9, 10, 11, 12 or 80")
 }
 
 /// Runs the command.
@@ -96,14 +98,17 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
     match &args.action {
         Action::Import(args) => args.run(output),
         Action::Copy(args) => args.run(output),
-        Action::Export { ours, file, rdb_version } => {
+        Action::Export { ours, file, rdb_version: (version, dialect) } => {
             let (place, mut stages) = (ours.place()?, Stages::new());
             let contents = write_new(file, |file| {
                 match place {
                     Place::Server(address) => {
                         let wire = Box::new(Remote::connect(&address, &ours.secret)?.into_wire());
-                        Connection::new(Side::Source, wire).and_then(|it| {
-                            slotcask_import::export(it, file, *rdb_version, &mut stages)
+                        Connection::new(Side::Source, wire).and_then(|it| match dialect {
+                            None => slotcask_import::export(it, file, *version, &mut stages),
+                            Some(dialect) => {
+                                slotcask_import::export_in(it, file, *dialect, &mut stages)
+                            }
                         })
                     }
                     Place::Dir(dir) => {
@@ -111,7 +116,7 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
                         let table = store.open_cask(&ours.table)?;
                         let export = Export::begin(&Keyspace::new(store, table))?;
                         slotcask_import::save(file, &mut stages, |it| {
-                            export.write(it, *rdb_version)
+                            export.dialect(dialect.unwrap_or_default()).write(it, *version)
                         })
                     }
                 }

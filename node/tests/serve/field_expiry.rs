@@ -216,3 +216,29 @@ fn only_an_expiring_field_sets_the_feature_and_a_reshard_keeps_its_timer() {
     stop(server);
     assert_eq!(take_timers(&copy), 0);
 }
+
+#[test]
+fn exports_and_copies_keep_the_times_and_need_a_newer_version_only_for_them() {
+    let place = Place::new();
+    let path = |name: &str| place.path(name).to_str().unwrap().to_owned();
+    let (source, target) = (Server::start(&place.db(), &[]), Server::start(&path("target"), &[]));
+    let (from, to) = (source.address.to_string(), target.address.to_string());
+    let export = |name: &str, version| {
+        run(&["redis", "export", &from, &path(name), "--rdb-version", version], 0);
+        assert!(std::fs::read(path(name)).unwrap().starts_with(name.as_bytes()), "{name}");
+    };
+    play(&mut source.client(), "HSETEX h EX 9999 FIELDS 1 a 1 => :1 \n HSET h a 2 => :0");
+    export("REDIS0011", "11");
+    fill(&mut source.client(), "h", "PXAT 4000000000001", 200);
+    let copied =
+        "HPEXPIRETIME h FIELDS 2 a 199 => [:-1 :4000000000001] \n HLEN h => :201 \n DEL h => :1";
+    for (name, version) in [("REDIS0012", "11"), ("VALKEY080", "80")] {
+        export(name, version);
+        run(&["redis", "import", &path(name), &to], 0);
+        play(&mut target.client(), copied);
+    }
+    assert!(source.client().ask("SLOTCASK.EXPORT 10").contains("version 12"));
+    stop(source);
+    run(&["redis", "copy", &place.db(), &to, "--match", "*"], 0);
+    play(&mut target.client(), copied);
+}

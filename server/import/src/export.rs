@@ -2,7 +2,7 @@
 
 use crate::progress::step;
 use crate::{Connection, Error, Progress, Reply, Side, Stage};
-use slotcask_rdb::Version;
+use slotcask_rdb::{Dialect, Version};
 use std::io::Write;
 
 /// Writes the server's keys to `file`, as they were at one moment.
@@ -10,15 +10,37 @@ use std::io::Write;
 /// # Errors
 /// If the server or the file fails, or the user asks to stop.
 pub fn export(
+    source: Connection,
+    file: impl Write,
+    version: Version,
+    progress: &mut dyn Progress,
+) -> Result<(), Error> {
+    fetch(source, file, version as u16, progress)
+}
+
+/// As [`export`] with [`Version::V11`]. If a hash has fields that expire, the dump has this format.
+///
+/// # Errors
+/// As [`export`].
+pub fn export_in(
+    source: Connection,
+    file: impl Write,
+    dialect: Dialect,
+    progress: &mut dyn Progress,
+) -> Result<(), Error> {
+    fetch(source, file, dialect.number(), progress)
+}
+
+fn fetch(
     mut source: Connection,
     mut file: impl Write,
-    version: Version,
+    version: u16,
     progress: &mut dyn Progress,
 ) -> Result<(), Error> {
     progress.begin(Stage::Download, None);
     // A member of a cluster answers a read only when it has all acknowledged writes.
     source.ask(&[b"DBSIZE"])?;
-    let (version, mut done) = ((version as u16).to_string(), 0);
+    let (version, mut done) = (version.to_string(), 0);
     loop {
         match source.ask(&[b"SLOTCASK.EXPORT", version.as_bytes()]) {
             Ok(Reply::Bulk(bytes)) => {

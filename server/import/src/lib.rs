@@ -42,7 +42,7 @@ pub use connection::{ANSWER_WITHIN, Connect, Connection, Wire};
 pub use copy::{Copied, CopyOptions, copy};
 pub use download::spool;
 pub use error::{Error, ImportError, Side};
-pub use export::{export, save};
+pub use export::{export, export_in, save};
 pub use import::{Existing, Imported, Origin, Source, import, import_with};
 pub use options::{ImportOptions, NameFilter, Report, Unsupported};
 pub use progress::{Progress, Stage};

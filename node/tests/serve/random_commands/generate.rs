@@ -201,6 +201,9 @@ impl Generator {
             1..=40 => (self.below(400), Some(self.below(12))),
             _ => (self.below(4), None),
         };
+        if command.last().is_some_and(|word| word == b"FIELDS") {
+            command.push((count + 1).to_string().into());
+        }
         for at in 0..=count {
             for part in group.split(',') {
                 command.push(self.word(part, first.map(|first| first + at)));

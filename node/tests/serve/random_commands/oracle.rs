@@ -63,7 +63,8 @@ pub fn is_scan(step: &Step) -> bool {
 pub fn scan(wire: &mut Wire, command: &Words) -> Answer {
     let mut command = command.clone();
     let cursor_at = if command[0] == b"SCAN" { 1 } else { 2 };
-    let width = if command[0] == b"HSCAN" || command[0] == b"ZSCAN" { 2 } else { 1 };
+    let has_values = command.last().is_some_and(|word| word != b"NOVALUES");
+    let width = if command[0] == b"HSCAN" && has_values || command[0] == b"ZSCAN" { 2 } else { 1 };
     let mut found = BTreeSet::new();
     for _ in 0..100_000 {
         let answer = wire.ask(command.clone());
@@ -185,7 +186,13 @@ impl Oracle {
                 settle_texts(answer, self.is_old);
             }
             for ((key, kind), rest) in keys.iter().zip(types).zip(answers.chunks(2)) {
-                contents.insert((database, key.to_vec()), [&[kind], rest].concat());
+                let times = (kind.bytes() == b"hash" && !self.is_old).then(|| {
+                    let fields = rest[1].items().iter().step_by(2).map(|it| it.bytes().to_vec());
+                    let start = with_key("HPEXPIRETIME", key, &format!("FIELDS {}", fields.len()));
+                    wire.ask(start.into_iter().chain(fields).collect())
+                });
+                contents
+                    .insert((database, key.to_vec()), [&[kind], rest, times.as_slice()].concat());
             }
         }
         contents

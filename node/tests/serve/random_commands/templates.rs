@@ -12,7 +12,7 @@
 //! | `HASH` | the digest of a short value |
 //! | `LON` `LAT` | coordinates |
 //! | `a\|b` | one of the words; `_` is none |
-//! | `a,b+` | the words, a few or hundreds of times |
+//! | `a,b+` | the words, a few or hundreds of times. After `FIELDS`, their count precedes them |
 //!
 //! A template may begin with marks: `!` is never given wrong arguments, `@` runs only outside of transactions and
 //! scripts, `?` runs a tenth as often, and `^` runs only beside Redis 8.8 or later.
@@ -63,6 +63,11 @@ const HASHES: &str = "
     HSET H M,M+; HSET H M,W+; HMSET H M,N+; HSETNX H M M; HGET H M; HMGET H M+; HDEL H M+; HDEL H M+; HLEN H
     HSTRLEN H M; HEXISTS H M; HKEYS H; HVALS H; HGETALL H; HINCRBY H M N; HINCRBYFLOAT H M N|0.5|-1.25
     @HRANDFIELD H N|Q|_; @HRANDFIELD H N|Q WITHVALUES; !@HSCAN H 0 COUNT 1|10|1000; !@HSCAN H 0 MATCH m1*
+    ^HPEXPIREAT H T|T|T|1 NX|XX|GT|LT|_ FIELDS M+; ^HEXPIREAT H 9000000000|0 FIELDS M+ GT|LT|_; ^HPERSIST H FIELDS M+
+    ^!?HEXPIRE H 0|-1 XX|_ FIELDS M+; ^!?HPEXPIRE H 0|x LT|GT FIELDS M+; ^HTTL H FIELDS 1 none; ^HPTTL H FIELDS 1 none
+    ^HPEXPIRETIME H FIELDS M+; ^HEXPIRETIME H FIELDS M+; ^HGETDEL H FIELDS M+; ^HGETEX H PERSIST|_ FIELDS M+
+    ^HGETEX H PXAT T|T|1 FIELDS M+; ^!HSETEX H FNX|FXX|_|_ PXAT T|T|T|1 FIELDS M,M+; ^!HSETEX H FIELDS M,N+ FXX|_ KEEPTTL|_
+    ^!@HSCAN H 0 COUNT 1|10|1000 NOVALUES
     ?RENAME H H; ?COPY H H REPLACE; ?COPY H H DB 0|1|9";
 
 const SETS: &str = "

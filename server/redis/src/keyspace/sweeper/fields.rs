@@ -37,6 +37,8 @@ pub struct Fields {
     unread: Slots,
     /// Maximum number of fields, and so of keys, in the next commit. It shrinks beside busy or damaged keys.
     budget: usize,
+    /// Only the first failure is logged, because it repeats.
+    has_warned: bool,
 }
 
 impl Fields {
@@ -64,7 +66,13 @@ impl Fields {
         let (meta, mut unread) = (keyspace.find(Slot::META).ok()??.cask.clone(), Slots::default());
         Slot::all_of_keys().for_each(|slot| unread.add(slot));
         keyspace.owners.timers.reset(true);
-        Some(Self { meta, observed: Slots::default(), unread, budget: FIELDS_MAX })
+        Some(Self {
+            meta,
+            observed: Slots::default(),
+            unread,
+            budget: FIELDS_MAX,
+            has_warned: false,
+        })
     }
 
     fn end(&self, keyspace: &Keyspace) {
@@ -206,7 +214,9 @@ impl Fields {
         match result {
             Ok(true) => 0,
             Err(error) if budget <= 1 => {
-                tracing::debug!(%error, "the expired fields of a hash cannot be removed now");
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    tracing::warn!(%error, "the expired fields of a hash cannot be removed, and keep their space for now");
+                }
                 FAILED_PAUSE_MS
             }
             _ => BUSY_PAUSE.as_millis() as u64,
