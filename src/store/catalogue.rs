@@ -61,6 +61,17 @@ impl StoreInner {
         seen.map(NamedTable::info).collect()
     }
 
+    /// Sets the feature `field_expiry` if its table exists. Release 0.2.0 restores the table from an archive without it.
+    pub(super) fn require_field_expiry(&self) -> Result<()> {
+        let Feature { table, bit, .. } = Feature::FIELD_EXPIRY;
+        match table.and_then(|name| self.names.read().get(name).cloned()) {
+            Some(_) if self.read_only => _ = self.role.features.fetch_or(bit, Ordering::AcqRel),
+            Some(table) => self.require_for(&table.schema)?,
+            None => {}
+        }
+        Ok(())
+    }
+
     /// Sets the required feature that a new table stands for, if any. Call it before the creation is logged.
     fn require_for(&self, schema: &TableSchema) -> Result<()> {
         let Some(feature) = Feature::of_schema(schema).map(|it| it.bit) else { return Ok(()) };

@@ -154,6 +154,7 @@ impl Store {
         if let Some(disk) = guard {
             poison_when_lost(&disk, &store.inner.shards);
         }
+        store.inner.require_field_expiry()?;
         if store.inner.options.reset_time && !store.inner.read_only {
             // Take a checkpoint, so that records with the wrong time leave the log. Otherwise the next opening would
             // restore the wrong time.
