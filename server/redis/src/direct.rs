@@ -1,12 +1,11 @@
 //! A client without a socket, for simulations that run a server on a simulated disk.
 
+use crate::client::Client;
 use crate::commands::{self, Context, Ran, Session};
-use crate::connection::client::{Client, Patience};
-use crate::keyspace::maxmemory::Policy;
 use crate::keyspace::view::{Evaluation, View};
 use crate::lanes;
 use crate::server::Server;
-use crate::settings::Settings;
+use crate::settings::{Patience, Policy, Settings};
 use crate::stats::counters::Tally;
 use slotcask_net::Address;
 use slotcask_resp::{Arguments, Replies, RequestLimits};

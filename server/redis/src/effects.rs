@@ -1,8 +1,10 @@
 //! Effects of commands on other clients. A command that may run again only records them, and the backend delivers them
 //! after the commit. `PUBLISH` outside of a transaction never runs again, and sends its message at once.
 
+pub mod notice;
+
+use crate::effects::notice::Notice;
 use crate::error::CommandError;
-use crate::waiters::wire::Notice;
 use slotcask_format::bytes::{Reader, Writer};
 use std::collections::BTreeSet;
 use tokio::time::Instant;

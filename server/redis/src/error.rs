@@ -1,9 +1,11 @@
 //! Errors of commands. They have the texts of Redis, because some clients compare them.
 
-use crate::acl::log::Denial;
-use crate::types::value::Unreadable;
+pub mod denial;
+
+use crate::error::denial::Denial;
 use slotcask::Error;
 use slotcask_resp::Arguments;
+use std::fmt;
 use thiserror::Error as ThisError;
 
 /// Maximum bytes of arguments in the error for an unknown command.
@@ -92,6 +94,29 @@ impl CommandError {
     /// An error with its own text.
     pub fn text(text: impl Into<String>) -> Self {
         Self::Text(text.into())
+    }
+}
+
+/// The reason why a typed value cannot be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unreadable {
+    /// The tag is unknown to this release.
+    Tag(u8),
+    /// The value has the tag of a list, but no items, or ends within an item.
+    List,
+}
+
+impl fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tag(tag) => write!(
+                f,
+                "the value has the unknown type tag {tag:#04x}: read it with the release that wrote it, or replace or delete the key"
+            ),
+            Self::List => f.write_str(
+                "the value is marked as a list, but is incomplete: replace or delete the key",
+            ),
+        }
     }
 }
 

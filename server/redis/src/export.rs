@@ -3,9 +3,10 @@
 use crate::error::CommandError;
 use crate::keyspace::Keyspace;
 use crate::keyspace::owners::part_key;
-use crate::keyspace::tables::{DATABASES, MAPPING_KEY, Mapping, Slot};
+use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
 use crate::keyspace::timers::{Timer, is_timer_key};
 use crate::selection::Selection;
+use crate::settings::DATABASES;
 use crate::types::items::{Any, Opener};
 use crate::types::value::lifetime;
 use slotcask::{CaskTable, Error, TableView};

@@ -1,14 +1,15 @@
 //! Entry points for the fuzz targets of the server's decoders. Each returns whether it accepted the input, and panics
 //! if an accepted input violates a property.
 
-use crate::acl::user::{Parsing, User};
-use crate::acl::{file, rows};
+use crate::acl::catalogue;
 use crate::backend::format::{self, Answer, Kind};
-use crate::keyspace::sweeper::bookmark::Bookmark;
-use crate::pubsub::notes;
-use crate::receipts::row::Receipt;
+use crate::effects::notice::Notice;
+use crate::keyspace::notes;
+use crate::keyspace::receipt::Receipt;
+use crate::rules::user::{Parsing, User};
+use crate::rules::{file, rows};
+use crate::sweeper::bookmark::Bookmark;
 use crate::types::value::{self, Value};
-use crate::waiters::wire::Notice;
 use bytes::BytesMut;
 use slotcask_collections::hyperloglog::{HyperLogLog, Union};
 use slotcask_lua::{Guard, Library};
@@ -90,12 +91,14 @@ fn check_user(user: &User) {
 /// The row of a user.
 #[must_use]
 pub fn user_row(data: &[u8]) -> bool {
+    catalogue::install();
     rows::decode("user", data).inspect(check_user).is_some()
 }
 
 /// A file of `ACL LOAD`, which has the rules of `ACL SETUSER`.
 #[must_use]
 pub fn user_file(data: &[u8]) -> bool {
+    catalogue::install();
     file::parse(data, Parsing::default()).inspect(|all| all.values().for_each(check_user)).is_ok()
 }
 

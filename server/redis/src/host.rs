@@ -1,11 +1,13 @@
 //! The interface to the process that runs the server. The process owns the store, and knows its role and its backups.
 
 use crate::commands::{CommandError, Context, Session};
+use crate::keyspace::feature::Followers;
 use crate::server::Server;
 use slotcask::watch::Watch;
 use slotcask_resp::{Arguments, Replies};
 use std::fmt::Debug;
 use std::pin::Pin;
+use std::sync::Arc;
 
 /// The commands that the host runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,4 +108,14 @@ pub trait LoadingHost: Debug + Send + Sync {
 
     /// The `LOADING` error for commands that need a store.
     fn refusal(&self) -> CommandError;
+}
+
+impl Followers for Arc<dyn Host> {
+    fn without_types(&self) -> Option<std::net::SocketAddr> {
+        self.older_follower()
+    }
+
+    fn without(&self, feature: &slotcask_format::feature::Feature) -> Option<std::net::SocketAddr> {
+        self.follower_without(feature)
+    }
 }

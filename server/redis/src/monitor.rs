@@ -3,8 +3,8 @@
 //! All monitors read one buffer, each from its own position. The lines of a transaction or script wait in [`Lines`]
 //! until it has ended, because it may run again. Without a monitor, a command pays one atomic load.
 
+use crate::client::{Client, Ended};
 use crate::commands::command::{Command, Flags};
-use crate::connection::client::{Client, Ended};
 use crate::stats::secrets;
 use parking_lot::Mutex;
 use slotcask_net::Address;

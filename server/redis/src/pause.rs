@@ -1,6 +1,5 @@
 //! `CLIENT PAUSE`: commands of clients wait until it is over.
 
-use crate::commands::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -15,10 +14,10 @@ pub struct Pause {
 
 /// The current pause, which may be over.
 #[derive(Debug, Clone, Copy)]
-struct Current {
-    end: Instant,
+pub struct Current {
+    pub end: Instant,
     /// True if the pause applies only to commands that write or publish, and to scripts that may do so.
-    is_for_writes: bool,
+    pub is_for_writes: bool,
 }
 
 impl Default for Pause {
@@ -50,7 +49,8 @@ impl Pause {
         });
     }
 
-    fn current(&self) -> Option<Current> {
+    /// Returns the pause, if there is one.
+    pub fn current(&self) -> Option<Current> {
         if !self.may_be_on.load(Ordering::Relaxed) {
             return None;
         }
@@ -65,14 +65,6 @@ impl Pause {
             });
         }
         current
-    }
-
-    /// Returns whether a command has to wait. Administrative commands never do, so that they can end the pause.
-    pub fn stops(&self, command: &Command) -> bool {
-        self.current().is_some_and(|current| match current.is_for_writes {
-            true => command.has_effects(),
-            false => !command.is_for_administration(),
-        })
     }
 
     /// Returns whether there is a pause.
@@ -91,33 +83,5 @@ impl Pause {
                 _ = changes.changed() => {}
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::commands::find;
-    use std::time::Duration;
-
-    #[test]
-    fn of_two_pauses_the_longer_and_the_stricter_counts() {
-        let (pause, now) = (Pause::default(), Instant::now());
-        let stopped = |pause: &Pause| {
-            let names = ["get", "publish", "set", "eval", "ping", "client", "config"];
-            let stopped = names.iter().filter(|name| pause.stops(find(name.as_bytes()).unwrap()));
-            stopped.copied().collect::<Vec<_>>().join(" ")
-        };
-        assert_eq!(stopped(&pause), "");
-        let hour = Duration::from_secs(3600);
-        pause.begin(now + 2 * hour, true);
-        assert_eq!(stopped(&pause), "publish set");
-        pause.begin(now + hour, false);
-        pause.begin(now + hour, true);
-        assert_eq!(stopped(&pause), "get publish set eval ping");
-        assert_eq!(pause.current().unwrap().end, now + 2 * hour);
-        pause.end();
-        pause.begin(now, false);
-        assert!(!pause.is_on());
     }
 }

@@ -11,14 +11,15 @@ use crate::connection::task::Rounds;
 use crate::effects::{Kind, add_message};
 use crate::error::CommandError;
 use crate::host::Host;
+use crate::keyspace::Keyspace;
 use crate::keyspace::maxmemory::Room;
 use crate::keyspace::tables::Slot;
-use crate::keyspace::{Keyspace, sweeper};
 use crate::lanes::{Lane, may_block};
 use crate::pubsub::listener::Listener;
 use crate::receipts;
 use crate::settings::Settings;
 use crate::stats::counters::Counters;
+use crate::sweeper;
 use parking_lot::Mutex;
 use slotcask::{CaskTable, ShardStats};
 use slotcask_raft::Cluster;
@@ -102,7 +103,7 @@ impl Server {
             Backend::Local(replicas) => (true, replicas, None),
             Backend::Cluster(cluster) => (true, None, Some(cluster)),
         };
-        keyspace.feature.host = Some(Arc::clone(&host));
+        keyspace.feature.followers = Some(Box::new(Arc::clone(&host)));
         keyspace.feature.cluster.clone_from(&cluster);
         let server = Arc::new(Self {
             syncer: Arc::new(Syncer::new(keyspace.store())),
@@ -128,7 +129,7 @@ impl Server {
             // Followers then get the users before the writes of any client.
             Storing::default().attempt(&server, runtime);
         }
-        server.keyspace.audience.configure(&server);
+        server.configure_audience();
         if is_writable {
             let (own, runtime) = (Arc::clone(&server), runtime.clone());
             let thread = std::thread::Builder::new().name("sweeper".to_owned());
@@ -222,9 +223,11 @@ impl Server {
         commands::reset_stats();
     }
 
-    /// Returns whether keys can be evicted. Members of a cluster would evict different ones.
-    pub(crate) const fn may_evict(&self) -> bool {
-        self.cluster.is_none()
+    /// Tells the keyspace who may hear its events.
+    pub(crate) fn configure_audience(&self) {
+        let clients = &self.clients;
+        let is_replicated = self.cluster.is_some() || clients.settings.replicate_port.is_some();
+        self.keyspace.audience.configure(is_replicated, clients.notifications.has(b'n'));
     }
 
     /// Returns whether this server runs the writes of its store.

@@ -1,5 +1,5 @@
-//! The modules of `src/` obey the layers that `src/lib.rs` lists. The check reads paths, so it does not see calls of
-//! methods that a higher layer adds to a lower layer's type.
+//! The modules of the library and of the Redis server obey the layers that their `lib.rs` lists. The check reads paths,
+//! so it does not see calls of methods that a higher layer adds to a lower layer's type.
 
 use super::unsafe_code::sources;
 use std::collections::{BTreeMap, BTreeSet};
@@ -159,13 +159,38 @@ fn violations(files: &BTreeMap<&str, &str>, exceptions: &[Exception]) -> Vec<Str
     found.into_iter().collect()
 }
 
+/// The files under `dir`, named relative to it.
+fn under<'a>(sources: &'a [(String, String)], dir: &str) -> BTreeMap<&'a str, &'a str> {
+    sources.iter().filter_map(|(path, text)| Some((path.strip_prefix(dir)?, &**text))).collect()
+}
+
 #[test]
 fn no_module_imports_from_a_higher_layer() {
     let sources = sources();
-    let files =
-        sources.iter().filter_map(|(path, text)| Some((path.strip_prefix("src/")?, &**text)));
-    let found = violations(&files.collect(), EXCEPTIONS);
-    assert!(found.is_empty(), "src/lib.rs lists the layers: {found:#?}");
+    for (dir, exceptions) in [("src/", EXCEPTIONS), ("server/redis/src/", &[])] {
+        let found = violations(&under(&sources, dir), exceptions);
+        assert!(found.is_empty(), "{dir}lib.rs lists the layers: {found:#?}");
+    }
+}
+
+#[test]
+fn redis_commands_do_not_know_about_clusters() {
+    let names_cluster = |text: &str| {
+        // A section of `INFO` and the command group `CLUSTER` have their names from Redis.
+        let text = text.replace("Section::Cluster", "");
+        let is_named = |word: &&str| {
+            ["cluster", "Cluster", "slotcask_raft"].iter().any(|it| word.contains(it))
+        };
+        tokens(&text).iter().any(is_named)
+    };
+    for code in ["server.cluster.is_some()", "server.is_cluster()", "use slotcask_raft::store;"] {
+        assert!(names_cluster(code), "{code}");
+    }
+    let sources = sources();
+    let mut files = under(&sources, "server/redis/src/commands/");
+    assert!(files.contains_key("dispatch.rs"));
+    files.retain(|_, text| names_cluster(text));
+    assert!(files.is_empty(), "move the code for clusters to backend/: {:?}", files.keys());
 }
 
 #[test]

@@ -1,14 +1,9 @@
-//! The names that rules can allow or deny: commands and subcommands, with their categories.
+//! Derives the names that rules can allow or deny from the tables of commands.
 
 use crate::commands::command::Command;
-use crate::commands::describe::CATEGORIES;
-use crate::commands::options::is;
 use crate::commands::subcommands::Subcommand;
 use crate::commands::{publish, script, table};
-use slotcask_resp::Arguments;
-use std::collections::HashMap;
-use std::ops::Range;
-use std::sync::LazyLock;
+use crate::rules::names::{self, CATEGORIES, Entry, category};
 
 /// Commands of Redis 7.2 that this server lacks, and that of the port for Sentinel clients. Rules may name them, so that
 /// the users of a Redis server can be taken over.
@@ -22,47 +17,20 @@ const ABSENT_SUBCOMMANDS: [(&str, &str); 4] = [
     ("script", "debug"),
 ];
 
-/// Commands and categories of Redis 8, its modules, and Valkey 9.1 that this server lacks.
-const NEWER: &str = "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk \
-    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop \
-    arring arscan arseek arset client|capa client|import-source clusterscan commandlog himport hotkeys increx \
-    script|show trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim \
-    xcfgset xidmprecord";
-
-/// The starts of further names: the commands of these modules, and subcommands of commands that never run here.
-const FAMILIES: &str =
-    "bf. cf. cms. ft. json. tdigest. topk. ts. cluster| commandlog| himport| hotkeys|";
-
 const ADMIN: &str = "admin slow dangerous";
 
-/// A command, or a subcommand such as `client|list`.
-#[derive(Debug)]
-pub struct Entry {
-    pub name: String,
-    /// The numbers of this entry and of its subcommands.
-    pub numbers: Range<usize>,
-    /// A bit for each of [`CATEGORIES`].
-    pub categories: u32,
-    /// The server has the command.
-    pub is_served: bool,
+/// Makes the commands known to the rules.
+pub fn install() {
+    names::install(list);
 }
 
-/// All entries. The subcommands of a command follow it.
-pub static ENTRIES: LazyLock<Vec<Entry>> = LazyLock::new(|| {
+fn list() -> Vec<Entry> {
     let mut entries = Vec::new();
     table::COMMANDS.iter().for_each(|command| add(&mut entries, command));
     for name in ABSENT.split(' ') {
         push(&mut entries, name.to_owned(), bits(ADMIN), false);
     }
     entries
-});
-
-static BY_NAME: LazyLock<HashMap<&[u8], &Entry>> =
-    LazyLock::new(|| ENTRIES.iter().map(|entry| (entry.name.as_bytes(), entry)).collect());
-
-/// The bit of a category.
-pub fn category(name: &[u8]) -> Option<u32> {
-    CATEGORIES.iter().position(|category| is(name, category)).map(|at| 1 << at)
 }
 
 fn bits(names: &str) -> u32 {
@@ -123,32 +91,4 @@ fn add(entries: &mut Vec<Entry>, command: &Command) {
         push(entries, format!("{name}|{word}"), bits("slow"), false);
     }
     entries[first].numbers.end = entries.len();
-}
-
-/// Finds an entry by its name in lower case.
-pub fn find(name: &[u8]) -> Option<&'static Entry> {
-    BY_NAME.get(name).copied()
-}
-
-/// Returns whether a name in lower case has a meaning only on other servers. A rule with it has no effect. Other unknown
-/// names are refused, because a mistyped `-flushall` would leave that command allowed.
-pub fn is_foreign(name: &[u8]) -> bool {
-    NEWER.split(' ').any(|newer| name == newer.as_bytes())
-        || FAMILIES
-            .split(' ')
-            .any(|start| name.len() > start.len() && name.starts_with(start.as_bytes()))
-}
-
-impl Entry {
-    /// Returns whether this is a command with subcommands.
-    pub fn has_subcommands(&self) -> bool {
-        self.numbers.len() > 1
-    }
-
-    /// The entry that decides about a call of the command `name`: that of its subcommand, if there is one.
-    pub fn of(name: &str, arguments: Arguments<'_>) -> &'static Self {
-        let entry = find(name.as_bytes()).expect("each command has an entry");
-        let mut subcommands = ENTRIES[entry.numbers.clone()].iter().skip(1);
-        subcommands.find(|it| is(arguments.get(1), &it.name[name.len() + 1..])).unwrap_or(entry)
-    }
 }

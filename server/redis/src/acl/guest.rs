@@ -1,14 +1,15 @@
 //! The login of a client on a port without a store, such as that for Sentinel clients.
 
 use crate::acl::Users;
-use crate::acl::catalogue::Entry;
-use crate::acl::login::{Failures, Grant, UNKNOWN_USERS};
-use crate::acl::needs::Call;
-use crate::acl::user::DEFAULT;
-use crate::commands::options::is;
+use crate::acl::login::{Failures, UNKNOWN_USERS};
+use crate::client::login::Grant;
+use crate::client::{Client, Ended};
 use crate::commands::{find, gate};
-use crate::connection::client::{Client, Ended};
 use crate::error::CommandError;
+use crate::rules::call::Call;
+use crate::rules::names::Entry;
+use crate::rules::user::DEFAULT;
+use crate::words::is;
 use slotcask_resp::Arguments;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,10 +1,12 @@
 //! The users that `--acl-file` has at the start. They apply from the first connection on, for as long as the store has no
 //! users. A server that can write then stores them, so that followers and other members get them too.
 
-use crate::acl::user::{DEFAULT, Parsing, User};
-use crate::acl::{RECOVERY, Users, file, rows};
+use crate::acl::Users;
 use crate::backend::format::{Head, add_command};
+use crate::backend::users;
 use crate::commands::{CommandError, Done, acl};
+use crate::rules::user::{DEFAULT, Parsing, User};
+use crate::rules::{RECOVERY, file, rows};
 use crate::server::Server;
 use slotcask_resp::Arguments;
 use std::collections::BTreeMap;
@@ -142,9 +144,9 @@ impl Storing {
 }
 
 fn store(server: &Server, runtime: &Handle, text: &[u8]) -> Done {
-    acl::check_releases(server, Duration::ZERO)?;
+    users::check_releases(server, Duration::ZERO)?;
     let Some(cluster) = &server.cluster else {
-        return acl::prepare(server, || acl::load_initial(&server.clients.users, text)).map(drop);
+        return users::prepare(server, || acl::load_initial(&server.clients.users, text)).map(drop);
     };
     // Only the leader knows whether the store still has no users. An earlier release refuses the fourth word.
     let (bytes, mut request) =

@@ -1,15 +1,13 @@
-//! Refused commands and logins: their errors, `ACL LOG`, and the counters of `INFO`.
+//! Refused commands and logins: `ACL LOG` and the counters of `INFO`.
 
-use crate::commands::options::text;
+use crate::error::denial::Denial;
 use parking_lot::Mutex;
 use slotcask_resp::Replies;
 use std::collections::VecDeque;
-use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Maximum bytes that are kept of a name, and of the line about the client.
-const NAME_MAX: usize = 256;
+/// Maximum bytes that are kept of the line about the client.
 const CLIENT_MAX: usize = 1024;
 
 /// The highest value of `acllog-max-len`.
@@ -18,77 +16,6 @@ pub const LEN_LIMIT: i64 = 100_000;
 /// A denial is added to an equal one among this many entries, if that is at most [`JOINS_WITHIN_MS`] old.
 const JOINS_AMONG: usize = 10;
 const JOINS_WITHIN_MS: u64 = 60_000;
-
-/// The kind of a denial.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Reason {
-    Auth,
-    Command,
-    Key,
-    Channel,
-}
-
-/// Where a refused command stood.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
-    Alone,
-    /// It was to be queued.
-    Multi,
-    /// It was allowed when it was queued.
-    Exec,
-    Script,
-}
-
-/// A refused command or login.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Denial {
-    reason: Reason,
-    pub(crate) place: Place,
-    /// The command, key or channel.
-    object: Vec<u8>,
-    user: Vec<u8>,
-}
-
-impl Denial {
-    pub(crate) fn new(reason: Reason, object: &[u8], user: &[u8]) -> Self {
-        let kept = |name: &[u8]| name[..name.len().min(NAME_MAX)].to_vec();
-        Self { reason, place: Place::Alone, object: kept(object), user: kept(user) }
-    }
-
-    /// The answer of `ACL DRYRUN`.
-    pub(crate) fn in_detail(&self) -> String {
-        let (user, object) = (text(&self.user), text(&self.object));
-        match self.reason {
-            Reason::Key => format!("User {user} has no permissions to access the '{object}' key"),
-            Reason::Channel => {
-                format!("User {user} has no permissions to access the '{object}' channel")
-            }
-            _ => format!("User {user} has no permissions to run the '{object}' command"),
-        }
-    }
-}
-
-impl fmt::Display for Denial {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(match self.place {
-            Place::Script => "ERR ACL failure in script: ",
-            Place::Exec => "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: ",
-            Place::Alone | Place::Multi => "NOPERM ",
-        })?;
-        match (self.reason, self.place) {
-            (Reason::Key, Place::Exec) => {
-                out.write_str("no permission to touch the specified keys")
-            }
-            (Reason::Channel, Place::Exec) => {
-                out.write_str("no permission to access one of the channels used as arguments")
-            }
-            (_, Place::Exec) => out.write_str("no permission to execute the command or subcommand"),
-            (Reason::Key, _) => out.write_str("No permissions to access a key"),
-            (Reason::Channel, _) => out.write_str("No permissions to access a channel"),
-            _ => out.write_str(&self.in_detail()),
-        }
-    }
-}
 
 #[derive(Debug)]
 struct Entry {
@@ -107,7 +34,7 @@ pub struct Log {
     entries: Mutex<(VecDeque<Entry>, u64)>,
     /// `acllog-max-len`.
     pub len_max: AtomicUsize,
-    /// By [`Reason`].
+    /// By [`Reason`](crate::error::denial::Reason).
     pub counts: [AtomicU64; 4],
 }
 

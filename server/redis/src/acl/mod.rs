@@ -1,25 +1,23 @@
 //! Users and their permissions, as in Redis's access control lists.
 //!
-//! The store has the `rows` of the users, and each process keeps them in [`Users`]. A `user` has `selector`s, which
-//! compare its rules with the `needs` of a call. A connection's `login` holds its user for `commands::gate`.
+//! Each process keeps the store's users in [`Users`]. Their `rules` get the `catalogue` of commands and the `needs` of
+//! each call from here. A `login` gives a connection its user for `commands::gate`.
 //!
 //! A member checks a forwarded command with the rules that it has, and the leader checks it again.
 
 pub mod catalogue;
-pub mod file;
 mod guest;
 pub mod initial;
 pub mod log;
 pub mod login;
 pub mod needs;
-pub mod rows;
-pub mod selector;
 #[cfg(test)]
 mod tests;
-pub mod user;
 
 pub use guest::Guest;
 
+use crate::rules::user::{DEFAULT, Parsing, User};
+use crate::rules::{RECOVERY, rows};
 use crate::server::Server;
 use log::Log;
 use parking_lot::{Mutex, RwLock};
@@ -32,18 +30,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use user::{DEFAULT, Parsing, User};
-
-/// Maximum number of users, including `default`.
-pub const USERS_MAX: usize = 1000;
-pub const TOO_MANY_USERS: &str = "a store has at most 1000 users";
-
-/// The id of `default` on a server that ignores the stored rules of that user.
-pub const RECOVERY: u64 = u64::MAX;
-
-/// The id with which a member forwards the commands of a client that has sent a password for `default`. With the id 0,
-/// the client may have sent none.
-const DEFAULT_BY_PASSWORD: u64 = u64::MAX - 1;
 
 /// The stamp while the users have not been read.
 const UNREAD: u64 = u64::MAX;
@@ -109,6 +95,7 @@ pub struct Users {
 impl Users {
     /// Creates the state before any store is open.
     pub fn new(secret: Option<Arc<Secret>>, options: UserOptions) -> Self {
+        catalogue::install();
         let users = Self {
             state: RwLock::default(),
             stamp: UNREAD.into(),

@@ -1,13 +1,15 @@
 //! Tests of rules, their limits and their rows.
 
-use super::login::Failures;
-use super::needs::Call;
-use super::user::{Mistake, Parsing, User};
-use super::{UserOptions, Users, rows};
+use crate::acl::login::Failures;
+use crate::acl::{UserOptions, Users, catalogue};
 use crate::commands::find;
+use crate::rules::call::Call;
+use crate::rules::rows;
+use crate::rules::user::{Mistake, Parsing, User};
 use slotcask_resp::Arguments;
 
 fn user(rules: &str) -> Result<User, Mistake> {
+    catalogue::install();
     let parsing = Parsing::default();
     User::new("u", 7, parsing).with(rules.split(' ').map(str::as_bytes), parsing)
 }

@@ -3,24 +3,23 @@
 pub mod attempts;
 mod verdicts;
 
-use crate::acl::rows::Change;
 use crate::backend::format::{self, Answer, Head, Kind, Watched};
 use crate::backend::prepared::Prepared;
 use crate::backend::reading::{self, Side};
 use crate::backend::watching::AbsentWatches;
+use crate::client::Client;
 use crate::commands::command::Route;
 use crate::commands::waiting::Attempt;
 use crate::commands::{self, CommandError, Context, Session, dispatch, find};
-use crate::connection::client::Client;
 use crate::effects::Effects;
+use crate::effects::notice::{Notice, Ticket};
 use crate::error::WHAT_COUNTS;
 use crate::keyspace::view::{Evaluation, Scope, View};
 use crate::lanes;
 use crate::receipts;
+use crate::rules::rows::Change;
 use crate::server::Server;
 use crate::stats::counters::Tally;
-use crate::waiters::queues::Ticket;
-use crate::waiters::wire::Notice;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use slotcask::Store;

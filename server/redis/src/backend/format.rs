@@ -3,10 +3,11 @@
 //! A request that uses a database other than 0 has the kind [`WITH_DATABASE`] before its own. A leader with only one database
 //! refuses it.
 
-use crate::keyspace::tables::{DATABASES, Slot};
+use crate::keyspace::tables::Slot;
 use crate::keyspace::timers::Timer;
 use crate::keyspace::view::Sweep;
 use crate::receipts::{Id, Verdict};
+use crate::settings::DATABASES;
 use crate::waiters::wire::{Asking, Waiting};
 use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};

@@ -7,17 +7,19 @@ use crate::backend::evaluate::OTHER_VERSION;
 use crate::backend::evaluate::attempts::is_push;
 use crate::backend::format::{self, Answer, Head, Kind, Watched, add_command};
 use crate::backend::reading::{self, Side};
+use crate::backend::users;
+use crate::client::Client;
 use crate::commands::command::{Flags, Route, Special};
-use crate::commands::options::is;
 use crate::commands::queue::Queue;
 use crate::commands::waiting::{self, Wait};
 use crate::commands::{Command, Session, acl, databases, gate, monitor, newer};
-use crate::connection::client::Client;
+use crate::effects::notice::Notice;
 use crate::host::Deferred;
 use crate::receipts::member::Held;
 use crate::server::Server;
 use crate::waiters::HOLD_MAX;
-use crate::waiters::wire::{Asking, Notice, Waiting};
+use crate::waiters::wire::{Asking, Waiting};
+use crate::words::is;
 use bytes::Bytes;
 use slotcask_format::Reason;
 use slotcask_raft::{Cluster, Error};
@@ -140,7 +142,7 @@ pub fn take(
     let kind = match command.special {
         _ if matches!(loaded, Some(None)) => None,
         // A leader of an earlier release would only say that it does not know the command.
-        _ if changes_users && acl::check_releases(server, Duration::ZERO).is_err() => None,
+        _ if changes_users && users::check_releases(server, Duration::ZERO).is_err() => None,
         Special::Exec if session.queue.as_ref().is_some_and(|queue| !queue.is_aborted) => {
             Some(Kind::Exec(Watched::default()))
         }

@@ -7,7 +7,6 @@
 use crate::backend::evaluate::{ANSWER_MAX, ANSWERS, TOO_LONG, exec};
 use crate::backend::format::{self, Answer, Commands, Head, Kind};
 use crate::commands::command::{Route, Special};
-use crate::commands::options::is;
 use crate::commands::waiting::Attempt;
 use crate::commands::{CommandError, Context, Session, dispatch, find};
 use crate::keyspace::frozen::{Flaw, Frozen};
@@ -15,6 +14,7 @@ use crate::keyspace::view::{Evaluation, View};
 use crate::lanes::{self, Lane};
 use crate::server::Server;
 use crate::stats::counters::Tally;
+use crate::words::is;
 use bytes::{Bytes, BytesMut};
 use slotcask_lua::{Script, Sha};
 use slotcask_raft::Error;

@@ -3,9 +3,9 @@
 
 use crate::backend::durable::Failures;
 use crate::commands::CommandError;
-use crate::commands::options::{integer, is};
 use crate::drain::Drain;
 use crate::server::Server;
+use crate::words::{integer, is};
 use slotcask::{Error, FollowerProgress, Leader};
 use slotcask_resp::{Arguments, Replies};
 use std::fmt;

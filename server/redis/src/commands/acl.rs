@@ -1,25 +1,24 @@
 //! `ACL`: shows and changes the users.
 
-use crate::acl::catalogue::{self, ENTRIES};
-use crate::acl::needs::Call;
-use crate::acl::rows::{self, Change};
-use crate::acl::selector::Selector;
-use crate::acl::user::{self, DEFAULT, User};
-use crate::acl::{TOO_MANY_USERS, USERS_MAX, Users, file, initial};
+use crate::acl::{Users, initial};
+use crate::backend;
 use crate::commands::command::{Command, Flags, Special};
-use crate::commands::describe::CATEGORIES;
 use crate::commands::options::{integer, is, text};
 use crate::commands::queue::Queue;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done, config, find, gate};
 use crate::lanes::may_block;
-use crate::server::Server;
+use crate::rules::call::Call;
+use crate::rules::names::CATEGORIES;
+use crate::rules::rows::{self, Change};
+use crate::rules::selector::Selector;
+use crate::rules::user::{self, DEFAULT, User};
+use crate::rules::{TOO_MANY_USERS, USERS_MAX, file, names};
 use slotcask_io::{Entropy, OsEntropy};
 use slotcask_resp::{Arguments, Replies};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::Path;
-use std::time::Duration;
 
 /// Subcommands of `ACL`.
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
@@ -40,9 +39,6 @@ pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
 /// Maximum bytes of a change. A member can forward any command of this size.
 const SIZE_MAX: usize = 1 << 20;
 
-/// Maximum wait for the first answers of members, before the first user is refused.
-const PROBED_WITHIN: Duration = Duration::from_millis(500);
-
 fn refusal(reason: impl Display) -> CommandError {
     CommandError::Text(format!("ERR {reason}"))
 }
@@ -61,7 +57,8 @@ pub fn is_change(command: &Command, arguments: Arguments<'_>) -> bool {
 /// `ACL` and one of its subcommands.
 pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (server, users) = (context.server, &context.server.clients.users);
-    if is_forwarded(context) && is(arguments.get(1), "LOAD") && arguments.len() > 2 {
+    if backend::users::is_forwarded(context) && is(arguments.get(1), "LOAD") && arguments.len() > 2
+    {
         let load = if is(arguments.get(3), "NX") { load_initial } else { load };
         return change(context, |_| load(users, arguments.get(2)));
     }
@@ -104,10 +101,6 @@ pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-fn is_forwarded(context: &Context<'_>) -> bool {
-    context.client.id == context.server.clients.placeholder.id
-}
-
 fn list(replies: &mut Replies, items: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
     replies.array(items.len());
     items.for_each(|item| replies.bulk(item.as_ref()));
@@ -144,8 +137,9 @@ fn categories(replies: &mut Replies, name: Option<&[u8]>) -> Done {
         return Ok(());
     };
     let unknown = || refusal(format_args!("Unknown category '{}'", text(name)));
-    let bit = catalogue::category(name).ok_or_else(unknown)?;
-    let members = ENTRIES.iter().filter(|entry| entry.is_served && entry.categories & bit != 0);
+    let bit = names::category(name).ok_or_else(unknown)?;
+    let members =
+        names::entries().iter().filter(|entry| entry.is_served && entry.categories & bit != 0);
     list(replies, members.map(|entry| &entry.name).collect::<Vec<_>>().into_iter());
     Ok(())
 }
@@ -188,66 +182,13 @@ fn change(
     context: &mut Context<'_>,
     plan: impl FnOnce(&mut Option<u64>) -> Result<Change, CommandError>,
 ) -> Done {
-    let (server, store) = (context.server, context.server.keyspace.store());
-    if !server.is_writable {
-        store.accepted(0).map(drop)?;
-    }
-    if server.cluster.is_some() && !is_forwarded(context) {
-        // The member has kept the command because of the releases. If these are fine by now, it forwards the next attempt.
-        check_releases(server, PROBED_WITHIN)?;
-        return Err(slotcask::Error::WouldBlock.into());
-    }
     let mut count = None;
-    match prepare(server, || plan(&mut count))? {
-        Some(change) => context.session.changed_users = change,
-        None => context.view.touch_all(),
-    }
+    backend::users::write(context, || plan(&mut count))?;
     match count {
         Some(count) => context.replies.count(count),
         None => context.replies.ok(),
     }
     Ok(())
-}
-
-/// Derives a change from the current users. A single server writes it; a cluster's leader returns it for the log.
-pub fn prepare(
-    server: &Server,
-    plan: impl FnOnce() -> Result<Change, CommandError>,
-) -> Result<Option<Change>, CommandError> {
-    let users = &server.clients.users;
-    let _changing = users.changing.lock();
-    server.read_users()?;
-    let mut change = plan()?;
-    if !change.is_empty() {
-        if !users.are_stored() {
-            users.all().iter().for_each(|user| change.put_first(user));
-        }
-        check_releases(server, PROBED_WITHIN)?;
-        if server.cluster.is_none() {
-            change.commit(server.keyspace.store())?;
-            server.read_users()?;
-        }
-    }
-    Ok(server.cluster.is_some().then_some(change))
-}
-
-/// Refuses the first user while a follower or member has a release that would ignore it. Blocks for up to `within`
-/// until all members have been probed.
-pub fn check_releases(server: &Server, within: Duration) -> Done {
-    if server.users_table()?.is_some() {
-        return Ok(());
-    }
-    let remedy = match &server.cluster {
-        Some(cluster) => {
-            let older = cluster.members_without_users(within).join(", ");
-            (!older.is_empty()).then(|| format!("members: upgrade and start, or remove, {older}"))
-        }
-        None => {
-            let older = server.host.follower_without_users();
-            older.map(|at| format!("followers: upgrade or stop the one at {}", at.ip()))
-        }
-    };
-    remedy.map_or(Ok(()), |it| Err(refusal(format_args!("users need this release on all {it}"))))
 }
 
 /// `ACL SETUSER name rule ..`.

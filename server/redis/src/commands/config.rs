@@ -129,7 +129,7 @@ fn change(
         }
         NOTIFY if applies => {
             clients.notifications.set(value)?;
-            keyspace.audience.configure(context.server);
+            context.server.configure_audience();
         }
         NOTIFY => Notifications::default().set(value)?,
         name if slow_log::SETTINGS.contains(&name) => {
@@ -144,10 +144,8 @@ fn change(
                 *clients.idle_timeout.lock() = Duration::from_secs(seconds);
             }
         }
-        MAXMEMORY | POLICY if !context.server.may_evict() => {
-            return Err("a cluster evicts no keys".to_owned());
-        }
         MAXMEMORY => {
+            context.server.check_eviction()?;
             let size = std::str::from_utf8(value).ok().and_then(parse_redis_size);
             let size = size.ok_or("argument must be a memory value")?;
             if applies {
@@ -155,6 +153,7 @@ fn change(
             }
         }
         POLICY => {
+            context.server.check_eviction()?;
             let policy = text(value).parse()?;
             if applies {
                 clients.maxmemory.set_policy(policy, keyspace);

@@ -1,10 +1,10 @@
 //! Commands that select, swap and clear databases.
 
+use crate::client::Client;
 use crate::commands::command::Special;
 use crate::commands::options::{integer, is};
 use crate::commands::{CommandError, Context, Done, Session, find};
-use crate::connection::client::Client;
-use crate::keyspace::tables::DATABASES;
+use crate::settings::DATABASES;
 use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
 
@@ -66,10 +66,7 @@ pub fn flush(context: &mut Context<'_>, arguments: Arguments<'_>, is_for_all: bo
     let own = context.view.db();
     let served = if context.server.keyspace.check_names().is_ok() { DATABASES } else { 1 };
     for db in if is_for_all { 0..served } else { own..own + 1 } {
-        context.view.in_db(db, |view| view.clear())?;
-        if context.server.cluster.is_some() {
-            context.view.in_db(db, |view| view.void_receipts())?;
-        }
+        context.clear_database(db)?;
     }
     context.replies.ok();
     Ok(())

@@ -1,11 +1,11 @@
 //! `COMMAND`: describes the commands of the tables.
 
-use crate::acl::catalogue::{ENTRIES, Entry, category};
 use crate::commands::command::{Categories, Command, Flags, Route, Special, columns, counted};
 use crate::commands::options::is;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done, Pattern, key_flags, table};
 use crate::connection::loading;
+use crate::rules::names::{self, CATEGORIES, Entry, category};
 use slotcask_resp::{Arguments, Replies};
 
 /// Subcommands of `COMMAND`.
@@ -17,31 +17,6 @@ pub const COMMAND: &[Subcommand] = subcommands! {
     "GETKEYSANDFLAGS" -3 "GETKEYSANDFLAGS <full-command>", "As GETKEYS, with the way in which the command uses each key.";
     "DOCS" -2 "DOCS [<command-name> ...]", "Summaries of the named commands, or of all commands.";
 };
-
-/// Redis's categories, in its order.
-pub const CATEGORIES: [&str; 21] = [
-    "keyspace",
-    "read",
-    "write",
-    "set",
-    "sortedset",
-    "list",
-    "hash",
-    "string",
-    "bitmap",
-    "hyperloglog",
-    "geo",
-    "stream",
-    "pubsub",
-    "admin",
-    "fast",
-    "slow",
-    "blocking",
-    "dangerous",
-    "connection",
-    "transaction",
-    "scripting",
-];
 
 impl Command {
     /// The flags for clients. `loading` says what this server answers without a store.
@@ -128,7 +103,7 @@ pub fn command(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 fn names(replies: &mut Replies, is_wanted: impl Fn(&Entry) -> bool) {
     let wanted: Vec<_> =
-        ENTRIES.iter().filter(|entry| entry.is_served && is_wanted(entry)).collect();
+        names::entries().iter().filter(|entry| entry.is_served && is_wanted(entry)).collect();
     replies.array(wanted.len());
     wanted.iter().for_each(|entry| replies.bulk(entry.name.as_bytes()));
 }

@@ -134,13 +134,7 @@ fn run_command(
                 return stop;
             }
             transaction::after(context.session, command);
-            ran.map(|shards| touched = shards).map_err(|error| match error {
-                // The next role of the server begins in a moment.
-                CommandError::Store(Error::Closed) if context.server.cluster.is_some() => {
-                    CommandError::text("LOADING this member has received a new copy of the store")
-                }
-                error => error,
-            })
+            ran.map(|shards| touched = shards).map_err(|error| context.server.explain(error))
         }
     };
     context.tally.commands += 1;
@@ -182,11 +176,7 @@ fn evaluate(
     let (server, mut conflicts) = (context.server, 0);
     // Saved for retries: HELLO in a transaction changes the protocol version of the answers after it.
     let (tally, resp3) = (*context.tally, context.replies.resp3);
-    if server.cluster.is_some() && (command.is_write() || command.special == Special::Eval) {
-        // Only commands too large to forward to the leader get here. Running them would change only this member's
-        // store.
-        return Err(CommandError::text("ERR a command of a cluster has at most 23 MiB"));
-    }
+    server.check_local(command)?;
     if let Some(lock) = context.session.lock.take() {
         context.view.resume(lock);
     }
@@ -454,15 +444,7 @@ fn check(
         if changes_users || command.flags.contains(Flags::NO_MULTI) {
             return Err(CommandError::text("ERR Command not allowed inside a transaction"));
         }
-        // The leader runs the transaction, and has neither the client's connection nor its server's settings.
-        let is_local = command.flags.contains(Flags::NOSCRIPT)
-            && !command.categories.intersects(Categories::SCRIPTING | Categories::TRANSACTION);
-        if is_local && context.server.cluster.is_some() {
-            let name = command.name;
-            return Err(CommandError::Text(format!(
-                "ERR a transaction of a cluster cannot contain '{name}': send it outside of MULTI"
-            )));
-        }
+        context.server.check_queued(command)?;
         if !command.subcommands.is_empty() && arguments.len() > 1 {
             subcommands::check(command.name, command.subcommands, arguments)?;
         }

@@ -2,15 +2,16 @@
 //! forwarded to a cluster's leader, and again where they run. While there is no store, all but `AUTH`, `HELLO`, `RESET`
 //! and `QUIT` do.
 
-use crate::acl::catalogue::{self, Entry};
-use crate::acl::log::Place;
-use crate::acl::needs::{Call, Need};
-use crate::acl::user::DEFAULT;
+use crate::acl::catalogue;
+use crate::client::Client;
 use crate::commands::command::{Command, Flags};
 use crate::commands::{Done, Session, find, subcommands};
-use crate::connection::client::Client;
 use crate::connection::clients::Clients;
+use crate::error::denial::Place;
 use crate::error::{self, CommandError};
+use crate::rules::call::{Call, Need};
+use crate::rules::names::Entry;
+use crate::rules::user::DEFAULT;
 use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
 

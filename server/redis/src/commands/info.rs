@@ -1,9 +1,9 @@
 //! `INFO`: the sections and fields that Redis tools read. Fields that have no meaningful value on this server are
 //! omitted.
 
+use crate::client::Memory;
 use crate::commands::options::is;
 use crate::commands::{CommandError, Context, doubles, table};
-use crate::connection::client::Memory;
 use crate::effects::Kind;
 use crate::host::Section;
 use crate::lanes::may_block;
@@ -66,7 +66,7 @@ pub fn memory_stats(context: &mut Context<'_>) -> Result<(), CommandError> {
     for (_, table) in server.keyspace.databases() {
         keys += table.len();
     }
-    let (keys, size) = (keys as u64, server.keyspace.size());
+    let size = server.keyspace.size();
     let [peak, used, resident] =
         ["used_memory_peak:", "used_memory:", "used_memory_rss:"].map(field);
     let ratios = [

@@ -1,9 +1,10 @@
 //! The flags of `COMMAND GETKEYSANDFLAGS`. They refine the access that the rules of users check.
 
-use crate::acl::needs::{Access, access};
+use crate::acl::needs::access;
 use crate::commands::Command;
 use crate::commands::conditions::Comparison;
 use crate::commands::options::is;
+use crate::rules::call::Access;
 use slotcask_resp::Arguments;
 
 /// The flags of the first key of a call, or of its other keys.

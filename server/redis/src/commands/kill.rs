@@ -1,8 +1,8 @@
 //! `CLIENT KILL`: closes connections.
 
+use crate::client::{Client, Ended};
 use crate::commands::options::{integer, is, text};
 use crate::commands::{CommandError, Context};
-use crate::connection::client::{Client, Ended};
 use slotcask_resp::Arguments;
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use crate::commands::elements::{add, expect_work, positions, symmetric};
 use crate::commands::options::{at_least, integer, is, positive};
 use crate::commands::waiting::{self, Pop, Wait};
 use crate::commands::{CommandError, Context, Done};
-use crate::receipts::row::Source;
+use crate::keyspace::receipt::Source;
 use slotcask_collections::{End, List};
 use slotcask_resp::Arguments;
 

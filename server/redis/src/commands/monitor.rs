@@ -7,10 +7,10 @@
 //! | one that a member forwards | by that member, when it is sent; the leader shows the commands of scripts |
 //! | any other | when it has run |
 
-use crate::acl::login::Grant;
+use crate::client::Client;
+use crate::client::login::Grant;
 use crate::commands::command::{Command, Special};
 use crate::commands::{Context, Done, Session, databases, table};
-use crate::connection::client::Client;
 use crate::monitor::Monitors;
 use slotcask_resp::Arguments;
 

@@ -1,12 +1,12 @@
 //! Commands for the connection itself.
 
+use crate::client::{Client, Ended};
 use crate::commands::command::{Command, Route, Special, commands};
 use crate::commands::kill::{client_type, has_type, kill};
 use crate::commands::modes::{self, Muted};
 use crate::commands::options::{integer, is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done, Session, databases, gate, tracking};
-use crate::connection::client::{Client, Ended};
 use crate::connection::clients::Clients;
 use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use crate::commands::options::{is, positive};
 use crate::commands::sets::Operation;
 use crate::commands::waiting::Pop;
 use crate::commands::{CommandError, Context, Done};
-use crate::receipts::row::Source;
+use crate::keyspace::receipt::Source;
 use combining::{Output, combine};
 use ranges::{By, count, range, remove};
 use slotcask_collections::SortedSet;

@@ -1,9 +1,10 @@
 //! Commands that read and write values.
 
+use crate::backend::prefetch;
 use crate::commands::command::{Command, Route, commands};
 use crate::commands::conditions::{self, Comparison};
 use crate::commands::options::{Clock, integer, is};
-use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, prefetch, ranges};
+use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, ranges};
 use crate::keyspace::Until;
 use crate::keyspace::view::View;
 use crate::lanes::Lane;

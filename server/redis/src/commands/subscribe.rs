@@ -1,6 +1,6 @@
 //! Commands that subscribe to events.
 
-use crate::acl::login::Grant;
+use crate::client::login::Grant;
 use crate::commands::command::{Command, Special, commands};
 use crate::commands::options::is;
 use crate::commands::{CommandError, Context, Done, gate, publish};

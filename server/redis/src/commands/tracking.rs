@@ -1,11 +1,11 @@
 //! The subcommands of `CLIENT` for tracking.
 
-use crate::acl::login::Grant;
+use crate::client::Client;
+use crate::client::login::Grant;
+use crate::client::pushes::Key;
 use crate::commands::options::{integer, is, text};
 use crate::commands::{CommandError, Context, Done};
-use crate::connection::client::Client;
-use crate::tracking::mode::{Mode, Scope};
-use crate::tracking::pushes::Key;
+use crate::connection::tracking::{Mode, Scope};
 use slotcask_resp::Arguments;
 use std::collections::BTreeSet;
 use std::ops::Bound;

@@ -3,19 +3,16 @@
 use crate::commands::command::{Command, Flags};
 use crate::commands::options::{at_least, integer, is};
 use crate::commands::{CommandError, Context, Done, doubles};
+use crate::effects::notice::Ticket;
+use crate::keyspace::receipt::{Row, Source};
 use crate::receipts::Id;
-use crate::receipts::row::{Row, Source};
 use crate::types::value::Value;
-use crate::waiters::queues::{Class, Ticket};
+use crate::waiters::queues::Class;
 use crate::waiters::wire::{Asking, Waiting};
-use slotcask_collections::{self as collections, List, SortedSet};
+use slotcask_collections::{self as collections};
 use slotcask_resp::Arguments;
 use std::ops::Range;
 use std::time::Duration;
-
-/// In a cluster, turns count only until a key has this many more items than waiters. Each turn costs a round trip, so
-/// busy workers would otherwise never leave the queue.
-const PLENTY: usize = 64;
 
 /// What a blocking command waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,10 +107,7 @@ fn attempt(context: &mut Context<'_>, command: &Command, arguments: Arguments<'_
     attempt.waiting = None;
     let (is_again, is_dry) = (attempt.is_again, attempt.is_dry);
     let outlasts_types = is_again && !matches!(attempt.class, Class::Group(_));
-    // A command with a count may take all items.
-    if context.server.cluster.is_some() && command.more_keys.is_none() {
-        context.find_plentiful(command.keys_of(arguments))?;
-    }
+    context.find_plentiful(command, arguments)?;
     let mut ran = (command.run)(context, arguments);
     if outlasts_types && matches!(ran, Err(CommandError::WrongType)) {
         // The error counts only if the waiter could be served otherwise.
@@ -178,48 +172,6 @@ impl Context<'_> {
             attempt.waiting = Some(Waiting { since_us: 0, is_behind, wait: Some(wait) });
         }
         Ok(())
-    }
-
-    /// Returns whether a blocking command may take an item of a key: no other client has waited longer.
-    pub(crate) fn is_turn(&self, key: &[u8]) -> bool {
-        let Some(Attempt { class, ticket, plentiful, .. }) = self.session.attempt.as_deref() else {
-            return true;
-        };
-        let (waiters, key) = (&self.server.clients.waiters, (self.view.db(), key));
-        match self.server.cluster {
-            _ if *class == Class::Reader || plentiful.iter().any(|it| it == key.1) => true,
-            Some(_) => waiters.led.lock().is_turn(key, class, *ticket),
-            None => waiters.is_turn(key, class, *ticket),
-        }
-    }
-
-    /// Sets [`Attempt::plentiful`].
-    fn find_plentiful<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> Done {
-        let Some(attempt) = &mut self.session.attempt else { return Ok(()) };
-        for key in keys {
-            let led = &self.server.clients.waiters.led;
-            let waiters = led.lock().count((self.view.db(), key), &attempt.class);
-            let stored = (waiters > 0).then(|| self.view.stored(key)).transpose()?.flatten();
-            let Some(stored) = stored else { continue };
-            let len = match Value::decode(&stored).type_name() {
-                "list" => self.view.open_stored::<List>(&stored)?.len(),
-                "zset" => self.view.open_stored::<SortedSet>(&stored)?.len(),
-                _ => 0,
-            };
-            if len > waiters + PLENTY {
-                attempt.plentiful.push(key.to_vec());
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether a key may have items that its first waiter has not seen.
-    fn is_offered(&self, key: &[u8], class: &Class) -> bool {
-        let (waiters, key) = (&self.server.clients.waiters, (self.view.db(), key));
-        match self.server.cluster {
-            Some(_) => waiters.led.lock().is_offered(key, class),
-            None => waiters.is_offered(key, class),
-        }
     }
 
     /// Returns whether a key has the type that the attempt wants; `None` if it is missing.

@@ -4,21 +4,21 @@
 //! timestamp, and needs no timer.
 
 use crate::acl::{UserOptions, Users};
+use crate::client::{Client, Ended, Phase};
 use crate::commands::encodings::Encodings;
 use crate::commands::{Session, find, last_command};
-use crate::connection::client::{Client, Ended, Patience, Phase};
 use crate::connection::registry::Registry;
+use crate::effects::notice::Notice;
 use crate::effects::{self, Effects};
 use crate::keyspace::maxmemory::MaxMemory;
 use crate::monitor::Monitors;
 use crate::pause::Pause;
 use crate::pubsub::channels::Channels;
 use crate::pubsub::notifications::Notifications;
-use crate::settings::Settings;
+use crate::settings::{Patience, Settings};
 use crate::stats::counters::Counters;
 use crate::stats::slow_log::SlowLog;
 use crate::tracking::registry::KEYS_MAX_DEFAULT;
-use crate::waiters::wire::Notice;
 use crate::waiters::{Hold, Waiters};
 use bytes::BytesMut;
 use parking_lot::Mutex;

@@ -1,7 +1,7 @@
 //! TLS handshakes. Each runs as an async task. It is aborted at the authentication timeout, or when another client
 //! needs its connection slot.
 
-use crate::connection::client::{Client, Ended};
+use crate::client::{Client, Ended};
 use crate::connection::clients::{Clients, Transfer};
 use slotcask_net::Stream;
 use slotcask_net::tls::Tls;

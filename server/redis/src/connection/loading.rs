@@ -3,16 +3,16 @@
 
 use crate::acl::login::UNKNOWN_USERS;
 use crate::backend::forward::Asked;
+use crate::client::Client;
 use crate::commands::command::{Flags, Special};
-use crate::commands::options::is;
 use crate::commands::queue::Queue;
 use crate::commands::{Command, CommandError, Session, databases, describe, gate, server, session};
-use crate::connection::client::Client;
 use crate::connection::clients::{Clients, LOOK_EVERY};
 use crate::connection::stage::{Ending, Stage};
 use crate::connection::task::{self, Backing};
 use crate::host::{Admin, LoadingHost};
 use crate::lanes::Lane;
+use crate::words::is;
 use slotcask_net::Accepting;
 use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! Connections of clients, from their acceptance to their last answer.
 
 pub mod answer_memory;
-pub mod client;
 pub mod clients;
 pub mod handshake;
 pub mod loading;
@@ -9,3 +8,4 @@ pub mod outbox;
 pub mod registry;
 pub mod stage;
 pub mod task;
+pub mod tracking;

@@ -1,6 +1,6 @@
 //! The open connections, and which of them may be closed to admit a new client.
 
-use crate::connection::client::{Client, Ended};
+use crate::client::{Client, Ended};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,7 +1,7 @@
 //! A stage is the time in which the process serves one store in one role, or has no store. At its end, the connections
 //! pass to the next stage.
 
-use crate::connection::client::Ended;
+use crate::client::Ended;
 use crate::connection::clients::Clients;
 use crate::drain::Drain;
 use crate::lanes::Lanes;

@@ -16,8 +16,8 @@ mod waiting;
 
 pub use rounds::Rounds;
 
+use crate::client::{Client, Ended};
 use crate::commands::{CommandError, Session};
-use crate::connection::client::{Client, Ended};
 use crate::connection::clients::{Clients, Transfer};
 use crate::connection::outbox::{Outbox, Span};
 use crate::connection::stage::{Ending, Stage};

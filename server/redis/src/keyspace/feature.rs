@@ -6,16 +6,15 @@
 //! The feature `field_expiry` does the same for the first field of a hash that gets an expiry time.
 
 use crate::error::CommandError;
-use crate::host::Host;
-use crate::keyspace::Keyspace;
 use crate::keyspace::tables::Slot;
+use crate::keyspace::{Keyspace, notes};
 use crate::lanes::may_block;
-use crate::pubsub::notes;
 use slotcask::{CaskOptions, Error, Store};
 use slotcask_format::feature::Feature as Required;
 use slotcask_format::superblock::REDIS_TYPES_TABLE;
 use slotcask_raft::Cluster;
 use slotcask_raft::store::WriteSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -27,10 +26,18 @@ const NEW_TYPES: &str = "hashes, sets, sorted sets, streams, long lists and data
 
 const FIELD_EXPIRY_TABLE: &str = Required::FIELD_EXPIRY.table.unwrap();
 
+/// Finds followers of earlier releases, before the first use of a feature.
+pub trait Followers: std::fmt::Debug + Send + Sync {
+    /// A follower that lacks `redis_types`.
+    fn without_types(&self) -> Option<SocketAddr>;
+    /// A follower that lacks a later feature.
+    fn without(&self, feature: &Required) -> Option<SocketAddr>;
+}
+
 /// The servers that copy the store, and whether it has the feature.
 #[derive(Debug, Default)]
 pub struct Feature {
-    pub host: Option<Arc<dyn Host>>,
+    pub followers: Option<Box<dyn Followers>>,
     pub cluster: Option<Arc<Cluster>>,
     /// Once set, it stays.
     is_set: AtomicBool,
@@ -101,7 +108,7 @@ impl Keyspace {
             (!older.is_empty())
                 .then(|| format!("all members: upgrade and start, or remove, {older}"))
         } else {
-            let older = self.feature.host.as_ref().and_then(|host| host.older_follower());
+            let older = self.feature.followers.as_ref().and_then(|it| it.without_types());
             older.map(|at| format!("all followers: upgrade or stop the one at {}", at.ip()))
         };
         remedy.filter(|_| !self.has_feature()).map_or(Ok(()), |it| {
@@ -157,7 +164,7 @@ impl Keyspace {
 
     /// Fails as [`Keyspace::require_field_expiry`] would, and changes nothing.
     pub(crate) fn may_expire_fields(&self) -> Result<(), CommandError> {
-        let Feature { host, cluster, .. } = &self.feature;
+        let Feature { followers, cluster, .. } = &self.feature;
         if self.store.open_cask(FIELD_EXPIRY_TABLE).is_ok() {
             return Ok(());
         }
@@ -171,7 +178,7 @@ impl Keyspace {
             }
             format!("all members: upgrade and start, or remove, {}", older.join(", "))
         } else if let Some(at) =
-            host.as_ref().and_then(|it| it.follower_without(&Required::FIELD_EXPIRY))
+            followers.as_ref().and_then(|it| it.without(&Required::FIELD_EXPIRY))
         {
             format!("all followers: upgrade or stop the one at {}", at.ip())
         } else {

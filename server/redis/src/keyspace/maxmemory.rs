@@ -5,14 +5,9 @@
 //! refused under `noeviction`, or when the policy finds no key to evict.
 
 use crate::keyspace::Keyspace;
+use crate::settings::Policy;
 use parking_lot::Mutex;
-use slotcask::Eviction;
-use std::fmt;
-use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-/// The policy that evicts no keys.
-const NO_EVICTION: &str = "noeviction";
 
 /// Size of a row without key and value.
 const ROW_MIN: u64 = 40;
@@ -37,32 +32,6 @@ const UNITS: [(&str, u64); 8] = [
     ("g", 1_000_000_000),
     ("gb", 1 << 30),
 ];
-
-/// A value of `maxmemory-policy`. `None` is `noeviction`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Policy(pub Option<Eviction>);
-
-impl FromStr for Policy {
-    type Err = String;
-
-    fn from_str(name: &str) -> Result<Self, String> {
-        let name = name.to_ascii_lowercase();
-        match Eviction::named(&name) {
-            None if name != NO_EVICTION => Err(
-                "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, \
-                 allkeys-lru, allkeys-lfu, allkeys-random, noeviction"
-                    .to_owned(),
-            ),
-            eviction => Ok(Self(eviction)),
-        }
-    }
-}
-
-impl fmt::Display for Policy {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.0.map_or(NO_EVICTION, Eviction::name))
-    }
-}
 
 /// Parses a size in the units of Redis, where `m` is a million bytes and `mb` 2^20.
 pub fn parse_redis_size(text: &str) -> Option<u64> {

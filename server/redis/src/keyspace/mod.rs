@@ -7,23 +7,25 @@
 //! Only a command that lists, clears or swaps databases locks all keys.
 
 pub mod absent;
+pub mod audience;
 pub mod build;
-mod feature;
+pub mod feature;
 pub mod frozen;
 pub mod locks;
 pub mod maxmemory;
+pub mod notes;
 pub mod owners;
-pub mod sweeper;
+pub mod receipt;
 pub mod tables;
 pub mod timers;
 pub mod view;
 
 use crate::keyspace::absent::AbsentKeys;
+use crate::keyspace::audience::Audience;
 use crate::keyspace::locks::Locks;
 use crate::keyspace::owners::Owners;
 use crate::keyspace::tables::{Mapping, Slot, Table};
 use crate::lanes::may_block;
-use crate::pubsub::audience::Audience;
 use crate::tracking::registry::Tracking;
 use parking_lot::{Mutex, MutexGuard};
 use slotcask::{CaskTable, Error, Expiry, Placement, Store, WriteOptions};
@@ -54,7 +56,6 @@ pub struct Keyspace {
     keys_of_notes: OnceLock<Vec<Option<Vec<u8>>>>,
     /// The clients that cache answers.
     pub(crate) tracking: Tracking,
-    /// Orders short writes after a conflict.
     /// The shard that holds all keys; `None` if they are spread over several.
     pub only_shard: Option<u32>,
     locks: Arc<Locks>,

@@ -10,14 +10,15 @@
 
 use crate::keyspace::Keyspace;
 use crate::lanes::may_block;
+use crate::settings::DATABASES;
 use slotcask::{CaskOptions, CaskTable, Compression, Error, KeyPages, Placement};
 use std::sync::atomic::Ordering;
 
-/// Number of databases.
-pub const DATABASES: u8 = 16;
-
 /// Key of the row with the [`Mapping`].
 pub const MAPPING_KEY: &[u8] = b"databases";
+
+/// Key of the row with the sweeper's bookmark.
+pub const BOOKMARK_KEY: &[u8] = b"swept";
 
 /// One of the tables of a keyspace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -13,10 +13,10 @@
 //! Memory holds a row for each large value and each hash with expiry times, and the numbers of one collection's parts.
 
 use crate::keyspace::owners::{Owner, owner_id, owner_key, part_key};
+use crate::keyspace::receipt::{self, Receipt};
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
 use crate::keyspace::timers::{Timer, TimerKey, is_timer_key, timer_key};
 use crate::offline::family::{Family, StoredParts, buffered};
-use crate::receipts::row::{self as receipt, Receipt};
 use crate::types::value::{Value, lifetime};
 use slotcask::Error;
 use slotcask_collections::{self as collections, Census, Extent, Kind, Summary};

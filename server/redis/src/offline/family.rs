@@ -1,9 +1,8 @@
 //! Finds the tables that belong together, and removes the parts of keys that a verb has removed.
 
+use crate::keyspace::notes;
 use crate::keyspace::owners::{Owner, owner_id, part_key};
-use crate::keyspace::sweeper::bookmark;
-use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
-use crate::pubsub::notes;
+use crate::keyspace::tables::{BOOKMARK_KEY, MAPPING_KEY, Mapping, Slot};
 use slotcask::{CaskTable, Durability, Error, Store, WriteOptions};
 use slotcask_collections::{self as collections, Source};
 use slotcask_format::superblock::{FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
@@ -134,7 +133,7 @@ impl Family {
             meta.delete_with(key, &buffered())?;
         }
         if parts.is_empty() {
-            meta.delete_with(bookmark::KEY, &buffered())?;
+            meta.delete_with(BOOKMARK_KEY, &buffered())?;
         }
         self.store.sync()
     }

@@ -4,8 +4,8 @@
 //! catches up from the log. Events that have left the log by then are skipped without an error. As in Redis,
 //! notifications are delivered at most once.
 
-use crate::acl::login::Grant;
-use crate::connection::client::Client;
+use crate::client::Client;
+use crate::client::login::Grant;
 use crate::effects::Kind;
 use crate::glob::Pattern;
 use crate::pubsub::changes::{Change, Changes};

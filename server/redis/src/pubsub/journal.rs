@@ -1,9 +1,9 @@
 //! The commits to all databases, read from a store's log or from a cluster's Raft log.
 
 use crate::keyspace::Keyspace;
+use crate::keyspace::notes::{self, Note};
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
 use crate::pubsub::changes::{Change, Changes};
-use crate::pubsub::notes::{self, Note};
 use crate::pubsub::notifications::{KEYEVENT, KEYSPACE, Notifications};
 use crate::server::Server;
 use crate::types::value;

@@ -1,6 +1,6 @@
 //! Published messages that a subscriber has not read.
 
-use crate::connection::client::{Client, Ended};
+use crate::client::{Client, Ended};
 use crate::effects::Kind;
 use crate::pubsub::journal::{Bookmark, Commit};
 use parking_lot::{Mutex, MutexGuard};

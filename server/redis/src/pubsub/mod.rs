@@ -1,6 +1,5 @@
 //! Messages and events for subscribers, and wake-ups for blocking pops.
 
-pub mod audience;
 pub mod changes;
 pub mod channels;
 pub mod event;
@@ -8,5 +7,4 @@ pub mod feed;
 pub mod journal;
 pub mod listener;
 pub mod mailbox;
-pub mod notes;
 pub mod notifications;

@@ -3,8 +3,9 @@
 
 use crate::backend::format::Answer;
 use crate::keyspace::owners::Owners;
+use crate::keyspace::receipt;
 use crate::keyspace::tables::Slot;
-use crate::receipts::{Id, LOOK_EVERY, RETURN_AFTER, VERDICTS_MAX, Verdict, row, send};
+use crate::receipts::{Id, LOOK_EVERY, RETURN_AFTER, VERDICTS_MAX, Verdict, send};
 use crate::server::Server;
 use crate::waiters::Waiters;
 use bytes::Bytes;
@@ -94,7 +95,7 @@ fn stored_ids(meta: &CaskTable) -> Option<Vec<Id>> {
     let mut ids = Vec::new();
     for found in meta.iter() {
         match found {
-            Ok((key, _)) => ids.extend(row::id_of(&key)),
+            Ok((key, _)) => ids.extend(receipt::id_of(&key)),
             // The sweeper reports damaged rows.
             Err(error) if error.is_corruption() => {}
             Err(_) => return None,
@@ -134,7 +135,7 @@ pub(super) async fn expire(server: Weak<Server>, link: (&Cluster, &Waiters)) {
             continue;
         }
         let (stored, gone): (Vec<_>, Vec<_>) =
-            expired.into_iter().partition(|id| meta.size_on_disk(row::key(*id)) > 0);
+            expired.into_iter().partition(|id| meta.size_on_disk(receipt::key(*id)) > 0);
         for id in gone {
             // The attempt may have been slow, and have run just now.
             let mut ledger = ledger.lock();

@@ -8,15 +8,16 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `row` | a receipt as a row |
+//! | `keyspace::receipt` | a receipt as a row |
 //! | `member` | the receipts of a member's clients: leases and verdicts |
 //! | `unsent` | the receipts of one connection's answers |
 //! | `leader` | the age of all receipts, and their expiry |
 
 pub mod leader;
 pub mod member;
-pub mod row;
 pub mod unsent;
+
+pub use crate::keyspace::receipt::Id;
 
 use crate::backend::format::{Answer, Head, Kind};
 use crate::server::Server;
@@ -37,9 +38,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Maximum number of verdicts in a request.
 const VERDICTS_MAX: usize = 4096;
-
-/// Names a receipt. Each process counts from a random number. It is never 0.
-pub type Id = u128;
 
 /// The end of a receipt. Repeating it has no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

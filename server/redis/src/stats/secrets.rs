@@ -1,6 +1,6 @@
 //! Hides the secrets among the arguments of a command, for `SLOWLOG` and `MONITOR`.
 
-use crate::commands::options::is;
+use crate::words::is;
 use slotcask_resp::Arguments;
 
 /// Settings of Redis whose values are secrets. This server refuses them, but a client may send them.

@@ -1,7 +1,7 @@
 //! The last commands that took long, for `SLOWLOG`.
 
-use crate::commands::options::integer;
 use crate::stats::secrets;
+use crate::words::integer;
 use parking_lot::Mutex;
 use slotcask_net::Address;
 use slotcask_resp::Arguments;

@@ -7,10 +7,9 @@
 //!  3. An invalidation never precedes the answer of a read that was registered before it.
 //!  4. Whenever the server forgets registrations or misses changes, it invalidates the keys concerned, or all keys.
 //!
-//! As in Redis, keys are tracked by name, regardless of their database.
+//! As in Redis, keys are tracked by name, regardless of their database. `connection::tracking` has the options of a
+//! connection, and `client::pushes` its unwritten invalidations.
 
-pub mod mode;
 mod prefixes;
-pub mod pushes;
 pub mod registry;
 mod table;

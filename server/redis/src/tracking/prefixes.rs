@@ -1,6 +1,6 @@
 //! The prefixes of clients that track with `BCAST`.
 
-use crate::tracking::pushes::Key;
+use crate::client::pushes::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 

@@ -1,8 +1,8 @@
 //! The tracking clients of a server, and the delivery of their invalidations.
 
-use crate::connection::client::Client;
+use crate::client::Client;
+use crate::client::pushes::{Key, Queue, Stale};
 use crate::tracking::prefixes::Prefixes;
-use crate::tracking::pushes::{Key, Queue, Stale};
 use crate::tracking::table::Table;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

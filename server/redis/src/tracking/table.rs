@@ -1,6 +1,6 @@
 //! The keys that clients may have cached.
 
-use crate::tracking::pushes::Key;
+use crate::client::pushes::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use tokio::time::Instant;

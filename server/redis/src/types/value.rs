@@ -10,9 +10,9 @@
 //! The tags 1 to 63 belong to short lists, which all releases with lists can read. Commands refuse to read a value with an
 //! unknown tag.
 
+use crate::error::Unreadable;
 use slotcask_collections::{Kind, Lifetime, Summary};
 use std::borrow::Cow;
-use std::fmt;
 
 /// Maximum size of a short list in bytes, counting each item and its 4-byte length.
 pub const LIST_MAX: usize = 64 << 10;
@@ -100,29 +100,6 @@ pub enum Value<'a> {
     Head(Kind, &'a [u8]),
     /// A value with the mark that has none of these types. It can be deleted, replaced, copied and renamed.
     Unreadable(Unreadable),
-}
-
-/// The reason why a value with the mark cannot be read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unreadable {
-    /// The tag is unknown to this release.
-    Tag(u8),
-    /// The value has the tag of a list, but no items, or ends within an item.
-    List,
-}
-
-impl fmt::Display for Unreadable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Tag(tag) => write!(
-                f,
-                "the value has the unknown type tag {tag:#04x}: read it with the release that wrote it, or replace or delete the key"
-            ),
-            Self::List => f.write_str(
-                "the value is marked as a list, but is incomplete: replace or delete the key",
-            ),
-        }
-    }
 }
 
 /// The items of a list, from its head to its tail.

@@ -1,12 +1,13 @@
 //! The wait of one connection.
 
+use crate::client::Client;
 use crate::commands::Command;
 use crate::commands::waiting::{Attempt, Wait};
-use crate::connection::client::Client;
+use crate::effects::notice::{Notice, Ticket};
 use crate::server::Server;
 use crate::waiters::Waiters;
-use crate::waiters::queues::{Class, Interest, Ticket};
-use crate::waiters::wire::{Asking, Notice, Waiting};
+use crate::waiters::queues::{Class, Interest};
+use crate::waiters::wire::{Asking, Waiting};
 use parking_lot::Mutex;
 use slotcask_raft::Cluster;
 use slotcask_resp::Arguments;

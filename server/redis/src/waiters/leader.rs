@@ -3,10 +3,11 @@
 //! The queues change while the leader evaluates a batch, so a called waiter's attempt runs in a later batch than the write
 //! that called it. They are not replicated: after an election, the members register their waiters with their old tickets.
 
+use crate::effects::notice::{Notice, Ticket};
 use crate::effects::without_repeated_wakes;
-use crate::keyspace::tables::DATABASES;
-use crate::waiters::queues::{Class, Interest, Queues, TURN, Ticket};
-use crate::waiters::wire::{Asking, Notice};
+use crate::settings::DATABASES;
+use crate::waiters::queues::{Class, Interest, Queues, TURN};
+use crate::waiters::wire::Asking;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
 

@@ -8,7 +8,7 @@
 //! | `queues` | the order of waiters, and which ones a write calls |
 //! | `blocked` | the wait of one connection |
 //! | `leader` | the queues of all members, on a cluster's leader |
-//! | `wire` | attempts and notices between members |
+//! | `wire` | attempts between members; `effects::notice` has their notices |
 //! | `upkeep` | turns that pass, elections, and changes that come without a wake-up |
 
 pub mod blocked;
@@ -17,12 +17,12 @@ pub mod queues;
 mod upkeep;
 pub mod wire;
 
+use crate::effects::notice::{Notice, Ticket};
 use crate::receipts::leader::Ledger;
 use crate::receipts::member::Receipts;
 use crate::waiters::blocked::Signal;
 use crate::waiters::leader::Led;
-use crate::waiters::queues::{Class, Queues, Ticket};
-use crate::waiters::wire::Notice;
+use crate::waiters::queues::{Class, Queues};
 use parking_lot::Mutex;
 use slotcask_raft::Cluster;
 use std::collections::HashMap;

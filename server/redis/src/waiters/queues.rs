@@ -5,23 +5,13 @@
 //!
 //! Invariant: while a key has an item for a queue, the first waiter of that queue is called.
 
+use crate::effects::notice::Ticket;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// Time for which a called waiter keeps its turn. Then it loses its place until its next attempt.
 pub const TURN: Duration = Duration::from_millis(500);
-
-/// The place of a waiter in all its queues. A lower ticket is served first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Ticket {
-    /// Time of the first attempt, in microseconds since 1970 by the clock of the server that ran it.
-    pub since_us: u64,
-    /// Random id of the client's server.
-    pub member: u64,
-    /// Id of the client on that server.
-    pub client: u64,
-}
 
 /// The items that a waiter wants. Waiters of different classes never compete.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

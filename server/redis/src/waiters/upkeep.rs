@@ -1,8 +1,9 @@
 //! Work for waiters that no command triggers.
 
-use crate::keyspace::tables::{DATABASES, MAPPING_KEY};
+use crate::keyspace::tables::MAPPING_KEY;
 use crate::pubsub::changes::{Change, Changes};
 use crate::server::Server;
+use crate::settings::DATABASES;
 use crate::types::value::Value;
 use crate::waiters::Waiters;
 use crate::waiters::queues::Class;

@@ -3,12 +3,13 @@
 use super::Batch;
 use crate::backend::format::{self, Answer, Kind};
 use crate::commands::dispatch;
-use crate::commands::options::is;
 use crate::commands::waiting::Attempt;
+use crate::effects::notice::Ticket;
 use crate::server::Server;
 use crate::waiters::Hold;
-use crate::waiters::queues::{Class, Interest, Ticket};
+use crate::waiters::queues::{Class, Interest};
 use crate::waiters::wire::{Asking, Waiting};
+use crate::words::is;
 use bytes::Bytes;
 use slotcask_raft::Error;
 use slotcask_resp::{Arguments, Replies};

@@ -1,8 +1,8 @@
 //! The attempts of a blocking command, and the pauses between them.
 
 use super::{Backing, Connection};
+use crate::client::Client;
 use crate::commands::{Command, Session, monitor};
-use crate::connection::client::Client;
 use crate::connection::clients::Clients;
 use crate::server::Server;
 use crate::stats::calls::Outcome;

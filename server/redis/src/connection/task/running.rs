@@ -3,8 +3,9 @@
 use super::route::{Call, Route};
 use super::{AHEAD, Backing, Connection, Flow, READ, SEND_AT, rounds};
 use crate::backend::forward::{self, Taken};
-use crate::commands::{self, Context, Ran, prefetch};
-use crate::connection::client::Phase;
+use crate::backend::prefetch;
+use crate::client::Phase;
+use crate::commands::{self, Context, Ran};
 use crate::connection::loading;
 use crate::connection::outbox::Span;
 use crate::keyspace::locks::Mode;

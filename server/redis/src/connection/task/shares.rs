@@ -7,8 +7,9 @@
 use super::rounds::Post;
 use super::route::Call;
 use super::{Connection, Flow, SEND_AT};
+use crate::backend::prefetch;
 use crate::commands::command::Flags;
-use crate::commands::{Command, CommandError, Context, dispatch, prefetch, transaction};
+use crate::commands::{Command, CommandError, Context, dispatch, transaction};
 use crate::connection::outbox::Span;
 use crate::keyspace::Touched;
 use crate::keyspace::view::{Evaluation, View};

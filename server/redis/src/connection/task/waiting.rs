@@ -1,8 +1,8 @@
 //! Waiting for the socket, a thread, memory and events.
 
 use super::{AHEAD, Backing, Connection, Event, Flow, Gone, READ, SEND_AT, STALLED_AFTER};
+use crate::client::Phase;
 use crate::commands;
-use crate::connection::client::Phase;
 use bytes::{Buf, BytesMut};
 use slotcask_io::check_memory;
 use slotcask_resp::KEPT;

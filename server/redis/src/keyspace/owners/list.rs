@@ -10,9 +10,10 @@
 //! Observers take the lock under the shard lock, so its holder never calls the store.
 
 use super::{Owner, owner_id, part_key, size_of_parts};
-use crate::keyspace::tables::{DATABASES, Slot, Slots};
+use crate::keyspace::receipt;
+use crate::keyspace::tables::{Slot, Slots};
 use crate::keyspace::timers::Timers;
-use crate::receipts::row as receipt;
+use crate::settings::DATABASES;
 use crate::types::value::Value;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use slotcask::CaskTable;

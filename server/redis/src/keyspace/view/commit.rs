@@ -2,10 +2,9 @@
 
 use super::{Evaluation, Part, View};
 use crate::effects::Effects;
-use crate::keyspace::Touched;
 use crate::keyspace::build::Building;
 use crate::keyspace::tables::Slot;
-use crate::receipts::row;
+use crate::keyspace::{Touched, receipt};
 use crate::types::value::Value;
 use slotcask::{Batch, Error, Transaction};
 use slotcask_raft::store::WriteSet;
@@ -202,7 +201,7 @@ impl View<'_> {
         let mut adds_data = false;
         batch.resolve(|table, key, value| {
             let slot = slot_of(table);
-            adds_data |= value.is_some() && !(slot == Slot::META && row::is_flushes_key(key));
+            adds_data |= value.is_some() && !(slot == Slot::META && receipt::is_flushes_key(key));
             self.keyspace.absent.count(slot, key);
             if is_merged(slot, value)
                 && let Some(left @ 2..) = left.get_mut(&(slot, key.to_vec()))

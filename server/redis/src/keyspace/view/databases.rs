@@ -1,11 +1,11 @@
 //! The database of a view, and the tables that an evaluation finds or creates.
 
 use super::{Scope, View};
+use crate::effects::notice::Notice;
 use crate::error::CommandError;
 use crate::keyspace::feature::PROBED_WITHIN;
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot, Table};
 use crate::lanes::may_block;
-use crate::waiters::wire::Notice;
 use slotcask::{Error, WriteOptions};
 
 impl<'a> View<'a> {

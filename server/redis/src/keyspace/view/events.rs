@@ -3,9 +3,9 @@
 use super::{Evaluation, View};
 use crate::effects::Event;
 use crate::error::CommandError;
+use crate::keyspace::notes::{self, Note};
 use crate::keyspace::tables::Slot;
 use crate::keyspace::{Keyspace, Until};
-use crate::pubsub::notes::{self, Note};
 use crate::types::value;
 use slotcask::{Error, WriteOptions};
 use slotcask_raft::store::WriteSet;

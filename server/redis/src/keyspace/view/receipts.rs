@@ -3,16 +3,15 @@
 use super::View;
 use crate::error::CommandError;
 use crate::keyspace::Until;
+use crate::keyspace::receipt::{self, Element, Id, Receipt, Row, Source};
 use crate::keyspace::tables::Slot;
-use crate::receipts::Id;
-use crate::receipts::row::{self, Element, Receipt, Row, Source};
 use crate::types::collections::Type;
 use slotcask::{Error, Expiry, WriteOptions};
 use slotcask_collections::{self as collections, End, List, SortedSet};
 
 impl View<'_> {
     fn flushes(&mut self, slot: Slot) -> Result<u64, Error> {
-        let row = self.stored_in(Slot::META, &row::flushes_key(slot))?;
+        let row = self.stored_in(Slot::META, &receipt::flushes_key(slot))?;
         Ok(row.and_then(|row| row.try_into().ok()).map_or(0, u64::from_le_bytes))
     }
 
@@ -38,7 +37,7 @@ impl View<'_> {
         let Some(row) = row.finish() else { return Ok(false) };
         // This table brings the required feature.
         self.writable(Slot::PARTS)?;
-        self.stage(Slot::META, &row::key(id), Some((&row, WriteOptions::new())))?;
+        self.stage(Slot::META, &receipt::key(id), Some((&row, WriteOptions::new())))?;
         Ok(true)
     }
 
@@ -51,17 +50,17 @@ impl View<'_> {
             }
         }
         let count = self.flushes(slot)?.wrapping_add(1).to_le_bytes();
-        self.stage(Slot::META, &row::flushes_key(slot), Some((&count, WriteOptions::new())))
+        self.stage(Slot::META, &receipt::flushes_key(slot), Some((&count, WriteOptions::new())))
     }
 
     /// Deletes a receipt.
     pub fn delete_receipt(&mut self, id: Id) -> Result<(), CommandError> {
-        self.stage(Slot::META, &row::key(id), None)
+        self.stage(Slot::META, &receipt::key(id), None)
     }
 
     /// Deletes a receipt if it exists, and returns its elements, unless they would have gone with their key.
     pub fn return_receipt(&mut self, id: Id) -> Result<(), CommandError> {
-        let Some(row) = self.stored_in(Slot::META, &row::key(id))? else { return Ok(()) };
+        let Some(row) = self.stored_in(Slot::META, &receipt::key(id))? else { return Ok(()) };
         let malformed = || CommandError::text("ERR a receipt is malformed");
         let (receipt, elements) = Receipt::decode(&row).ok_or_else(malformed)?;
         self.delete_receipt(id)?;

@@ -5,8 +5,7 @@ use crate::error::CommandError;
 use crate::keyspace::build::RECORD_REST;
 use crate::keyspace::locks::Name;
 use crate::keyspace::owners::{Owner, owner_key, part_key};
-use crate::keyspace::sweeper::bookmark;
-use crate::keyspace::tables::Slot;
+use crate::keyspace::tables::{BOOKMARK_KEY, Slot};
 use crate::types::value::Value;
 use slotcask::{Error, WriteOptions};
 use slotcask_collections::Extent;
@@ -93,7 +92,7 @@ impl View<'_> {
 
     /// Writes the sweeper's bookmark, or deletes it if `row` is empty.
     pub fn put_bookmark(&mut self, row: &[u8]) -> Result<(), CommandError> {
-        self.stage(Slot::META, bookmark::KEY, (!row.is_empty()).then(|| (row, WriteOptions::new())))
+        self.stage(Slot::META, BOOKMARK_KEY, (!row.is_empty()).then(|| (row, WriteOptions::new())))
     }
 
     /// Deletes some parts of the ids that no head names, and then their owner rows. Advances the states, except

@@ -13,12 +13,11 @@ mod fields;
 use crate::acl::initial::Storing;
 use crate::backend::format::{self, Head, Kind};
 use crate::error::CommandError;
-use crate::keyspace::Keyspace;
 use crate::keyspace::owners::{Owner, owner_id, owner_key, summary_of};
-use crate::keyspace::tables::{Slot, Slots};
+use crate::keyspace::tables::{BOOKMARK_KEY, Slot, Slots};
 use crate::keyspace::view::{Evaluation, Sweep, View};
+use crate::keyspace::{Keyspace, receipt};
 use crate::lanes;
-use crate::receipts::row as receipt;
 use crate::server::Server;
 use bookmark::{Bookmark, Work};
 use fields::Fields;
@@ -317,7 +316,7 @@ impl Sweeper {
             return;
         };
         let row = if self.parts.is_empty() {
-            if self.meta.size_on_disk(bookmark::KEY) == 0 {
+            if self.meta.size_on_disk(BOOKMARK_KEY) == 0 {
                 return;
             }
             Vec::new()
@@ -372,9 +371,9 @@ fn commit_bookmark(
     }
     // No command reads this row, so its write takes no lock, and ends no quiet period.
     if row.is_empty() {
-        meta.delete(bookmark::KEY)?;
+        meta.delete(BOOKMARK_KEY)?;
     } else {
-        meta.put(bookmark::KEY, row)?;
+        meta.put(BOOKMARK_KEY, row)?;
     }
     Ok(())
 }

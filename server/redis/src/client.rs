@@ -1,7 +1,11 @@
 //! State of a connection that is shared with other tasks, and its timeouts.
 
-use crate::acl::login::Login;
-use crate::tracking::pushes::Pushes;
+pub mod login;
+pub mod pushes;
+
+use crate::client::login::Login;
+use crate::client::pushes::Pushes;
+use crate::settings::Patience;
 use parking_lot::Mutex;
 use slotcask_net::Address;
 use slotcask_resp::KEPT;
@@ -9,13 +13,6 @@ use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
 use std::time::Duration;
-
-/// Margin by which the kernel's send timeout exceeds the server's. The server's timeout fires first, so the reason can
-/// be logged.
-const BEYOND: Duration = Duration::from_secs(10);
-
-/// Value of [`Patience::pressed_answer`] when answers have no timeout.
-const PRESSED: Duration = Duration::from_secs(10);
 
 /// Number of bits of `Client::phase` for the phase.
 const PHASE_BITS: u32 = 3;
@@ -70,29 +67,6 @@ impl Ended {
             }
             Self::Secret => format!("ERR no secret came within {request:?} (--request-timeout)"),
         })
-    }
-}
-
-/// Timeouts of a connection. Zero disables a timeout.
-#[derive(Debug, Clone, Copy)]
-pub struct Patience {
-    /// Timeout for receiving a whole command, and for authenticating.
-    pub request: Duration,
-    /// Timeout for the client to read answers.
-    pub answer: Duration,
-    /// Timeout between two commands.
-    pub idle: Duration,
-}
-
-impl Patience {
-    /// Shorter timeout for reading answers, which applies while other connections wait for memory.
-    fn pressed_answer(&self) -> Duration {
-        if self.answer.is_zero() { PRESSED } else { self.answer / 6 }
-    }
-
-    /// The kernel's send timeout. It is longer than the server's own timeout for clients that read nothing.
-    pub const fn unsent(&self) -> Duration {
-        if self.answer.is_zero() { Duration::ZERO } else { self.answer.saturating_add(BEYOND) }
     }
 }
 

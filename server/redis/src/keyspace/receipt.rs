@@ -14,9 +14,12 @@
 //! | key | its length (`u32`), then the bytes |
 //! | each element, in the order of the answer | as the key; in a sorted set, then its score (`f64`) |
 
-use crate::keyspace::tables::{DATABASES, Slot};
-use crate::receipts::Id;
+use crate::keyspace::tables::Slot;
+use crate::settings::DATABASES;
 use slotcask_format::bytes::{Reader, Writer};
+
+/// Names a receipt. Each process counts from a random number. It is never 0.
+pub type Id = u128;
 
 const FLUSHES: &[u8] = b"flushes";
 

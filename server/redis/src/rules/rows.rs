@@ -3,7 +3,7 @@
 //! A hidden table has a row for each user, and a row with a random stamp. Each change writes a new stamp as the last row of
 //! its batch, so one read tells a server whether it has the current users.
 
-use crate::acl::user::{self, Parsing, User};
+use crate::rules::user::{self, Parsing, User};
 use slotcask::{CaskOptions, CaskTable, Durability, Error, Store, WriteOptions};
 use slotcask_format::bytes::{Reader, Writer};
 use slotcask_format::superblock::REDIS_USERS_TABLE as TABLE;

@@ -1,10 +1,10 @@
 //! A selector: a set of commands, with the keys and channels that they may use.
 
-use crate::acl::catalogue::{self, ENTRIES};
-use crate::acl::log::Reason;
-use crate::acl::needs::{Access, Call, Need};
-use crate::acl::user::{Fault, Parsing, has_spaces};
+use crate::error::denial::Reason;
 use crate::glob::Pattern;
+use crate::rules::call::{Access, Call, Need};
+use crate::rules::names;
+use crate::rules::user::{Fault, Parsing, has_spaces};
 
 /// Maximum bytes of a pattern.
 const PATTERN_MAX: usize = 512;
@@ -127,17 +127,20 @@ impl Selector {
 
     /// Derives the allowed commands from the rules.
     pub fn compile(&mut self) {
-        let (mut allowed, mut firsts) = (vec![self.begins_with_all; ENTRIES.len()], Vec::new());
+        let (mut allowed, mut firsts) =
+            (vec![self.begins_with_all; names::entries().len()], Vec::new());
         for rule in &self.rules {
             let (allows, name) = (rule[0] == b'+', &rule[1..]);
-            if let Some(bit) = name.strip_prefix(b"@").and_then(catalogue::category) {
-                let is_in = |at: usize| ENTRIES[at].categories & bit != 0;
-                (0..ENTRIES.len()).filter(|at| is_in(*at)).for_each(|at| allowed[at] = allows);
+            if let Some(bit) = name.strip_prefix(b"@").and_then(names::category) {
+                let is_in = |at: usize| names::entries()[at].categories & bit != 0;
+                (0..names::entries().len())
+                    .filter(|at| is_in(*at))
+                    .for_each(|at| allowed[at] = allows);
                 firsts.retain(|(at, _)| !is_in(*at));
-            } else if let Some(entry) = catalogue::find(name) {
+            } else if let Some(entry) = names::find(name) {
                 allowed[entry.numbers.clone()].fill(allows);
             } else if let Some((command, first)) = split(name).filter(|_| allows)
-                && let Some(entry) = catalogue::find(command).filter(|it| !it.has_subcommands())
+                && let Some(entry) = names::find(command).filter(|it| !it.has_subcommands())
             {
                 firsts.push((entry.numbers.start, first.to_vec()));
             }
@@ -209,14 +212,14 @@ impl Selector {
 
 /// Checks the name in a rule for commands.
 fn check_name(allows: bool, name: &[u8]) -> Result<(), Fault> {
-    if name.strip_prefix(b"@").and_then(catalogue::category).is_some()
-        || catalogue::find(name).is_some()
-        || catalogue::is_foreign(name) && !has_spaces(name)
+    if name.strip_prefix(b"@").and_then(names::category).is_some()
+        || names::find(name).is_some()
+        || names::is_foreign(name) && !has_spaces(name)
     {
         return Ok(());
     }
     let (command, first) = split(name).filter(|_| allows).ok_or(UNKNOWN)?;
-    let entry = catalogue::find(command).ok_or(UNKNOWN)?;
+    let entry = names::find(command).ok_or(UNKNOWN)?;
     if entry.name.contains('|') {
         Err("Allowing first-arg of a subcommand is not supported")
     } else if first.is_empty() || has_spaces(first) {

@@ -1,6 +1,6 @@
 //! Invalidations that a connection has not written yet.
 
-use crate::connection::client::Client;
+use crate::client::Client;
 use parking_lot::Mutex;
 use slotcask_resp::Replies;
 use std::collections::BTreeMap;

@@ -1,7 +1,8 @@
-//! Prefetches the keys of a pipeline or of one command, so that their cache misses overlap.
+//! Prefetches the keys of a pipeline or of one command, so that their cache misses overlap. A member of a cluster
+//! prefetches nothing.
 
-use crate::commands::options::is;
 use crate::server::Server;
+use crate::words::is;
 use slotcask_resp::peek;
 
 /// Number of keys that are prefetched together.

@@ -11,10 +11,9 @@
 //! | the place: a cluster's position, or a store's id and sequence | its length (`u32`), then the text |
 //! | the ids | their number (`u32`), then 8 bytes each |
 
-use crate::keyspace::Keyspace;
 use crate::keyspace::owners::{Doubts, owner_id};
-use crate::keyspace::tables::Slot;
-use crate::receipts::row as receipt;
+use crate::keyspace::tables::{BOOKMARK_KEY, Slot};
+use crate::keyspace::{Keyspace, receipt};
 use crate::server::Server;
 use slotcask::CaskTable;
 use slotcask_format::bytes::{Reader, Writer};
@@ -22,9 +21,6 @@ use slotcask_format::record::RecordKind;
 use slotcask_raft::Cluster;
 use slotcask_raft::cluster::watch::{EventKind, Position};
 use std::collections::BTreeMap;
-
-/// The key of the row.
-pub const KEY: &[u8] = b"swept";
 
 const VERSION: u8 = 1;
 
@@ -99,7 +95,7 @@ impl Work {
     }
 
     fn after_bookmark(server: &Server, meta: &CaskTable) -> Option<Self> {
-        let (keyspace, row) = (&server.keyspace, meta.get(KEY).ok()??);
+        let (keyspace, row) = (&server.keyspace, meta.get(BOOKMARK_KEY).ok()??);
         let Bookmark { has_receipts, keys, place, ids } = Bookmark::decode(&row)?;
         let mut work = Self { suspects: ids, has_receipts, ..Self::default() };
         work.doubts.is_due = keys != count_keys(keyspace);
@@ -114,7 +110,7 @@ impl Work {
         let (store, mut slots) = (keyspace.store(), BTreeMap::new());
         let mut after: u64 = place.strip_prefix(&format!("{}+", store.id()))?.parse().ok()?;
         // The log of an idle store need not have the bookmark itself.
-        if meta.version(KEY).ok()? == after.checked_add(1) {
+        if meta.version(BOOKMARK_KEY).ok()? == after.checked_add(1) {
             after += 1;
         }
         for slot in Slot::all_of_keys().chain([Slot::META]) {
@@ -150,7 +146,7 @@ impl Work {
 
     /// Adds a put of a key, or another change.
     fn add(&mut self, keyspace: &Keyspace, slot: Option<Slot>, put: Option<&[u8]>) {
-        self.has_changes |= (slot, put) != (Some(Slot::META), Some(KEY));
+        self.has_changes |= (slot, put) != (Some(Slot::META), Some(BOOKMARK_KEY));
         match (slot, put) {
             (Some(Slot::META), Some(key)) => {
                 self.suspects.extend(owner_id(key));

@@ -1,8 +1,8 @@
 //! A user, and the rules of `ACL SETUSER` that describe it.
 
-use crate::acl::log::{Denial, Reason};
-use crate::acl::needs::{Call, Need};
-use crate::acl::selector::Selector;
+use crate::error::denial::{Denial, Reason};
+use crate::rules::call::{Call, Need};
+use crate::rules::selector::Selector;
 use sha2::{Digest, Sha256};
 use std::fmt;
 use subtle::{Choice, ConstantTimeEq};

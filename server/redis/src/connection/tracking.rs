@@ -1,13 +1,13 @@
 //! The tracking of one connection: its options, and the registration of its reads.
 
+use crate::client::Client;
+use crate::client::pushes::Key;
 use crate::commands::command::{Flags, Special};
-use crate::commands::options::integer;
 use crate::commands::{Command, Context, Session, find};
-use crate::connection::client::Client;
 use crate::pubsub::listener::{Listening, Purpose};
 use crate::server::Server;
-use crate::tracking::pushes::Key;
 use crate::tracking::registry::Read;
+use crate::words::integer;
 use slotcask::Expiry;
 use slotcask_resp::Arguments;
 use std::collections::BTreeSet;

@@ -1,6 +1,5 @@
 //! Whether anyone may hear the keyspace events of a commit.
 
-use crate::server::Server;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The flags that writers read to decide whether to record events.
@@ -16,11 +15,9 @@ pub struct Audience {
 
 impl Audience {
     /// Adopts the role and the settings of a server.
-    pub fn configure(&self, server: &Server) {
-        let clients = &server.clients;
-        let is_replicated = server.cluster.is_some() || clients.settings.replicate_port.is_some();
+    pub fn configure(&self, is_replicated: bool, wants_new_keys: bool) {
         self.is_replicated.store(is_replicated, Ordering::Relaxed);
-        self.wants_new_keys.store(clients.notifications.has(b'n'), Ordering::Relaxed);
+        self.wants_new_keys.store(wants_new_keys, Ordering::Relaxed);
     }
 
     /// Sets whether this server has subscribers of keyspace events.

@@ -1,7 +1,7 @@
 //! The file of `ACL LOAD` and `ACL SAVE`, in Redis's format: a line of `ACL LIST` for each user.
 
-use crate::acl::user::{self, DEFAULT, Parsing, User};
-use crate::acl::{TOO_MANY_USERS, USERS_MAX, rows};
+use crate::rules::user::{self, DEFAULT, Parsing, User};
+use crate::rules::{TOO_MANY_USERS, USERS_MAX, rows};
 use slotcask_io::saved;
 use slotcask_net::{Error, settings};
 use std::collections::BTreeMap;

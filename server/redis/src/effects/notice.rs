@@ -1,0 +1,82 @@
+//! Messages about the clients that wait in blocking commands.
+
+use crate::effects::add_message;
+use crate::settings::DATABASES;
+use slotcask_format::Reason;
+use slotcask_format::bytes::{Reader, Writer};
+
+const CALL: u8 = 0xf0;
+const LEFT: u8 = 0xf1;
+const ASK_AGAIN: u8 = 0xf2;
+const HELD: u8 = 0xf3;
+
+/// The place of a waiter in all its queues. A lower ticket is served first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub struct Ticket {
+    /// Time of the first attempt, in microseconds since 1970 by the clock of the server that ran it.
+    pub since_us: u64,
+    /// Random id of the client's server.
+    pub member: u64,
+    /// Id of the client on that server.
+    pub client: u64,
+}
+
+/// A message about waiters. It travels as a wake-up, whose text earlier releases ignore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Notice<'a> {
+    /// A key, or any key of a database, may have items.
+    Wake(u8, Option<&'a [u8]>),
+    /// From the leader: it is the turn of this waiter.
+    Call(Ticket),
+    /// To the leader: this waiter has left without an item.
+    Left(Ticket),
+    /// From the leader: the waiters of this member have lost their places.
+    AskAgain(u64),
+    /// In the leader's answer: the request has called waiters.
+    Held,
+}
+
+pub fn write_ticket(out: &mut Writer, ticket: Ticket) -> &mut Writer {
+    out.u64(ticket.since_us).u64(ticket.member).u64(ticket.client)
+}
+
+pub fn read_ticket(reader: &mut Reader<'_>) -> Result<Ticket, Reason> {
+    Ok(Ticket { since_us: reader.u64()?, member: reader.u64()?, client: reader.u64()? })
+}
+
+impl<'a> Notice<'a> {
+    /// Appends the notice to the messages of `effects`.
+    pub fn add_to(self, messages: &mut Vec<u8>) {
+        let (mut text, mut channel) = (Writer::new(), &[][..]);
+        match self {
+            Self::Wake(db, Some(key)) => (_, channel) = (text.u8(db), key),
+            Self::Wake(db, None) => _ = text.u8(db).u8(0),
+            Self::Call(ticket) => _ = write_ticket(text.u8(CALL), ticket),
+            Self::Left(ticket) => _ = write_ticket(text.u8(LEFT), ticket),
+            Self::AskAgain(member) => _ = text.u8(ASK_AGAIN).u64(member),
+            Self::Held => _ = text.u8(HELD),
+        }
+        add_message(messages, None, channel, &text.finish());
+    }
+
+    /// Decodes the channel and the text of a wake-up; `None` if this release does not know it.
+    pub fn decode(channel: &'a [u8], text: &[u8]) -> Option<Self> {
+        let mut rest = Reader::new(text.get(1..).unwrap_or_default());
+        match *text {
+            [] => Some(Self::Wake(0, Some(channel))),
+            [db @ ..DATABASES] => Some(Self::Wake(db, Some(channel))),
+            [db @ ..DATABASES, 0] => Some(Self::Wake(db, None)),
+            [CALL, ..] => read_ticket(&mut rest).ok().map(Self::Call),
+            [LEFT, ..] => read_ticket(&mut rest).ok().map(Self::Left),
+            [ASK_AGAIN, ..] => rest.u64().ok().map(Self::AskAgain),
+            [HELD] => Some(Self::Held),
+            _ => None,
+        }
+    }
+
+    /// Iterates over the notices among the messages of `effects`.
+    pub fn all_in(messages: &'a [u8]) -> impl Iterator<Item = Self> {
+        let wakes = crate::effects::messages(messages).filter(|(kind, ..)| kind.is_none());
+        wakes.filter_map(|(_, channel, text)| Self::decode(channel, text))
+    }
+}
