@@ -164,14 +164,65 @@ fn fields_keep_or_lose_their_times() {
     );
     let file = path(&place, "log");
     std::fs::write(&file, [base, writes].concat()).unwrap();
-    for (options, expected) in [
-        ("--flush", "'3' [:4000000000000 :-2 :-2]"),
-        ("--flush --drop-field-expiry", "'3' [:-1 :-1 :-1]"),
-    ] {
+    let drops = "--flush --drop-field-expiry";
+    for options in ["--flush", drops] {
         assert_eq!(json(&words(&path(&place, "dump"), &to, options), 0)["keys"], 0);
-        json(&words(&file, &to, options), 0);
-        assert_eq!(ask(server.client(), "HGET i a,HPEXPIRETIME i FIELDS 3 a b c"), expected);
     }
+    json(&words(&file, &to, "--flush"), 0);
+    assert!(complaint(&words(&file, &to, drops), 2).contains("expired fields would return"));
+    assert_eq!(
+        ask(server.client(), "HGET i a,HPEXPIRETIME i FIELDS 3 a b c"),
+        "'3' [:4000000000000 :-2 :-2]"
+    );
+    let dump =
+        dump_with(&place, "live", b"\x16\x01h\x02\x81\0\0\x04\0\0\0\0\0\x01a\x011\x05\x01b\x012");
+    json(&words(&dump, &to, drops), 0);
+    assert_eq!(server.client().ask("HPEXPIRETIME h FIELDS 2 a b"), "[:-1 :-2]");
+}
+
+#[test]
+fn a_conditional_write_replaces_a_refused_key() {
+    let (place, server, to) = target();
+    let file = path(&place, "log");
+    for (line, expected) in [
+        ("SET k b XX", "'bc'"),
+        ("SET k XX xx GET PXAT 4000000000000", "'XXc'"),
+        ("SET k b IFEQ a", "'bc'"),
+        ("MSETEX 1 k b XX", "'bc'"),
+        ("GETSET k b", "'bc'"),
+        ("SET k b XX KEEPTTL", "nil"),
+        ("SADD tmp:2 m,RENAME tmp:2 k,SREM k m,SET k b NX KEEPTTL", "'bc'"),
+    ] {
+        std::fs::write(&file, log(&format!("SET tmp:1 a,RENAME tmp:1 k,{line},APPEND k c")))
+            .unwrap();
+        json(&words(&file, &to, "--flush --skip tmp:* --skip-unsupported"), 0);
+        assert_eq!(server.client().ask("GET k"), expected, "{line}");
+    }
+    assert!(complaint(&words(&file, &to, "--flush --skip tmp:*"), 2).contains("BGREWRITEAOF"));
+}
+
+#[test]
+fn a_log_is_never_merged_and_ignores_its_neighbours() {
+    let (place, _server, to) = target();
+    let [file, other] = ["a.aof", "b.aof"].map(|it| path(&place, it));
+    for name in [&file, &other] {
+        std::fs::write(name, log("FLUSHALL,SET k 1")).unwrap();
+    }
+    std::fs::File::open(&file).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(complaint(&words(&file, &to, "--merge"), 2).contains("cannot be merged"));
+    assert!(!complaint(&words(&file, &to, "--flush"), 0).contains("b.aof"));
+}
+
+#[test]
+fn a_failed_load_of_a_base_leaves_the_original_times() {
+    let (place, server, to) = target();
+    let file =
+        dump_with(&place, "log", b"\xfc\0\0\0\0\0\x04\0\0\x00\x01a\x011\xfe\x01\x00\x01b\x012");
+    std::fs::write(&file, [std::fs::read(&file).unwrap(), log("INCR a")].concat()).unwrap();
+    assert_eq!(server.client().ask("ACL SETUSER default -select +select|0"), "OK");
+    let output = slotcask(&["redis", "import", &file, &to]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("refused SELECT"), "{output:?}");
+    assert_eq!(server.client().ask("PEXPIRETIME a"), format!(":{}", 1_u64 << 42));
 }
 
 #[test]

@@ -22,9 +22,10 @@ pub enum Access {
 /// `name` is in upper case, and `words` has at least one argument. All positions are valid.
 pub fn of(name: &[u8], words: &[Vec<u8>]) -> Access {
     let len = words.len();
-    let is = |at: usize, word: &str| words[at].eq_ignore_ascii_case(word.as_bytes());
+    let has = |option: &str| (3..len).any(|at| words[at].eq_ignore_ascii_case(option.as_bytes()));
     match str::from_utf8(name).unwrap_or_default() {
-        "SET" if !(3..len).any(|at| is(at, "KEEPTTL")) => Access::Store(1, Vec::new()),
+        // `KEEPTTL` reads the old key, unless `NX` shows that there was none.
+        "SET" if !has("KEEPTTL") || has("NX") => Access::Store(1, Vec::new()),
         "SETNX" | "GETSET" => Access::Store(1, Vec::new()),
         "APPEND" | "BITFIELD" | "DECR" | "DECRBY" | "GEOADD" | "HDEL" | "HGETDEL" | "HINCRBY"
         | "HINCRBYFLOAT" | "HMSET" | "HPERSIST" | "HPEXPIREAT" | "HSET" | "HSETEX" | "HSETNX"

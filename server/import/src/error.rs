@@ -131,11 +131,16 @@ pub enum ImportError {
     /// Slots have moved to or from the source, which is a node of a Redis Cluster.
     #[error("slots of the source have moved, so keys may be missing")]
     Resharded,
-    /// The target has keys, which the past writes of a log could remove.
+    /// The target may have other keys, which the past writes of a log could remove.
     #[error(
         "append-only files cannot be merged: their past writes could remove keys of the target"
     )]
     MergedLog,
+    /// Only the times of fields show which of them have expired by the end of a log.
+    #[error(
+        "append-only files need the times to live of fields: without them, expired fields would return"
+    )]
+    UntimedLog,
 }
 
 impl From<std::io::Error> for ImportError {
@@ -151,8 +156,13 @@ impl ImportError {
         let advice = match self {
             Self::General(error) => return error.advice(stage),
             Self::Unsupported { first, count } => &format!(
-                "{}. Unsupported keys so far: {count}; --dry-run lists them, and --skip-unsupported leaves them out",
-                first.advice(None)
+                "{}{}. Unsupported keys so far: {count}; --dry-run lists them, and --skip-unsupported leaves them out",
+                first.advice(None),
+                match first {
+                    Error::Dump(_) | Error::Limit { .. } =>
+                        ". Files keep the old key until Redis has finished BGSAVE for a dump, or BGREWRITEAOF for append-only files",
+                    _ => "",
+                }
             ),
             Self::Damaged { .. } => {
                 "use another copy; or run `redis-check-aof --fix` on a copy, which drops all later writes"
@@ -164,8 +174,11 @@ impl ImportError {
                 "import a dump that is newer than this command, or from the running server"
             }
             Self::Resharded => "finish the resharding first, and import each primary again",
+            Self::UntimedLog => {
+                "leave out --drop-field-expiry; or use it with the running Redis server, or with a dump that SAVE has written"
+            }
             Self::MergedLog => {
-                "import into a new directory, and run `slotcask redis copy DIR HOST:PORT --match '*' --replace`"
+                "leave out --merge; if the target has other keys, import into a new directory, and run `slotcask redis copy DIR HOST:PORT --match '*' --replace`"
             }
         };
         with_state(advice, stage, false)

@@ -103,8 +103,12 @@ pub fn import_with(
         target.keep_alive_during(|| fetch(origin, follows, &mut run, progress))?;
     let dump = target.keep_alive_during(|| check_dump(&mut logs, &mut run, progress))?;
     if !logs.is_empty() {
-        if merges && key_count(&mut target)? > 0 {
+        // Even an empty target may get keys from another import meanwhile.
+        if merges {
             return Err(ImportError::MergedLog);
+        }
+        if options.drops_field_expiry {
+            return Err(ImportError::UntimedLog);
         }
         let before = run.sieve.clone();
         target.keep_alive_during(|| {
@@ -174,7 +178,12 @@ fn write(
     target.postpones = followed.is_some() || !logs.is_empty();
     if let Some(dump) = dump {
         let place = |key: &Key| run.sieve.place((key.database, &key.name));
-        let loaded = load::load(&dump, place, &mut [], &mut target, progress)?;
+        let loaded = match load::load(&dump, place, &mut [], &mut target, progress) {
+            Err(error) if target.postpones => {
+                return expiry::restore_after(Err(error.into()), &mut target, &run.sieve);
+            }
+            loaded => loaded?,
+        };
         (run.report.imported.keys, run.report.imported.expired) = (loaded.keys, loaded.expired);
     }
     if let Some(source) = followed {

@@ -424,6 +424,11 @@ impl Routing<'_, '_> {
                 words[input] = ABSENT.into();
             }
         }
+        // `XX` held in the source, but the target lacks a refused key.
+        if name == b"SET" && self.holder((database, &words[at])).is_none() {
+            let options = words.split_off(words.len().min(3));
+            words.extend(options.into_iter().filter(|it| !it.eq_ignore_ascii_case(b"XX")));
+        }
         let Some(number) = self.open((database, &words[at]), replaces, &words) else { return };
         if matches!(&name[..], b"XADD" | b"XTRIM") && replay::may_trim_less(&words) {
             self.notice("warning: Redis 8.8 replicates trimming by MINID ~ with ACKED wrongly, so streams may keep acknowledged entries until their next trim");

@@ -84,6 +84,10 @@ pub fn check(dump: &Path) -> Result<Option<String>, Failure> {
             ))
         });
     }
+    // Other logs beside a log belong to other servers.
+    if name.ends_with(".aof") {
+        return Ok(None);
+    }
     let saved_at = dump.metadata().and_then(|it| it.modified()).ok();
     let newer = files_in(dir).into_iter().find(|(_, log)| log.modified().ok() > saved_at);
     Ok(newer.map(|(log, _)| {
