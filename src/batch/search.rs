@@ -3,7 +3,7 @@
 use super::{Batch, Operation};
 use slotcask_typed::{Span, Writes};
 use std::collections::{BTreeMap, HashMap};
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 use std::ops::{Bound, RangeBounds};
 
 /// Maximum number of operations for a linear search.
@@ -13,9 +13,23 @@ const SEARCHED_MAX: usize = 32;
 #[derive(Debug, Default)]
 pub(super) struct Newest {
     hasher: RandomState,
-    by_hash: HashMap<u64, usize>,
+    by_hash: HashMap<u64, usize, BuildHasherDefault<Hashed>>,
     /// For each operation, the previous one with the same hash.
     before: Vec<Option<usize>>,
+}
+
+/// Passes on a number that is a keyed hash already.
+#[derive(Default)]
+struct Hashed(u64);
+
+impl Hasher for Hashed {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.first_chunk().map_or(0, |hash| u64::from_le_bytes(*hash));
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 impl Newest {

@@ -34,7 +34,7 @@ struct Edge {
 
 impl Edge {
     fn of(node: Vec<u8>) -> Self {
-        Self { len: entries(&node).count(), node }
+        Self { len: node::count(&node), node }
     }
 
     /// Replaces the items at some positions by one or none.
@@ -202,7 +202,7 @@ impl Collection for List {
 
     fn decode(parts: Parts, input: &mut Input<'_>) -> Result<Self> {
         let tree = Tree::decode(input, ROOT_MAX)?;
-        let edges = [input.bytes()?, input.bytes()?].map(|node| Edge::of(node.to_vec()));
+        let edges = [input.bytes()?, input.bytes()?].map(|node| Edge::of(node::with_room(node)));
         Ok(Self { parts, tree, edges })
     }
 

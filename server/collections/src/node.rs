@@ -67,6 +67,27 @@ fn entries_from(node: &[u8], begin: usize) -> impl Iterator<Item = Entry<'_>> {
     })
 }
 
+/// Number of entries. Runs of short entries of one size, which lists often have, need no decoding.
+pub fn count(mut node: &[u8]) -> usize {
+    let mut count = 0;
+    while let Some(&lengths @ [key @ ..0x80, value @ ..0x80]) = node.first_chunk()
+        && let len = 2 + usize::from(key) + usize::from(value)
+        && len <= node.len()
+    {
+        while node.len() >= len && node.first_chunk() == Some(&lengths) {
+            (node, count) = (&node[len..], count + 1);
+        }
+    }
+    count + entries(node).count()
+}
+
+/// Copies a node with room for a short entry, so that a change need not move it.
+pub fn with_room(node: &[u8]) -> Vec<u8> {
+    let mut copy = Vec::with_capacity(node.len() + node.len().min(64));
+    copy.extend_from_slice(node);
+    copy
+}
+
 /// Returns whether the node ends with a complete entry, or is empty.
 pub fn is_whole(node: &[u8]) -> bool {
     entries(node).last().map_or(0, |last| last.end) == node.len()

@@ -71,6 +71,7 @@ impl Direct {
         let command = commands::find(arguments.get(0));
         let ran = lanes::run(|| {
             loop {
+                context.view.restart();
                 let ran = commands::run(&mut context, command, arguments, true);
                 match (&ran, &mut context.session.lock) {
                     (Ran::Locked, Some(lock)) => lock.wait(),

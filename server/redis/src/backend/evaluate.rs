@@ -192,7 +192,7 @@ impl<'a> Batch<'a> {
     fn new(server: &'a Arc<Server>, absent: &'a Mutex<AbsentWatches>, room: usize) -> Self {
         let mut evaluation = Evaluation::default();
         // The evaluator is the only writer of the store.
-        View::new(&server.keyspace, &mut evaluation).restart(0, Scope::Transaction, true);
+        View::new(&server.keyspace, &mut evaluation).begin(0, Scope::Transaction, true);
         Self {
             server,
             absent,

@@ -45,7 +45,7 @@ pub enum Ran {
     Blocked,
 }
 
-/// Runs a command and writes its answer. If `has_memory` is set, the command may exceed the memory limit for buffers.
+/// Runs a command in a new view, and writes its answer. If `has_memory` is set, the command may exceed the memory limit for buffers.
 pub fn run(
     context: &mut Context<'_>,
     command: Option<&'static Command>,
@@ -202,6 +202,7 @@ fn evaluate(
             Err(CommandError::Store(Error::Conflict)) => context.view.lock_all(),
             Err(error) => return Err(error),
         }
+        context.view.restart();
         context.replies.take_back();
         context.replies.begin();
         context.session.inner_calls.clear();
@@ -228,7 +229,7 @@ fn attempt(
     // A follower has no accepted sequence, so a commit validates its reads.
     let reads_directly = isolation == Isolation::BetweenBatches || before.is_some();
     let scope = if reads_directly { Scope::Read } else { Scope::Command };
-    context.view.restart(context.session.db, scope, isolation == Isolation::LockedAll);
+    context.view.begin(context.session.db, scope, isolation == Isolation::LockedAll);
     context.view.set_writer(context.client.id);
     if matches!(isolation, Isolation::Snapshot | Isolation::LockedKeys) {
         context.view.begin_snapshot()?;

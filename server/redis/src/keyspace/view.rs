@@ -149,11 +149,16 @@ impl<'a> View<'a> {
         View { keyspace: self.keyspace, evaluation: self.evaluation }
     }
 
-    /// Discards all reads and writes, and selects a database. If `is_exclusive` is set, the caller must lock out other
-    /// writers until the commit.
-    pub fn restart(&mut self, db: u8, scope: Scope, is_exclusive: bool) {
-        let lock = self.take_lock();
-        *self.evaluation = Evaluation { db, scope, is_exclusive, lock, ..Evaluation::default() };
+    /// Prepares a new or restarted evaluation. If `is_exclusive` is set, the caller must lock out other writers until the
+    /// commit.
+    pub const fn begin(&mut self, db: u8, scope: Scope, is_exclusive: bool) {
+        let evaluation = &mut *self.evaluation;
+        (evaluation.db, evaluation.scope, evaluation.is_exclusive) = (db, scope, is_exclusive);
+    }
+
+    /// Discards all reads and writes.
+    pub fn restart(&mut self) {
+        *self.evaluation = Evaluation { lock: self.take_lock(), ..Evaluation::default() };
     }
 
     /// Marks the evaluation as a transaction or script, whose commands take effect together. `is_write` tells whether

@@ -128,7 +128,7 @@ impl Connection {
             if share.count > 0 && !command.is_write() {
                 break;
             }
-            if share.count % prefetch::COUNT == 1 {
+            if share.count % prefetch::COUNT == 1 && !view.is_open(arguments.get(1)) {
                 prefetch::commands(server, self.session.db, &self.input[share.len..]);
             }
             let mut context = Context {

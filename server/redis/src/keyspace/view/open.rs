@@ -14,71 +14,67 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// The id and the number of a part.
-type Name = (u64, u32);
+/// The changed parts of a collection. They are newer than those in the transaction.
+pub(super) type OpenParts = Rc<RefCell<Changes>>;
 
-/// The bytes of a part, or `None` if it is deleted.
-type Part = Option<Vec<u8>>;
-
-/// The changed parts. They are newer than those in the transaction.
-pub(super) type OpenParts = Rc<RefCell<BTreeMap<Name, Part>>>;
-
-/// The changed head of a collection that keeps its id, its owner row and its expiry time.
-struct Head {
+/// The changes of a collection that keeps its id, its owner row and its expiry time.
+struct Collection {
     slot: Slot,
     id: u64,
+    /// The bytes of the key.
     stored: Vec<u8>,
+    parts: OpenParts,
 }
 
-/// An entry of [`Open`], or its absence.
-enum Entry {
-    Head(Rc<[u8]>, Option<Head>),
-    Part(Name, Option<Part>),
-}
-
-impl Entry {
-    /// Upper bound on the bytes of its record.
-    fn size(&self) -> usize {
-        match self {
-            Self::Head(key, Some(head)) => RECORD_REST + key.len() + head.stored.len(),
-            Self::Part(_, Some(part)) => RECORD_REST + part.as_ref().map_or(0, Vec::len),
-            _ => 0,
-        }
-    }
+/// What a command has done to the open collections, with the state before it.
+enum Change {
+    Opened(Rc<[u8]>),
+    Head(Rc<[u8]>, Vec<u8>),
+    Part(OpenParts, u32, Option<Option<Vec<u8>>>),
+    Closed(Rc<[u8]>, Collection, Changes),
 }
 
 /// The open collections. A key is open in at most one database.
 #[derive(Default)]
 pub(super) struct Open {
-    heads: BTreeMap<Rc<[u8]>, Head>,
-    parts: OpenParts,
+    by_key: BTreeMap<Rc<[u8]>, Collection>,
+    /// It keeps the emptied entries of closed collections.
+    parts_by_id: BTreeMap<u64, OpenParts>,
+    /// Upper bound on the bytes of their records. It never falls.
     size: usize,
-    /// The entries that the running command has replaced.
-    replaced: Vec<Entry>,
+    /// The changes of the running command.
+    changes: Vec<Change>,
 }
 
 impl Open {
-    fn swap(&mut self, new: Entry) -> Entry {
-        self.size += new.size();
-        let mut parts = self.parts.borrow_mut();
-        let old = match new {
-            Entry::Head(key, Some(head)) => Entry::Head(key.clone(), self.heads.insert(key, head)),
-            Entry::Head(key, None) => Entry::Head(key.clone(), self.heads.remove(&key)),
-            Entry::Part(name, Some(part)) => Entry::Part(name, parts.insert(name, part)),
-            Entry::Part(name, None) => Entry::Part(name, parts.remove(&name)),
+    fn put(&mut self, key: &[u8], (slot, id): (Slot, u64), stored: Vec<u8>, parts: Changes) {
+        let key = match self.by_key.get_key_value(key) {
+            Some((key, _)) => Rc::clone(key),
+            None => key.into(),
         };
-        self.size -= old.size();
-        old
-    }
-
-    fn set(&mut self, new: Entry) {
-        let old = self.swap(new);
-        self.replaced.push(old);
+        let collection = self.by_key.entry(Rc::clone(&key)).or_insert_with(|| {
+            self.size += RECORD_REST + key.len();
+            self.changes.push(Change::Opened(Rc::clone(&key)));
+            Collection {
+                slot,
+                id,
+                stored: Vec::new(),
+                parts: Rc::clone(self.parts_by_id.entry(id).or_default()),
+            }
+        });
+        let size_of = |part: &Option<Vec<u8>>| RECORD_REST + part.as_ref().map_or(0, Vec::len);
+        for (number, part) in parts {
+            let (size, old) = (size_of(&part), collection.parts.borrow_mut().insert(number, part));
+            self.size += size.saturating_sub(old.as_ref().map_or(0, size_of));
+            self.changes.push(Change::Part(Rc::clone(&collection.parts), number, old));
+        }
+        self.size += stored.len().saturating_sub(collection.stored.len());
+        self.changes.push(Change::Head(key, std::mem::replace(&mut collection.stored, stored)));
     }
 
     /// Number of the running command's changes.
     pub(super) const fn changes(&self) -> usize {
-        self.replaced.len()
+        self.changes.len()
     }
 
     /// Keeps only this number of them.
@@ -86,8 +82,21 @@ impl Open {
         if mutants::active("round_keeps_failed_changes") {
             return;
         }
-        for old in self.replaced.split_off(changes).into_iter().rev() {
-            self.swap(old);
+        for change in self.changes.drain(changes..).rev() {
+            match change {
+                Change::Opened(key) => drop(self.by_key.remove(&key)),
+                Change::Head(key, old) => {
+                    _ = self.by_key.entry(key).and_modify(|it| it.stored = old)
+                }
+                Change::Part(parts, number, Some(old)) => {
+                    drop(parts.borrow_mut().insert(number, old))
+                }
+                Change::Part(parts, number, None) => drop(parts.borrow_mut().remove(&number)),
+                Change::Closed(key, collection, parts) => {
+                    collection.parts.replace(parts);
+                    self.by_key.insert(key, collection);
+                }
+            }
         }
     }
 }
@@ -109,12 +118,12 @@ impl Evaluation {
     /// The bytes of a key, if its collection is open.
     #[inline]
     pub(super) fn open_head(&self, slot: Slot, key: &[u8]) -> Option<&[u8]> {
-        let head = self.open.as_ref()?.heads.get(key).filter(|head| head.slot == slot)?;
+        let head = self.open.as_ref()?.by_key.get(key).filter(|head| head.slot == slot)?;
         Some(&head.stored)
     }
 
-    pub(super) fn open_parts(&self) -> Option<OpenParts> {
-        self.open.as_ref().map(|open| Rc::clone(&open.parts))
+    pub(super) fn open_parts(&self, id: u64) -> Option<OpenParts> {
+        self.open.as_ref()?.parts_by_id.get(&id).cloned()
     }
 }
 
@@ -125,7 +134,7 @@ impl View<'_> {
         let evaluation = &mut *self.evaluation;
         (evaluation.db, evaluation.scope, evaluation.has_write_commands) =
             (db, Scope::Command, false);
-        evaluation.open.iter_mut().for_each(|open| open.replaced.clear());
+        evaluation.open.iter_mut().for_each(|open| open.changes.clear());
         let effects = (evaluation.effects.messages.len(), evaluation.effects.size);
         RoundMark { writes: self.mark(), effects }
     }
@@ -157,63 +166,62 @@ impl View<'_> {
     ) -> Result<(), Error> {
         let (slot, is_new) = (self.slot()?, self.is_new(key)?);
         self.note_put(key, &stored, None, is_new);
-        let key = match self.evaluation.open.as_ref().and_then(|it| it.heads.get_key_value(key)) {
-            Some((key, head)) if (head.slot, head.id) == (slot, id) => Rc::clone(key),
-            Some(_) => self.close(key).map(|()| key.into())?,
-            None => key.into(),
-        };
-        let open = self.evaluation.open.get_or_insert_default();
-        changes
-            .into_iter()
-            .for_each(|(number, part)| open.set(Entry::Part((id, number), Some(part))));
-        open.set(Entry::Head(key, Some(Head { slot, id, stored })));
+        let open = self.evaluation.open.as_ref().and_then(|open| open.by_key.get(key));
+        if open.is_some_and(|open| (open.slot, open.id) != (slot, id)) {
+            self.close(key)?;
+        }
+        self.evaluation.open.get_or_insert_default().put(key, (slot, id), stored, changes);
         Ok(())
+    }
+
+    /// Returns whether the collection of a key is open.
+    pub fn is_open(&self, key: &[u8]) -> bool {
+        self.evaluation.open.as_ref().is_some_and(|open| open.by_key.contains_key(key))
     }
 
     /// Moves the collection of a key into the transaction, if it is open.
     #[inline]
     pub(super) fn close(&mut self, key: &[u8]) -> Result<(), Error> {
-        match self.evaluation.open.as_ref().and_then(|open| open.heads.get_key_value(key)) {
-            Some((key, _)) => self.close_open(Rc::clone(key)),
-            None => Ok(()),
-        }
+        let closed = self.evaluation.open.as_mut().and_then(|open| open.by_key.remove_entry(key));
+        closed.map_or(Ok(()), |(key, collection)| self.finish_close(key, collection))
     }
 
     /// Moves all open collections into the transaction.
     #[inline]
     pub(super) fn close_all(&mut self) -> Result<(), Error> {
-        while let Some(key) = self.evaluation.open.as_ref().and_then(|it| it.heads.keys().next()) {
-            self.close_open(Rc::clone(key))?;
+        while let Some((key, collection)) =
+            self.evaluation.open.as_mut().and_then(|open| open.by_key.pop_first())
+        {
+            self.finish_close(key, collection)?;
         }
         Ok(())
     }
 
-    fn close_open(&mut self, key: Rc<[u8]>) -> Result<(), Error> {
-        let Some(mut open) = self.evaluation.open.take() else { return Ok(()) };
-        let (id, first) = (open.heads[&key].id, open.changes());
-        let names: Vec<_> =
-            open.parts.borrow().range((id, 0)..=(id, u32::MAX)).map(|it| *it.0).collect();
-        // A reader without a lock needs the parts before their head.
-        names.into_iter().for_each(|name| open.set(Entry::Part(name, None)));
-        open.set(Entry::Head(key, None));
-        let staged = open.replaced[first..].iter().try_for_each(|entry| self.stage_entry(entry));
-        self.evaluation.open = Some(open);
+    fn finish_close(&mut self, key: Rc<[u8]>, collection: Collection) -> Result<(), Error> {
+        let parts = collection.parts.take();
+        let staged = self.stage_collection(&key, &collection, &parts);
+        self.evaluation
+            .open
+            .get_or_insert_default()
+            .changes
+            .push(Change::Closed(key, collection, parts));
         // The collection may be another client's, so the error must not become this command's answer.
         staged.map_err(|_| Error::Conflict)
     }
 
-    fn stage_entry(&mut self, entry: &Entry) -> Result<(), Error> {
+    fn stage_collection(
+        &mut self,
+        key: &[u8],
+        head: &Collection,
+        parts: &Changes,
+    ) -> Result<(), Error> {
         let (keyspace, plain) = (self.keyspace, WriteOptions::new());
         let table = |slot| keyspace.existing(slot).map(|table| (slot, &table.cask));
-        match entry {
-            Entry::Part((id, number), Some(part)) => {
-                let part = part.as_deref().map(|part| (part, plain));
-                self.stage_in(table(Slot::PARTS)?, &part_key(*id, *number), part)
-            }
-            Entry::Head(key, Some(head)) => {
-                self.stage_in(table(head.slot)?, key, Some((&head.stored, plain.keep_ttl())))
-            }
-            _ => Ok(()),
+        // A reader without a lock needs the parts before their head.
+        for (number, part) in parts {
+            let part = part.as_deref().map(|part| (part, plain));
+            self.stage_in(table(Slot::PARTS)?, &part_key(head.id, *number), part)?;
         }
+        self.stage_in(table(head.slot)?, key, Some((&head.stored, plain.keep_ttl())))
     }
 }

@@ -36,7 +36,7 @@ impl View<'_> {
         Ok(Some(Rows {
             table: table.cask.clone(),
             summary,
-            open: evaluation.open_parts(),
+            open: evaluation.open_parts(id),
             pending: evaluation.parts.first().map(|part| Rc::clone(&part.transaction)),
             build: evaluation.builds.get(id),
             stored: self.stored_rows()?,

@@ -67,8 +67,7 @@ impl Rows {
     /// If the evaluation has changed a part, calls `f` with it. The inner `None` stands for a deleted part.
     pub(super) fn pending<T>(&self, number: u32, f: impl Fn(&[u8]) -> T) -> Option<Option<T>> {
         let pass = |part: &Option<Vec<u8>>| part.as_deref().map(&f);
-        let name = (self.summary.id, number);
-        if let Some(open) = self.open.as_ref().and_then(|all| all.borrow().get(&name).map(pass)) {
+        if let Some(open) = self.open.as_ref().and_then(|all| all.borrow().get(&number).map(pass)) {
             return Some(open);
         }
         let key = part_key(self.summary.id, number);
