@@ -141,6 +141,9 @@ pub enum ImportError {
         "append-only files need the times to live of fields: without them, expired fields would return"
     )]
     UntimedLog,
+    /// A mistyped choice of keys would leave the target empty.
+    #[error("the options choose none of the source's keys, so the target was not flushed")]
+    NothingChosen,
 }
 
 impl From<std::io::Error> for ImportError {
@@ -174,6 +177,7 @@ impl ImportError {
                 "import a dump that is newer than this command, or from the running server"
             }
             Self::Resharded => "finish the resharding first, and import each primary again",
+            Self::NothingChosen => "check --match, --skip and --database with --dry-run",
             Self::UntimedLog => {
                 "leave out --drop-field-expiry; or use it with the running Redis server, or with a dump that SAVE has written"
             }

@@ -123,6 +123,11 @@ pub fn import_with(
     }
     run.verdict()?;
     if !options.is_dry {
+        let Report { imported, excluded, .. } = &run.report;
+        let has_none = *excluded > 0 && imported.keys == 0 && logs.is_empty();
+        if has_none && options.existing == Existing::Flush {
+            return Err(ImportError::NothingChosen);
+        }
         write(dump, logs, followed, target, &mut run, progress)?;
     }
     Ok(Report { unsupported: run.sieve.refused, functions: run.sieve.functions, ..run.report })

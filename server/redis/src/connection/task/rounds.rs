@@ -29,8 +29,11 @@ use tokio::task::{spawn_blocking, yield_now};
 /// those that have arrived meanwhile.
 const YIELDS: usize = 2;
 
-/// If more bytes than this have arrived since the last round, the loop probably has work during a sync.
-const QUIET_BYTES: u64 = 8 << 10;
+/// If more bytes for each writer have arrived since the last round, the loop probably has work during a sync.
+const QUIET_BYTES: u64 = 2 << 10;
+
+/// The sync of a round that has written more bytes takes too long for the loop.
+const BRIEF_BYTES: usize = 256 << 10;
 
 /// Readers are counted up to this number, so that loops without writers share no counter.
 const READERS_MAX: usize = 1024;
@@ -122,7 +125,7 @@ async fn round(server: Arc<Server>) {
         yield_now().await;
     }
     let posts = std::mem::take(&mut server.rounds.next.lock().posts);
-    let mut done = if !posts.is_empty() && server.has_backpressure() {
+    let (mut done, size) = if !posts.is_empty() && server.has_backpressure() {
         // The commit may wait for room in the log, and earlier writes must not wait for it.
         sync(&server, false).await;
         let server = Arc::clone(&server);
@@ -130,16 +133,18 @@ async fn round(server: Arc<Server>) {
     } else {
         run(&server, posts)
     };
-    let is_idle = done.iter().all(|post| post.connection.flow != Flow::Run);
+    let may_block =
+        size <= BRIEF_BYTES && done.iter().all(|post| post.connection.flow != Flow::Run);
     let give_back = |post: Post| drop(post.back.send(post.connection));
     // The others have nothing to do before the outcome, so one wake-up serves them.
     done.extract_if(.., |post| !post.connection.only_awaits_outcome()).for_each(give_back);
-    sync(&server, is_idle).await;
+    sync(&server, may_block).await;
     done.into_iter().for_each(give_back);
 }
 
-/// Runs the commands of posted connections, and returns these. Those that it does not reach are first in the next round.
-fn run(server: &Arc<Server>, posts: VecDeque<Post>) -> Vec<Post> {
+/// Runs the commands of posted connections, and returns these with the written bytes. Those that it does not reach are first
+/// in the next round.
+fn run(server: &Arc<Server>, posts: VecDeque<Post>) -> (Vec<Post>, usize) {
     let (mut done, mut budget) = (Vec::with_capacity(posts.len()), Budget::new(server));
     // Their tasks decide whether the commands of ended connections still run.
     let is_ended = |post: &Post| post.connection.client.ended() != post.connection.ended;
@@ -169,12 +174,12 @@ fn run(server: &Arc<Server>, posts: VecDeque<Post>) -> Vec<Post> {
     let mut next = server.rounds.next.lock();
     posts.append(&mut next.posts);
     next.posts = posts;
-    done
+    (done, budget.written)
 }
 
-/// Syncs the accepted writes. Returns when that has ended on this loop, or has begun beside it. `is_idle` tells that the
-/// round's connections have no commands left.
-async fn sync(server: &Arc<Server>, is_idle: bool) {
+/// Syncs the accepted writes. Returns when that has ended on this loop, or has begun beside it. `may_block` tells that the
+/// round was small, and that its connections have no commands left.
+async fn sync(server: &Arc<Server>, may_block: bool) {
     let written = server.rounds.next.lock().written.take();
     let Some(Written { shards, writers, outcome }) = written else { return };
     if mutants::active("round_answers_before_sync") {
@@ -183,8 +188,8 @@ async fn sync(server: &Arc<Server>, is_idle: bool) {
     let (rounds, received) = (&server.rounds, server.counters.received_bytes.load(Relaxed));
     let arrived = received - rounds.received.swap(received, Relaxed);
     let is_quiet = rounds.readers.swap(0, Relaxed) <= writers
-        && is_idle
-        && arrived <= QUIET_BYTES
+        && may_block
+        && arrived <= QUIET_BYTES * writers as u64
         && rounds.next.lock().posts.is_empty();
     if is_quiet && let Some(failures) = durable::sync_on_loop(server, shards).await {
         return outcome.set(failures);

@@ -25,13 +25,15 @@ use std::time::{Duration, Instant};
 const SIZE_MAX: usize = 1 << 20;
 
 /// A round ends after this number of commands.
-const COMMANDS_MAX: usize = 512;
+const COMMANDS_MAX: usize = 1024;
 
 /// A round with commands of unbounded cost ends after this time.
 const TIME_MAX: Duration = Duration::from_millis(1);
 
 /// The work that a round may still do.
 pub(super) struct Budget {
+    /// Bytes of the round's earlier commits.
+    pub written: usize,
     size: usize,
     commands: usize,
     deadline: Instant,
@@ -40,7 +42,7 @@ pub(super) struct Budget {
 impl Budget {
     pub fn new(server: &Server) -> Self {
         let size = SIZE_MAX.min(server.keyspace.transaction_max() / 4);
-        Self { size, commands: COMMANDS_MAX, deadline: Instant::now() + TIME_MAX }
+        Self { written: 0, size, commands: COMMANDS_MAX, deadline: Instant::now() + TIME_MAX }
     }
 
     pub const fn is_spent(&self) -> bool {
@@ -50,7 +52,8 @@ impl Budget {
     /// Counts a command, after which the view has `size` bytes.
     fn spend(&mut self, command: &Command, size: usize, now: Instant) {
         let is_late = !command.flags.contains(Flags::FAST) && now >= self.deadline;
-        self.commands = if is_late || size >= self.size { 0 } else { self.commands - 1 };
+        self.commands =
+            if is_late || self.written + size >= self.size { 0 } else { self.commands - 1 };
     }
 }
 
@@ -78,7 +81,7 @@ pub(super) fn run(server: &Arc<Server>, posts: &mut [Post], budget: &mut Budget)
     while let Some(post) = posts.get_mut(shares.len()).filter(|_| !budget.is_spent()) {
         shares.push(post.connection.evaluate_share(server, &mut view, &mut tally, budget));
     }
-    budget.size = budget.size.saturating_sub(view.size_of_round());
+    budget.written += view.size_of_round();
     let mut has_called = false;
     let committed =
         view.commit(true, |effects| has_called = server.clients.hear(&effects.messages));
