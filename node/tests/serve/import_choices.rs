@@ -54,6 +54,7 @@ fn a_dry_run_lists_all_that_an_import_can_skip() {
         "{text}"
     );
     assert!(complaint(&words(&file, &to, "--flush"), 2).contains("so far: 4"));
+    assert!(complaint(&words(&file, &to, "--flush --match typo"), 2).contains("choose none"));
     assert!(server.client().ask("KEYS *") == "['old']" && !place.path("new").exists());
 
     let skipped = json(&words(&file, &to, "--flush --skip-unsupported --renumber 20=3"), 0);
