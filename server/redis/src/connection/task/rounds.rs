@@ -3,8 +3,8 @@
 //! The first connection with a write starts a task on its loop, which leads rounds until none is left. A round
 //!
 //! 1. lets the other connections run the commands that they have received,
-//! 2. runs the short writes of the posted connections, from all loops, with one commit (`shares`),
-//! 3. syncs, on the loop if that delays nobody else, and
+//! 2. runs the short writes of the posted connections, from all loops, in shared commits (`shares`),
+//! 3. syncs, on the loop if few other clients would wait, and
 //! 4. returns the connections to their tasks, which send the answers.
 //!
 //! A write that has run alone joins only the sync.

@@ -30,6 +30,10 @@ const COMMANDS_MAX: usize = 1024;
 /// A round with commands of unbounded cost ends after this time.
 const TIME_MAX: Duration = Duration::from_millis(1);
 
+/// A view with this number of written keys is committed after the running share, which ends at four times as many. More
+/// keys would save no record, and a large transaction costs more for each.
+const KEYS_ENOUGH: usize = 16;
+
 /// The work that a round may still do.
 pub(super) struct Budget {
     /// Bytes of the round's earlier commits.
@@ -72,13 +76,16 @@ struct Share {
     then: Option<Flow>,
 }
 
-/// Runs and commits a share of each connection until the budget is spent. Each of these connections then goes on until its
+/// Runs and commits a share of each connection, while the view has room. Each of these connections then goes on until its
 /// next short write. Returns their number.
 pub(super) fn run(server: &Arc<Server>, posts: &mut [Post], budget: &mut Budget) -> usize {
     let (mut evaluation, mut tally) = (Evaluation::of_round(), Tally::default());
     let mut view = View::new(&server.keyspace, &mut evaluation);
-    let mut shares = Vec::with_capacity(posts.len());
-    while let Some(post) = posts.get_mut(shares.len()).filter(|_| !budget.is_spent()) {
+    let mut shares = Vec::with_capacity(KEYS_ENOUGH);
+    while let Some(post) = posts
+        .get_mut(shares.len())
+        .filter(|_| !budget.is_spent() && view.written_keys() < KEYS_ENOUGH)
+    {
         shares.push(post.connection.evaluate_share(server, &mut view, &mut tally, budget));
     }
     budget.written += view.size_of_round();
@@ -131,7 +138,10 @@ impl Connection {
             if share.count > 0 && !command.is_write() {
                 break;
             }
-            if share.count % prefetch::COUNT == 1 && !view.is_open(arguments.get(1)) {
+            if share.count.is_multiple_of(prefetch::COUNT)
+                && share.len + len < self.input.len()
+                && !view.is_open(arguments.get(1))
+            {
                 prefetch::commands(server, self.session.db, &self.input[share.len..]);
             }
             let mut context = Context {
@@ -165,6 +175,7 @@ impl Connection {
             if calls_waiters
                 || !command.is_write()
                 || budget.is_spent()
+                || view.written_keys() >= 4 * KEYS_ENOUGH
                 || self.replies.len() >= SEND_AT
             {
                 break;

@@ -174,6 +174,11 @@ impl View<'_> {
         Ok(())
     }
 
+    /// Upper bound on the number of written keys.
+    pub fn written_keys(&self) -> usize {
+        self.evaluation.count + self.evaluation.open.as_ref().map_or(0, |open| open.by_key.len())
+    }
+
     /// Returns whether the collection of a key is open.
     pub fn is_open(&self, key: &[u8]) -> bool {
         self.evaluation.open.as_ref().is_some_and(|open| open.by_key.contains_key(key))
