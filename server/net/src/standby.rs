@@ -158,7 +158,8 @@ mod tests {
             let ((began, has_begun), (_release, released)) = (channel(), channel::<()>());
             run(async move {
                 // The other thread may still be in the previous call.
-                while Loops::block_briefly(|| ()).await.is_none() {
+                let pair = super::OWN.with(|own| own.get().cloned()).unwrap();
+                while pair.state.lock().standby == super::Standby::Stuck {
                     tokio::task::yield_now().await;
                 }
                 let stuck = move || (began.send(current().id()), released.recv_timeout(limit));
