@@ -60,10 +60,10 @@ fn an_interrupted_removal_is_not_undone_by_the_next_change() {
     let leader = trio.member(leader);
     let remove = |at: usize| leader.change(Change::Remove { address: trio.addresses[at].clone() });
     trio.relays().set(Link::Slow(Duration::from_millis(40)), |_, _| true);
-    let before = leader.status();
+    let (before, (last, _)) = (leader.status(), leader.log_state());
     let interrupted = remove(third);
     // The caller leaves before the removal is committed.
-    wait_for("the first entry", || (leader.status().syncs > before.syncs).then_some(()));
+    wait_for("the first entry", || (leader.log_state().0 > last).then_some(()));
     drop(interrupted);
     trio.relays().heal();
     settled(|| RUNTIME.block_on(remove(second))).unwrap();
