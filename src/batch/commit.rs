@@ -190,17 +190,22 @@ impl Batch {
         let now = OnceCell::new();
         let now_ms = || *now.get_or_init(|| self.now_ms.unwrap_or_else(|| self.store.now_ms()));
         let keeps_ttl = self.keeps_ttl || common.keeps_ttl;
-        // Expiry of each key after the operations so far, for later puts with `keep_ttl`.
-        let mut left_by = HashMap::new();
+        // Expiry of the key after each operation so far, for later puts with `keep_ttl`.
+        let mut lefts = Vec::with_capacity(if keeps_ttl { self.operations.len() } else { 0 });
+        // A plain batch has not looked for replaced writes if only its commit asks to keep expiry times.
+        let mut newest = (common.keeps_ttl && self.ledger.is_none()).then(HashMap::new);
         let mut done = Vec::with_capacity(self.operations.len());
         for operation in &self.operations {
             let Operation { table, key, value, options, .. } = operation;
             if value.is_some() {
                 expiries.leases.extend(options.as_ref().unwrap_or(common).lease_id());
             }
-            let name = (table.id(), key.as_slice());
-            let left = operation.left(common, now_ms, || match left_by.get(&name) {
-                Some(left) => Ok(*left),
+            let replaces = match &mut newest {
+                Some(newest) => newest.insert((table.id(), key.as_slice()), lefts.len()),
+                None => operation.replaces,
+            };
+            let left = operation.left(common, now_ms, || match replaces {
+                Some(at) => Ok(lefts[at]),
                 None => {
                     let see = || any!(table, table => table.see(key, |_| ()));
                     let seen = at_one_time(&mut { self.now_ms }, see)?;
@@ -209,7 +214,7 @@ impl Batch {
                 }
             })?;
             if keeps_ttl {
-                left_by.insert(name, left);
+                lefts.push(left);
             }
             done.push(f(operation, left.flatten()));
         }

@@ -128,7 +128,9 @@ impl Batch {
 
     /// Index of the newest operation on a key.
     pub(super) fn newest_of(&self, table: u32, key: &[u8]) -> Option<usize> {
-        let is_it = |operation: &Operation| operation.table.id() == table && operation.key == key;
+        // Keys often differ only at their ends.
+        let is_it =
+            |it: &Operation| it.key.last() == key.last() && it.table.id() == table && it.key == key;
         if self.operations.len() <= SEARCHED_MAX {
             return self.operations.iter().rposition(is_it);
         }

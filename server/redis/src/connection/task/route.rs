@@ -52,8 +52,9 @@ impl Connection {
     /// The route of a command. `lane` is the lane of this thread, if any.
     #[inline]
     pub(super) fn route(&self, call: &Call<'_>, lane: Option<Lane>) -> Route {
-        // These put a value without a transaction, and share only the sync of a round.
-        let is_put = |command: &Command| matches!(command.name, "set" | "setex" | "psetex");
+        // These usually read nothing, so they cannot conflict. They share only the sync of a round.
+        let is_put =
+            |command: &Command| matches!(command.name, "set" | "setex" | "psetex" | "mset");
         match (self.backing.server(), lane) {
             (Some(server), _) if server.cluster.is_some() => Route::Cluster,
             // After one cold key or slow script, a pipeline probably has more.

@@ -11,7 +11,7 @@ use crate::keyspace::tables::Slot;
 use slotcask::{Error, WriteOptions};
 use slotcask_format::mutants;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 /// The changed parts of a collection. They are newer than those in the transaction.
@@ -19,27 +19,31 @@ pub(super) type OpenParts = Rc<RefCell<Changes>>;
 
 /// The changes of a collection that keeps its id, its owner row and its expiry time.
 struct Collection {
+    key: Box<[u8]>,
     slot: Slot,
     id: u64,
     /// The bytes of the key.
     stored: Vec<u8>,
-    parts: OpenParts,
+    /// `None` without an id. A collection that is opened again shares them with its closed entry.
+    parts: Option<OpenParts>,
+    is_closed: bool,
 }
 
-/// What a command has done to the open collections, with the state before it.
+/// What a command has done to the collection at an index, with the state before it.
 enum Change {
-    Opened(Rc<[u8]>),
-    Head(Rc<[u8]>, Vec<u8>),
+    Opened,
+    Head(usize, Vec<u8>),
     Part(OpenParts, u32, Option<Option<Vec<u8>>>),
-    Closed(Rc<[u8]>, Collection, Changes),
+    Closed(usize, Changes),
 }
 
-/// The open collections. A key is open in at most one database.
+/// The collections of a round, in the order of their opening. They are few, so searches are linear. A key is open in at
+/// most one database.
 #[derive(Default)]
 pub(super) struct Open {
-    by_key: BTreeMap<Rc<[u8]>, Collection>,
-    /// It keeps the emptied entries of closed collections.
-    parts_by_id: BTreeMap<u64, OpenParts>,
+    all: Vec<Collection>,
+    /// Number of those that are not closed.
+    len: usize,
     /// Upper bound on the bytes of their records. It never falls.
     size: usize,
     /// The changes of the running command.
@@ -47,29 +51,47 @@ pub(super) struct Open {
 }
 
 impl Open {
-    fn put(&mut self, key: &[u8], (slot, id): (Slot, u64), stored: Vec<u8>, parts: Changes) {
-        let key = match self.by_key.get_key_value(key) {
-            Some((key, _)) => Rc::clone(key),
-            None => key.into(),
-        };
-        let collection = self.by_key.entry(Rc::clone(&key)).or_insert_with(|| {
-            self.size += RECORD_REST + key.len();
-            self.changes.push(Change::Opened(Rc::clone(&key)));
-            Collection {
-                slot,
-                id,
-                stored: Vec::new(),
-                parts: Rc::clone(self.parts_by_id.entry(id).or_default()),
-            }
+    /// The index of an open key.
+    #[inline]
+    fn find(&self, key: &[u8]) -> Option<usize> {
+        // Keys often differ only at their ends.
+        self.all
+            .iter()
+            .rposition(|it| it.key.last() == key.last() && !it.is_closed && *it.key == *key)
+    }
+
+    fn parts_of(&self, id: u64) -> Option<OpenParts> {
+        self.all.iter().rfind(|it| it.id == id)?.parts.clone()
+    }
+
+    /// Opens a collection without changes, and returns its index.
+    fn add(&mut self, key: &[u8], slot: Slot, id: u64) -> usize {
+        let parts = (id != 0).then(|| self.parts_of(id).unwrap_or_default());
+        self.all.push(Collection {
+            key: key.into(),
+            slot,
+            id,
+            stored: Vec::new(),
+            parts,
+            is_closed: false,
         });
+        (self.len, self.size) = (self.len + 1, self.size + RECORD_REST + key.len());
+        self.changes.push(Change::Opened);
+        self.all.len() - 1
+    }
+
+    fn put(&mut self, at: usize, stored: Vec<u8>, changes: Changes) {
+        let collection = &mut self.all[at];
         let size_of = |part: &Option<Vec<u8>>| RECORD_REST + part.as_ref().map_or(0, Vec::len);
-        for (number, part) in parts {
-            let (size, old) = (size_of(&part), collection.parts.borrow_mut().insert(number, part));
-            self.size += size.saturating_sub(old.as_ref().map_or(0, size_of));
-            self.changes.push(Change::Part(Rc::clone(&collection.parts), number, old));
+        if let Some(parts) = &collection.parts {
+            for (number, part) in changes {
+                let (size, old) = (size_of(&part), parts.borrow_mut().insert(number, part));
+                self.size += size.saturating_sub(old.as_ref().map_or(0, size_of));
+                self.changes.push(Change::Part(Rc::clone(parts), number, old));
+            }
         }
         self.size += stored.len().saturating_sub(collection.stored.len());
-        self.changes.push(Change::Head(key, std::mem::replace(&mut collection.stored, stored)));
+        self.changes.push(Change::Head(at, std::mem::replace(&mut collection.stored, stored)));
     }
 
     /// Number of the running command's changes.
@@ -84,17 +106,20 @@ impl Open {
         }
         for change in self.changes.drain(changes..).rev() {
             match change {
-                Change::Opened(key) => drop(self.by_key.remove(&key)),
-                Change::Head(key, old) => {
-                    _ = self.by_key.entry(key).and_modify(|it| it.stored = old)
+                Change::Opened => {
+                    self.all.pop();
+                    self.len -= 1;
                 }
+                Change::Head(at, old) => self.all[at].stored = old,
                 Change::Part(parts, number, Some(old)) => {
                     drop(parts.borrow_mut().insert(number, old))
                 }
                 Change::Part(parts, number, None) => drop(parts.borrow_mut().remove(&number)),
-                Change::Closed(key, collection, parts) => {
-                    collection.parts.replace(parts);
-                    self.by_key.insert(key, collection);
+                Change::Closed(at, changes) => {
+                    if let Some(parts) = &self.all[at].parts {
+                        parts.replace(changes);
+                    }
+                    (self.all[at].is_closed, self.len) = (false, self.len + 1);
                 }
             }
         }
@@ -112,18 +137,20 @@ pub struct RoundMark {
 impl Evaluation {
     /// Creates the evaluation of a round. No client that tracks keys may write in it.
     pub fn of_round() -> Self {
-        Self { open: Some(Box::default()), writer: Some(0), ..Self::default() }
+        let open = Open { all: Vec::with_capacity(16), ..Open::default() };
+        Self { open: Some(Box::new(open)), writer: Some(0), ..Self::default() }
     }
 
     /// The bytes of a key, if its collection is open.
     #[inline]
     pub(super) fn open_head(&self, slot: Slot, key: &[u8]) -> Option<&[u8]> {
-        let head = self.open.as_ref()?.by_key.get(key).filter(|head| head.slot == slot)?;
-        Some(&head.stored)
+        let open = self.open.as_ref()?;
+        let head = &open.all[open.find(key)?];
+        (head.slot == slot).then_some(&head.stored)
     }
 
     pub(super) fn open_parts(&self, id: u64) -> Option<OpenParts> {
-        self.open.as_ref()?.parts_by_id.get(&id).cloned()
+        self.open.as_ref()?.parts_of(id)
     }
 }
 
@@ -166,60 +193,62 @@ impl View<'_> {
     ) -> Result<(), Error> {
         let (slot, is_new) = (self.slot()?, self.is_new(key)?);
         self.note_put(key, &stored, None, is_new);
-        let open = self.evaluation.open.as_ref().and_then(|open| open.by_key.get(key));
-        if open.is_some_and(|open| (open.slot, open.id) != (slot, id)) {
-            self.close(key)?;
+        let open = self.evaluation.open.get_or_insert_default();
+        let mut at = open.find(key);
+        if let Some(other) = at.take_if(|at| (open.all[*at].slot, open.all[*at].id) != (slot, id)) {
+            self.close_among(other..other + 1)?;
         }
-        self.evaluation.open.get_or_insert_default().put(key, (slot, id), stored, changes);
+        let open = self.evaluation.open.get_or_insert_default();
+        let at = at.unwrap_or_else(|| open.add(key, slot, id));
+        open.put(at, stored, changes);
         Ok(())
     }
 
     /// Upper bound on the number of written keys.
     pub fn written_keys(&self) -> usize {
-        self.evaluation.count + self.evaluation.open.as_ref().map_or(0, |open| open.by_key.len())
+        self.evaluation.count + self.evaluation.open.as_ref().map_or(0, |open| open.len)
     }
 
     /// Returns whether the collection of a key is open.
     pub fn is_open(&self, key: &[u8]) -> bool {
-        self.evaluation.open.as_ref().is_some_and(|open| open.by_key.contains_key(key))
+        self.evaluation.open.as_ref().is_some_and(|open| open.find(key).is_some())
     }
 
     /// Moves the collection of a key into the transaction, if it is open.
     #[inline]
     pub(super) fn close(&mut self, key: &[u8]) -> Result<(), Error> {
-        let closed = self.evaluation.open.as_mut().and_then(|open| open.by_key.remove_entry(key));
-        closed.map_or(Ok(()), |(key, collection)| self.finish_close(key, collection))
+        let at = self.evaluation.open.as_ref().and_then(|open| open.find(key));
+        at.map_or(Ok(()), |at| self.close_among(at..at + 1))
     }
 
     /// Moves all open collections into the transaction.
     #[inline]
     pub(super) fn close_all(&mut self) -> Result<(), Error> {
-        while let Some((key, collection)) =
-            self.evaluation.open.as_mut().and_then(|open| open.by_key.pop_first())
-        {
-            self.finish_close(key, collection)?;
+        match &self.evaluation.open {
+            Some(open) if open.len > 0 => self.close_among(0..open.all.len()),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
-    fn finish_close(&mut self, key: Rc<[u8]>, collection: Collection) -> Result<(), Error> {
-        let parts = collection.parts.take();
-        let staged = self.stage_collection(&key, &collection, &parts);
-        self.evaluation
-            .open
-            .get_or_insert_default()
-            .changes
-            .push(Change::Closed(key, collection, parts));
+    fn close_among(&mut self, mut indexes: Range<usize>) -> Result<(), Error> {
+        let Some(mut open) = self.evaluation.open.take() else { return Ok(()) };
+        let staged = indexes.try_for_each(|at| {
+            let collection = &mut open.all[at];
+            if std::mem::replace(&mut collection.is_closed, true) {
+                return Ok(());
+            }
+            let parts = collection.parts.as_ref().map(|parts| parts.take()).unwrap_or_default();
+            let staged = self.stage_collection(collection, &parts);
+            open.len -= 1;
+            open.changes.push(Change::Closed(at, parts));
+            staged
+        });
+        self.evaluation.open = Some(open);
         // The collection may be another client's, so the error must not become this command's answer.
         staged.map_err(|_| Error::Conflict)
     }
 
-    fn stage_collection(
-        &mut self,
-        key: &[u8],
-        head: &Collection,
-        parts: &Changes,
-    ) -> Result<(), Error> {
+    fn stage_collection(&mut self, head: &Collection, parts: &Changes) -> Result<(), Error> {
         let (keyspace, plain) = (self.keyspace, WriteOptions::new());
         let table = |slot| keyspace.existing(slot).map(|table| (slot, &table.cask));
         // A reader without a lock needs the parts before their head.
@@ -227,6 +256,6 @@ impl View<'_> {
             let part = part.as_deref().map(|part| (part, plain));
             self.stage_in(table(Slot::PARTS)?, &part_key(head.id, *number), part)?;
         }
-        self.stage_in(table(head.slot)?, key, Some((&head.stored, plain.keep_ttl())))
+        self.stage_in(table(head.slot)?, &head.key, Some((&head.stored, plain.keep_ttl())))
     }
 }
