@@ -176,7 +176,7 @@ pub use zerocopy;
 pub use {
     batch::Savepoint,
     slotcask_cask::{CachedRecord, Excerpt},
-    slotcask_shard::at_one_time,
+    slotcask_shard::{at_one_time, without_disk_waits},
 };
 
 /// Runs the examples of the front page as tests.

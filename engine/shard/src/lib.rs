@@ -65,7 +65,7 @@ mod worker;
 
 pub use apply::{
     Absent, Change, Hashed, HashedKey, KeyRange, LoadFile, LoadPlan, Paged, RangeRemoval, Row,
-    ShardGuard, Step, TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end,
+    ShardGuard, Step, TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end, without_disk_waits,
 };
 pub use bar::{Bar, is_unguarded, unguarded};
 pub use between_writes::between_writes;

@@ -2,6 +2,7 @@
 //! and metrics, because clients without a certificate cannot reach them on its own port.
 
 use crate::errors::Failure;
+use crate::health::STUCK_SECONDS;
 use crate::serve::backups::Backups;
 use crate::serve::descriptors::{self, Port};
 use crate::serve::metrics::{self as names, Restarting};
@@ -29,6 +30,11 @@ use std::time::Duration;
 
 /// Maximum duration of a connection.
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
+
+/// Longest wait for the locks of the store, which a sync may hold.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+
+const HANGS: &str = "the store hangs";
 
 /// Interval for compacting the histograms of the recorder, which grow with each sample.
 const UPKEEP_EVERY: Duration = Duration::from_secs(5);
@@ -91,18 +97,17 @@ impl Page {
         if path == "/metrics" {
             gauge!("slotcask_health").set(f64::from(self.monitor.report().verdict as u8));
         }
-        match (path, self.monitor.hangs()) {
-            ("/metrics", true) => return Answer::text(StatusCode::OK, self.handle.render()),
-            ("/readyz", true) => {
-                return Answer::text(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    "the store hangs\n".to_owned(),
-                );
-            }
-            _ => {}
-        }
-        // Reading the store's statistics takes locks.
-        let (status, mut text) = tokio::task::block_in_place(|| self.answer(path));
+        let (status, mut text) = match path {
+            "/metrics" => match self.answer_in_time(path).await {
+                Some(answer) => answer,
+                None => return Answer::text(StatusCode::OK, self.handle.render()),
+            },
+            "/readyz" => self
+                .answer_in_time(path)
+                .await
+                .unwrap_or_else(|| (StatusCode::SERVICE_UNAVAILABLE, format!("{HANGS}\n"))),
+            _ => self.answer(path),
+        };
         if !self.monitor.args.etcd.is_on() {
             return Answer::text(status, text);
         }
@@ -123,6 +128,16 @@ impl Page {
             _ => {}
         }
         Answer::text(status, text)
+    }
+
+    /// As [`Page::answer`], for a page that takes locks of the store. Returns `None` if the store hangs.
+    async fn answer_in_time(&self, path: &str) -> Option<(StatusCode, String)> {
+        if self.monitor.hangs() {
+            return None;
+        }
+        let (page, path) = (self.clone(), path.to_owned());
+        let answer = tokio::task::spawn_blocking(move || page.answer(&path));
+        tokio::time::timeout(ANSWER_WITHIN, answer).await.ok()?.ok()
     }
 
     fn answer(&self, path: &str) -> (StatusCode, String) {
@@ -164,6 +179,9 @@ impl Page {
             .or_else(cluster)
             .or_else(|| host.failure())
             .or_else(|| host.role.failure())
+            .or_else(|| {
+                (self.monitor.vitals().stuck_seconds >= STUCK_SECONDS).then(|| HANGS.to_owned())
+            })
     }
 
     fn gather_process(&self) {

@@ -198,6 +198,29 @@ fn old_and_new_connections_get_answers_while_the_disk_hangs() {
     }
 }
 
+#[test]
+fn a_log_that_must_grow_on_a_hanging_disk_stops_no_loop() {
+    let value = "v".repeat(15_000);
+    for command in [format!("SET # {value}"), format!("HSET h # {value}"), "COPY s #".to_owned()] {
+        let served = Served::start(false);
+        let (mut writers, mut reader) = ([(); 40].map(|()| served.client()), served.client());
+        reader.ask(&format!("HSET h n {value}"));
+        reader.ask(&format!("SET s {value}"));
+        let release = hang(|call| {
+            // All writes run before the first sync.
+            let _loop = hang(|call| drop(served.only_loop.spawn(async { call() })));
+            served.disk.pause_at(served.disk.calls(), call);
+            for (at, writer) in writers.iter_mut().enumerate() {
+                writer.send(&command.replace('#', &at.to_string()));
+            }
+        });
+        assert_eq!(reader.ask("PING"), "PONG");
+        release.send(()).expect("the disk still hangs");
+        let answers = writers.map(|mut writer| writer.text());
+        assert!(answers.iter().all(|it| it == "OK" || it == ":1"), "{answers:?}");
+    }
+}
+
 planted::searches! {
     each_answered_write_has_run_once_and_survives_a_power_cut {
         "round_answers_before_sync" => "an answered write is lost",

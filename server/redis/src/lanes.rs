@@ -42,6 +42,12 @@ pub fn may_block() -> bool {
     MAY_BLOCK.get()
 }
 
+/// Runs one put or commit. Outside of a lane, it returns [`slotcask::Error::WouldBlock`] instead of waiting for the disk.
+#[inline]
+pub fn write<T>(write: impl FnOnce() -> T) -> T {
+    if may_block() { write() } else { slotcask::without_disk_waits(write) }
+}
+
 /// Runs commands on another thread, which may block.
 pub async fn run_apart<T: Send + 'static>(commands: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(|| run(commands)).await.map_err(JoinError::try_into_panic) {

@@ -36,7 +36,7 @@ pub use load::{LoadFile, LoadPlan};
 pub use posted::Turn;
 pub use range::{KeyRange, RangeRemoval, TableRef, prefix_end};
 pub use run::{Hashed, Paged};
-pub use wait::{WaitPolicy, WriteBlocked};
+pub use wait::{WaitPolicy, WriteBlocked, without_disk_waits};
 
 pub(crate) use brake::Brake;
 pub(crate) use keydir::{follow_key, follow_range_delete, follow_record};

@@ -17,6 +17,7 @@ use crate::large::Lack;
 use crate::shard::{Shard, Upkeep};
 use parking_lot::MutexGuard;
 use slotcask_log::{PACE_FROM_PERMILLE, Preparation, Refusal};
+use std::cell::Cell;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -67,6 +68,25 @@ pub enum WaitPolicy {
     None,
 }
 
+thread_local! {
+    static AVOIDS_DISK: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs one buffered put to a cask table, or one buffered commit, for a thread that a hanging disk must not stop. If the log
+/// has no room, the write returns [`Error::WouldBlock`] and has no effect. It still makes its short pauses.
+#[inline]
+pub fn without_disk_waits<T>(write: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        #[inline]
+        fn drop(&mut self) {
+            AVOIDS_DISK.set(self.0);
+        }
+    }
+    let _restore = Restore(AVOIDS_DISK.replace(true));
+    write()
+}
+
 impl Shard {
     /// Waits without the shard lock until a blocked write can be retried. All reasons to wait are
     /// handled here. `made` is the value of [`Guard::made`](slotcask_log::Guard::made) when the
@@ -86,7 +106,9 @@ impl Shard {
             {
                 Ok(())
             }
-            WriteBlocked::Log(..) | WriteBlocked::Slots(..) if policy == WaitPolicy::None => {
+            WriteBlocked::Log(..) | WriteBlocked::Slots(..)
+                if policy == WaitPolicy::None || AVOIDS_DISK.get() =>
+            {
                 self.bell.ring();
                 Err(Error::WouldBlock)
             }
@@ -138,7 +160,7 @@ impl Shard {
     /// Waits briefly for queued flushes, if they delay writers who wait for the disk. A failed flush poisons the shard,
     /// so the next call gets the error.
     fn shorten_queue(&self) {
-        if let Some(last) = self.log.delaying_waiters() {
+        if let Some(last) = self.log.delaying_waiters().filter(|_| !AVOIDS_DISK.get()) {
             let _ = self.log.wait_durable(last, Some(self.env.clock.monotonic() + PAUSE_LATE_MAX));
         }
     }

@@ -37,7 +37,7 @@ use crate::keyspace::frozen::Frozen;
 use crate::keyspace::locks::{Lock, Name};
 use crate::keyspace::tables::{Mapping, Slot, Slots};
 use crate::keyspace::{Keyspace, Quiet, Touched, Until};
-use crate::lanes::may_block;
+use crate::lanes::{self, may_block};
 use crate::types::value::{encode_string, lifetime};
 use slotcask::{CaskTable, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
 use std::cell::{Cell, OnceCell};
@@ -381,7 +381,9 @@ impl<'a> View<'a> {
                 let _writing = keyspace.writing();
                 keyspace.absent.count(slot, key);
                 evaluation.written.add(keyspace.shard_of(key));
-                let put = table.cask.put_with(key, encode_string(value), &until.options());
+                let put = lanes::write(|| {
+                    table.cask.put_with(key, encode_string(value), &until.options())
+                });
                 if keyspace.tracking.is_on() {
                     keyspace.tracking.changed(std::iter::once(key), evaluation.writer);
                 }

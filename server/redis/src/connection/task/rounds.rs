@@ -126,7 +126,7 @@ async fn round(server: Arc<Server>) {
     }
     let posts = std::mem::take(&mut server.rounds.next.lock().posts);
     let (mut done, size) = if !posts.is_empty() && server.has_backpressure() {
-        // The commit may wait for room in the log, and earlier writes must not wait for it.
+        // The commit may pause, and earlier writes must not wait for it.
         sync(&server, false).await;
         let server = Arc::clone(&server);
         spawn_blocking(move || run(&server, posts)).await.unwrap_or_default()
@@ -200,7 +200,7 @@ async fn sync(server: &Arc<Server>, may_block: bool) {
 
 impl Connection {
     /// After a panic, it is unknown which of the unqueued answers hold.
-    fn abandon(&mut self) {
+    pub(super) fn abandon(&mut self) {
         self.replies.truncate(0);
         (self.spans, self.flow) = (Vec::new(), Flow::Close);
     }

@@ -18,6 +18,7 @@ use crate::stats::counters::Tally;
 use slotcask::Error;
 use slotcask_format::mutants;
 use slotcask_resp::Next;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -86,7 +87,16 @@ pub(super) fn run(server: &Arc<Server>, posts: &mut [Post], budget: &mut Budget)
         .get_mut(shares.len())
         .filter(|_| !budget.is_spent() && view.written_keys() < KEYS_ENOUGH)
     {
-        shares.push(post.connection.evaluate_share(server, &mut view, &mut tally, budget));
+        let share =
+            post.connection.guarded(|it| it.evaluate_share(server, &mut view, &mut tally, budget));
+        let Some(share) = share else {
+            // The view may have a part of the command that has panicked.
+            for (Post { connection, .. }, share) in posts.iter_mut().zip(&shares) {
+                connection.flow = connection.discard_share(share);
+            }
+            return shares.len() + 1;
+        };
+        shares.push(share);
     }
     budget.written += view.size_of_round();
     let mut has_called = false;
@@ -104,7 +114,7 @@ pub(super) fn run(server: &Arc<Server>, posts: &mut [Post], budget: &mut Budget)
     }
     for Post { connection, .. } in &mut posts[..shares.len()] {
         if connection.flow == Flow::Run && !budget.is_spent() {
-            connection.flow = connection.answer(None);
+            connection.guarded(|it| it.flow = it.answer(None));
             if Instant::now() >= budget.deadline {
                 budget.commands = 0;
             }
@@ -116,6 +126,11 @@ pub(super) fn run(server: &Arc<Server>, posts: &mut [Post], budget: &mut Budget)
 }
 
 impl Connection {
+    /// Runs commands. A panic closes only this connection.
+    fn guarded<T>(&mut self, commands: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        catch_unwind(AssertUnwindSafe(|| commands(self))).inspect_err(|_| self.abandon()).ok()
+    }
+
     fn evaluate_share(
         &mut self,
         server: &Arc<Server>,

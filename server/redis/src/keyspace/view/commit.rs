@@ -5,6 +5,7 @@ use crate::effects::Effects;
 use crate::keyspace::build::Building;
 use crate::keyspace::tables::Slot;
 use crate::keyspace::{Touched, receipt};
+use crate::lanes;
 use crate::types::value::Value;
 use slotcask::{Batch, Error, Transaction};
 use slotcask_raft::store::WriteSet;
@@ -130,6 +131,9 @@ impl View<'_> {
         }
         // Commit deletes last. If a rename's target shard refuses the value, the old key then still has it.
         parts.sort_by_key(|part| part.has_deletes);
+        // A command cannot run again after its write to one of several shards, or after it has counted a put of a key that
+        // it watches.
+        let may_repeat = parts.len() == 1 && cleared.is_empty() && absent.is_empty();
         if access.is_alone {
             let written = parts.into_iter().filter(|part| part.has_writes);
             written.map(|part| Batch::from(part.into_transaction())).try_for_each(Batch::commit)?;
@@ -141,7 +145,8 @@ impl View<'_> {
                 return Ok(false);
             }
             for part in parts {
-                if !store.commit(part.into_transaction())? {
+                let commit = || store.commit(part.into_transaction());
+                if !(if may_repeat { lanes::write(commit) } else { commit() })? {
                     return Ok(false);
                 }
             }
