@@ -5,12 +5,34 @@ use slotcask_resp::Replies;
 
 /// Parses a number, which may be infinite. Returns `None` for NaN and for other text.
 pub fn parse(text: &[u8]) -> Option<f64> {
-    std::str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
+    let text = std::str::from_utf8(text).ok()?;
+    text.parse().ok().filter(|number: &f64| !number.is_nan()).or_else(|| hexadecimal(text))
+}
+
+/// Parses a number such as `-0x1.8p3`, with up to 32 digits, if an `f64` has room for it.
+#[cold]
+fn hexadecimal(text: &str) -> Option<f64> {
+    let (sign, rest) = text.split_once(['x', 'X'])?;
+    let sign = match sign {
+        "0" | "+0" => 1.0,
+        "-0" => -1.0,
+        _ => return None,
+    };
+    let (mantissa, exponent) = rest.split_once(['p', 'P']).unwrap_or((rest, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let digits =
+        Some([whole, fraction].concat()).filter(|it| it.len() <= 32 && !it.starts_with('+'));
+    let digits = u128::from_str_radix(&digits?, 16).ok()?;
+    let exponent = i32::from(exponent.parse::<i16>().ok()?) - 4 * fraction.len() as i32;
+    // One power of two may be out of range, although the product is not.
+    let number =
+        sign * digits as f64 * 2_f64.powi(exponent / 2) * 2_f64.powi(exponent - exponent / 2);
+    (number.is_finite() && (number != 0.0 || digits == 0)).then_some(number)
 }
 
 /// As [`parse`], but also refuses a number that is too large or too small for an `f64`.
 pub fn double(text: &[u8]) -> Result<f64, CommandError> {
-    let mantissa = || text.iter().take_while(|byte| !b"eE".contains(byte));
+    let mantissa = || text.iter().take_while(|byte| !b"eEpP".contains(byte));
     let has_digits = || mantissa().any(|byte| (b'1'..=b'9').contains(byte));
     let number = parse(text).filter(|it| it.is_finite() && *it != 0.0 || !has_digits());
     number.ok_or_else(|| CommandError::text("ERR value is not a valid float"))
@@ -51,7 +73,12 @@ mod tests {
         for text in texts.split(' ') {
             assert_eq!(format(double(text.as_bytes()).unwrap()), text);
         }
-        for text in ["", " 1", "1 ", "nan", "1e999", "1e-999", "one"] {
+        for (text, number) in
+            [("0x10", 16.0), ("-0X1.8p3", -12.0), ("0x0p5", 0.0), ("0x1p-1074", 5e-324)]
+        {
+            assert_eq!(double(text.as_bytes()).ok(), Some(number), "{text}");
+        }
+        for text in ["", " 1", "1 ", "nan", "1e999", "1e-999", "one", "0x", "0x+1", "0xfp1024"] {
             assert!(double(text.as_bytes()).is_err(), "{text:?}");
         }
     }

@@ -205,6 +205,9 @@ pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// Writes a string as the last step of a command, and records the keyspace events.
 #[inline]
 fn put_last(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done {
+    if matches!(until, Until::At(at) if at <= view.now_ms()?) {
+        return view.expire(key, until);
+    }
     if value.len() > VALUE_LEN_MAX {
         view.put_any(key, value, until)?
     } else {
@@ -219,6 +222,9 @@ fn put_last(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done
 
 /// Writes a string, and records the keyspace events.
 fn put(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done {
+    if matches!(until, Until::At(at) if at <= view.now_ms()?) {
+        return view.expire(key, until);
+    }
     view.notify(b'$', "set", key);
     if until != Until::Forever {
         view.notify(b'g', "expire", key);

@@ -254,11 +254,7 @@ impl<'a> Pop<'a> {
 
 /// Parses a timeout in seconds. Returns `None` for 0, which waits for ever.
 pub fn timeout(text: &[u8]) -> Result<Option<Duration>, CommandError> {
-    let hexadecimal = || {
-        let digits = std::str::from_utf8(text.strip_prefix(b"0x")?).ok()?;
-        u64::from_str_radix(digits, 16).ok().map(|seconds| seconds as f64)
-    };
-    let reason = match doubles::parse(text).or_else(hexadecimal) {
+    let reason = match doubles::parse(text) {
         Some(0.0) => return Ok(None),
         Some(..0.0) => "ERR timeout is negative",
         Some(seconds @ ..9e15) => return Ok(Some(Duration::from_secs_f64(seconds))),
