@@ -155,7 +155,11 @@ fn explain(error: &Error, stage: Option<Stage>) -> Failure {
         Error::Repeated(_) => Exit::Corrupt,
         Error::File(error) => Failure::stream("", error).exit,
         Error::Interrupted => Exit::Interrupted,
-        Error::Refused { answer, .. } if answer.starts_with("NOAUTH") => Exit::Usage,
+        Error::Refused { answer, .. }
+            if answer.starts_with("NOAUTH") || answer.contains("need RDB version") =>
+        {
+            Exit::Usage
+        }
         Error::Lost(..) | Error::Refused { .. } | Error::Gap | Error::OtherHistory => Exit::Io,
         _ => Exit::Usage,
     };

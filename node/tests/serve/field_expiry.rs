@@ -238,6 +238,7 @@ fn exports_and_copies_keep_the_times_and_need_a_newer_version_only_for_them() {
         play(&mut target.client(), copied);
     }
     assert!(source.client().ask("SLOTCASK.EXPORT 10").contains("version 12"));
+    run(&["redis", "export", &from, &path("old"), "--rdb-version", "10"], 2);
     stop(source);
     run(&["redis", "copy", &place.db(), &to, "--match", "*"], 0);
     play(&mut target.client(), copied);

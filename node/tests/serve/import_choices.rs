@@ -3,6 +3,7 @@
 use crate::common::{Client, Place, Server, encode, json, slotcask, wait_for};
 use crate::migration::{complaint, dump_with, following_with, path};
 use crate::replies::Redis;
+use std::time::Duration;
 
 /// Encodes the commands between commas.
 fn log(lines: &str) -> Vec<u8> {
@@ -104,6 +105,8 @@ fn a_log_decides_which_keys_have_expired() {
     assert!(
         import("", 3).contains(&format!("two is damaged or truncated after byte {}", last.len()))
     );
+    write("two", &[&last, b"*2\r\n$4\r\nINCR\r\n$900\r\nk\r\n", &last]);
+    assert!(import("", 3).contains("two is damaged"));
     write("one", &[&first[..first.len() - 1]]);
     assert!(import("", 3).contains("one is damaged"));
     place.file("a.manifest", "file ../one seq 1 type i\n");
@@ -146,6 +149,10 @@ fn a_write_across_the_selection_is_exact_or_refused() {
             3
         );
         assert_eq!(ask(server.client(), "EXISTS l a,GET b"), ":0 '7'", "{line}");
+    }
+    write("FLUSHDB,SET a 1");
+    for choice in ["--flush --match typo", "--flush --database 5"] {
+        assert!(complaint(&words(&file, &to, choice), 2).contains("choose none"));
     }
     write("SWAPDB 0 1");
     assert!(
@@ -190,6 +197,7 @@ fn a_conditional_write_replaces_a_refused_key() {
         ("SET k XX xx GET PXAT 4000000000000", "'XXc'"),
         ("SET k b IFEQ a", "'bc'"),
         ("MSETEX 1 k b XX", "'bc'"),
+        ("MSETEX 1 k b EXAT 1 PXAT 4000000000000", "'bc'"),
         ("GETSET k b", "'bc'"),
         ("SET k b XX KEEPTTL", "nil"),
         ("SADD tmp:2 m,RENAME tmp:2 k,SREM k m,SET k b NX KEEPTTL", "'bc'"),
@@ -200,6 +208,59 @@ fn a_conditional_write_replaces_a_refused_key() {
         assert_eq!(server.client().ask("GET k"), expected, "{line}");
     }
     assert!(complaint(&words(&file, &to, "--flush --skip tmp:*"), 2).contains("BGREWRITEAOF"));
+}
+
+#[test]
+fn a_dry_run_lists_a_write_whose_elements_exceed_a_row_together() {
+    let place = Place::new();
+    slotcask::Options::new().shards(2).open(place.db()).unwrap().close().unwrap();
+    let server = Server::start(&place.db(), &[]);
+    let (file, to, half) = (path(&place, "log"), server.address.to_string(), "v".repeat(40_000));
+    let lines = format!(
+        "RPUSH l a{half} b{half},XADD x 1 a {half} b {half},ZADD z 1 a{half} 2 b{half},SADD s {half}"
+    );
+    std::fs::write(&file, log(&lines)).unwrap();
+    assert_eq!(json(&words(&file, &to, "--dry-run"), 1)["unsupported"], 3);
+    json(&words(&file, &to, "--skip-unsupported"), 0);
+    assert_eq!(server.client().ask("KEYS *"), "['s']");
+}
+
+#[test]
+fn an_inexact_replay_and_a_newer_dump_get_warnings() {
+    let (place, server, to) = target();
+    std::fs::create_dir(place.path("appendonlydir")).unwrap();
+    let lines = "ZADD z 0x10 a,SORT z BY w* ALPHA STORE s,XADD x ACKED MAXLEN 1 1 a b,GEORADIUS g 0 0 1 m COUNT 1 STORE p";
+    std::fs::write(place.path("appendonlydir/one"), log(lines)).unwrap();
+    place.file("appendonlydir/a.manifest", "file one seq 1 type i\n");
+    let dump = std::fs::File::open(place.file("dump.rdb", "REDIS")).unwrap();
+    dump.set_modified(dump.metadata().unwrap().modified().unwrap() + Duration::from_secs(3))
+        .unwrap();
+    let text = complaint(&words(&path(&place, ""), &to, "--flush"), 0);
+    for warning in ["dump.rdb is newer", "equal weights", "with ACKED", "equal distances"] {
+        assert!(text.contains(warning), "{warning}: {text}");
+    }
+    assert_eq!(server.client().ask("ZSCORE z a"), "'16'");
+}
+
+#[test]
+fn a_followed_replica_without_its_primary_gets_a_warning() {
+    let ((place, server, _), other) = (target(), Place::new());
+    let Some((primary, replica)) = Redis::start(&place).zip(Redis::start(&other)) else { return };
+    let has_link =
+        |state| Client::to(replica.address).ask("INFO replication").contains(state).then_some(());
+    Client::to(primary.address).ask("CONFIG SET repl-diskless-sync-delay 0");
+    Client::to(replica.address).ask(&format!(
+        "REPLICAOF {} {}",
+        primary.address.ip(),
+        primary.address.port()
+    ));
+    wait_for("the link", || has_link("master_link_status:up"));
+    let (mut import, notices) = following_with(&replica, &server, "--flush");
+    drop(primary);
+    wait_for("its end", || has_link("master_link_status:down"));
+    import.signal("INT");
+    assert!(import.ended().success());
+    assert!(notices.collect::<String>().contains("lost its primary"));
 }
 
 #[test]

@@ -128,7 +128,10 @@ impl<R: BufRead> Log<R> {
             size += len + size_of_val(&word) as u64;
             valid(size <= COMMAND_MAX)?;
             self.input.by_ref().take(len).read_to_end(&mut word)?;
-            self.input.read_exact(&mut end)?;
+            // A wrong length that reaches beyond the end must not pass for an unfinished last command.
+            self.input
+                .read_exact(&mut end)
+                .or_else(|error| valid(!has_command(&word)).and(Err(error)))?;
             valid(&end == b"\r\n")?;
             self.offset += len + 2;
             words.push(word);
@@ -150,6 +153,21 @@ impl<R: BufRead> Log<R> {
         valid(len < LINE_MAX && line.first().is_none_or(|first| *first == mark))?;
         if line.ends_with(b"\n") { Ok(line) } else { Err(ErrorKind::UnexpectedEof.into()) }
     }
+}
+
+/// Returns whether a command begins at one of the later lines.
+fn has_command(bytes: &[u8]) -> bool {
+    let lines = || bytes.split(|byte| *byte == b'\n');
+    let is_length = |line: &[u8], mark| {
+        line.strip_prefix(mark)
+            .and_then(|it| it.strip_suffix(b"\r"))
+            .and_then(number::<u32>)
+            .is_some()
+    };
+    lines()
+        .zip(lines().skip(1))
+        .skip(1)
+        .any(|(count, len)| is_length(count, b"*") && is_length(len, b"$"))
 }
 
 fn valid(is_valid: bool) -> io::Result<()> {

@@ -245,6 +245,9 @@ impl Error {
             {
                 "change the client of Redis that uses this command"
             }
+            Self::Refused { answer, .. } if answer.contains("need RDB version") => {
+                "choose one of them with --rdb-version"
+            }
             Self::Lost(..) | Self::Refused { .. } => "see the log of that server",
             Self::NoReplication(_) => {
                 "allow PSYNC and REPLCONF for this user; or stop the clients of the source, and leave out --follow"

@@ -36,18 +36,24 @@ pub fn follow(
             _ => Ok(()),
         });
     expiry::restore_after(replayed, target, &run.sieve)?;
-    // The source sends the removal of expired keys and fields even without clients.
-    let is_harmless = |action: Action| match action {
+    // The source sends the removal of expired keys and fields even without clients. The target needs it too: the source
+    // also passes on an `HPERSIST` of a field that had expired.
+    let is_harmless = |action: &Action| match action {
         Action::Write(_, words) => words[0] == b"DEL" || words[0] == b"HDEL",
         action => matches!(action, Action::Notice(_)),
     };
-    let (is_late, end) = (&mut run.report.imported.has_late_writes, feed.offset + feed.backlog());
-    while !*is_late && feed.offset < end {
+    let end = feed.offset + feed.backlog();
+    while feed.offset < end {
         let (Ok(words), mut actions) = (next(&mut feed), Vec::new()) else { break };
-        *is_late = run.sieve.route(words, now_ms(), &mut actions).is_err()
-            || !actions.into_iter().all(is_harmless);
+        if run.sieve.route(words, now_ms(), &mut actions).is_err()
+            || !actions.iter().all(is_harmless)
+        {
+            run.report.imported.has_late_writes = true;
+            break;
+        }
+        actions.into_iter().try_for_each(|action| run.apply(action, target))?;
     }
-    Ok(())
+    Ok(target.wait()?)
 }
 
 fn next(feed: &mut Feed) -> Result<Words, Error> {
@@ -69,7 +75,7 @@ fn replay_all(
         if goal.is_none() && progress.is_interrupted() {
             stage = Stage::CutOver;
             progress.begin(stage, None);
-            goal = Some(End::of(connect).map_err(|error| give_up(feed, error)));
+            goal = Some(End::of(connect, progress).map_err(|error| give_up(feed, error)));
         }
         if let Some(Ok(end)) = &goal
             && !end.continues(&feed.position())
@@ -128,11 +134,14 @@ struct End {
 }
 
 impl End {
-    fn of(connect: &Connect) -> Result<Self, Error> {
+    fn of(connect: &Connect, progress: &mut dyn Progress) -> Result<Self, Error> {
         let mut source = Connection::to_source(connect)?;
         let fields = source.info("replication")?;
         let text = |name: &str| fields.iter().find(|it| it.0 == name).map(|it| it.1.clone());
         let number = |name: &str| text(name)?.parse().ok();
+        if text("master_link_status").is_some_and(|status| status != "up") {
+            progress.notice("warning: the source is a replica that has lost its primary, so the target lacks the primary's later writes");
+        }
         let fork = text("master_replid2").zip(number("second_repl_offset"));
         Ok(Self {
             offset: number("master_repl_offset").ok_or_else(|| source.foreign())?,

@@ -5,7 +5,7 @@ use crate::follow::{Followed, follow};
 use crate::limits::Limits;
 use crate::parts::{Part, read_logs};
 use crate::run::Run;
-use crate::sieve::Sieve;
+use crate::sieve::{Action, Sieve};
 use crate::target::Target;
 use crate::{
     Connect, Connection, Error, ImportError, ImportOptions, Progress, Reply, Report, Side, Stage,
@@ -102,6 +102,7 @@ pub fn import_with(
     let (mut logs, followed) =
         target.keep_alive_during(|| fetch(origin, follows, &mut run, progress))?;
     let dump = target.keep_alive_during(|| check_dump(&mut logs, &mut run, progress))?;
+    let mut has_chosen_writes = false;
     if !logs.is_empty() {
         // Even an empty target may get keys from another import meanwhile.
         if merges {
@@ -113,10 +114,12 @@ pub fn import_with(
         let before = run.sieve.clone();
         target.keep_alive_during(|| {
             read_logs(&mut logs, Stage::Check, progress, |it, progress| {
-                run.decide(it, progress).map(drop)
+                has_chosen_writes |= run.decide(it, progress)?.iter().any(Action::may_add_key);
+                Ok(())
             })
         })?;
         run.verdict()?;
+        has_chosen_writes |= run.sieve.refused > 0;
         if !options.is_dry {
             (run.sieve, run.list, run.report.imported.writes) = (before, None, 0);
         }
@@ -124,7 +127,9 @@ pub fn import_with(
     run.verdict()?;
     if !options.is_dry {
         let Report { imported, excluded, .. } = &run.report;
-        let has_none = *excluded > 0 && imported.keys == 0 && logs.is_empty();
+        let has_choice = options.names.is_some() || !options.databases.is_empty();
+        let has_others = *excluded > 0 || has_choice && !logs.is_empty();
+        let has_none = has_others && imported.keys == 0 && !has_chosen_writes;
         if has_none && options.existing == Existing::Flush {
             return Err(ImportError::NothingChosen);
         }

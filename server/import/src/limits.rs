@@ -102,20 +102,31 @@ impl Limits {
         database: u64,
         words: &[Vec<u8>],
     ) -> Result<(), Error> {
-        let is_string = |name: &Vec<u8>| {
-            ["SET", "SETNX", "GETSET", "MSET", "MSETNX", "APPEND", "SETRANGE", "PFADD"]
-                .iter()
-                .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+        let is = |names: &[&str]| {
+            words
+                .first()
+                .is_some_and(|name| names.iter().any(|it| name.eq_ignore_ascii_case(it.as_bytes())))
         };
-        let has_parts = self.unsplit.is_none() && words.first().is_some_and(is_string);
-        let lens = || words.iter().map(Vec::len);
+        let has_parts = self.unsplit.is_none()
+            && is(&["SET", "SETNX", "GETSET", "MSET", "MSETNX", "APPEND", "SETRANGE", "PFADD"]);
+        let (lens, row_max) = (|| words.iter().map(Vec::len), self.transaction.min(ROW_MAX));
+        // The bytes that must fit one row together.
+        let added = match self.unsplit {
+            _ if is(&["XADD"]) => lens().skip(3).sum(),
+            Some(_) if is(&["ZADD"]) => lens().skip(2).rev().step_by(2).sum(),
+            Some(_) if is(&["LPUSH", "RPUSH", "SADD", "HSET", "HMSET", "HSETEX"]) => {
+                lens().skip(2).sum()
+            }
+            _ => 0,
+        };
         let sizes = [
             ("a name", key.1.len(), self.name_max(database)),
             (
                 "a value",
                 lens().max().unwrap_or(0),
-                if has_parts { STRING_LEN_MAX } else { self.transaction.min(ROW_MAX) },
+                if has_parts { STRING_LEN_MAX } else { row_max },
             ),
+            ("new elements", added, self.unsplit.unwrap_or(row_max).min(row_max)),
             ("a command", lens().sum(), self.request),
         ];
         sizes.into_iter().find(|(_, size, max)| size > max).map_or(Ok(()), |(what, size, max)| {

@@ -165,12 +165,26 @@ fn stream_write(mut words: Vec<Vec<u8>>) -> Step {
     Step::Write(words)
 }
 
-/// Redis replaces the bound of `MINID ~` by the stream's first id, although `ACKED` also removes entries after that one.
-pub(crate) fn may_trim_less(words: &[Vec<u8>]) -> bool {
+/// Returns a warning for a write whose result depends on the source's internals. `name` is in upper case.
+pub(crate) fn warning(name: &[u8], words: &[Vec<u8>]) -> Option<&'static str> {
     let has = |option: &str| {
-        words.iter().skip(2).take(5).any(|it| it.eq_ignore_ascii_case(option.as_bytes()))
+        let len = if name == b"XADD" { 5 } else { words.len() };
+        words.iter().skip(2).take(len).any(|it| it.eq_ignore_ascii_case(option.as_bytes()))
     };
-    has("ACKED") && has("MINID") && has("=")
+    match name {
+        // `MAXLEN` depends on the source's blocks. Redis replaces the bound of `MINID ~` by the stream's first id, although
+        // it has removed later entries too.
+        b"XADD" | b"XTRIM" if has("ACKED") && (has("MAXLEN") || has("MINID") && has("=")) => Some(
+            "warning: trimming with ACKED cannot be replayed exactly, so source and target may keep different acknowledged entries beyond the bound",
+        ),
+        b"SORT" if has("BY") && has("ALPHA") => Some(
+            "warning: among equal weights, a replayed SORT .. BY .. ALPHA may store other elements, or another order",
+        ),
+        b"GEOSEARCHSTORE" | b"GEORADIUS" | b"GEORADIUSBYMEMBER" if has("COUNT") => Some(
+            "warning: among equal distances, a replayed search with COUNT may store other places",
+        ),
+        _ => None,
+    }
 }
 
 /// Returns a command that must follow a write. Redis sends a read of a consumer group as `XCLAIM`, and older releases omit

@@ -163,7 +163,7 @@ impl<'a> Run<'a> {
         Ok(changes.into_iter().try_for_each(|change| self.apply(change, target))?)
     }
 
-    fn apply(&self, change: Action, target: &mut Target) -> Result<(), Error> {
+    pub fn apply(&self, change: Action, target: &mut Target) -> Result<(), Error> {
         match change {
             Action::Write(database, words) => {
                 target.select(database);

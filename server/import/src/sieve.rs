@@ -37,6 +37,18 @@ pub enum Action {
     Notice(String),
 }
 
+impl Action {
+    pub fn may_add_key(&self) -> bool {
+        let keyless = ["DEL", "FLUSHALL", "FLUSHDB", "SWAPDB", "SCRIPT"];
+        match self {
+            Self::Write(_, words) => {
+                !keyless.iter().any(|it| words[0].eq_ignore_ascii_case(it.as_bytes()))
+            }
+            action => matches!(action, Self::Restore(..)),
+        }
+    }
+}
+
 /// A database of the source, and a name.
 type Name<'a> = (u64, &'a [u8]);
 
@@ -192,13 +204,10 @@ impl Routing<'_, '_> {
                 let split =
                     number::<u32>(count).and_then(|it| rest.split_at_checked(2 * it as usize));
                 let (pairs, rest) = split.ok_or_else(invalid)?;
-                let rest: Words = rest
-                    .iter()
-                    .filter(|it| !is(it, "NX") && !is(it, "XX"))
-                    .take(2)
-                    .cloned()
-                    .collect();
-                self.set_each(pairs, &rest)?;
+                let rest: Words =
+                    rest.iter().filter(|it| !is(it, "NX") && !is(it, "XX")).cloned().collect();
+                // The last of repeated times counts.
+                self.set_each(pairs, &rest[rest.len().saturating_sub(2)..])?;
             }
             (b"RENAME" | b"RENAMENX", [from, to]) => self.transfer(&name, from, (database, to)),
             (b"MOVE", [key, to]) => {
@@ -430,9 +439,7 @@ impl Routing<'_, '_> {
             words.extend(options.into_iter().filter(|it| !it.eq_ignore_ascii_case(b"XX")));
         }
         let Some(number) = self.open((database, &words[at]), replaces, &words) else { return };
-        if matches!(&name[..], b"XADD" | b"XTRIM") && replay::may_trim_less(&words) {
-            self.notice("warning: Redis 8.8 replicates trimming by MINID ~ with ACKED wrongly, so streams may keep acknowledged entries until their next trim");
-        }
+        replay::warning(&name, &words).into_iter().for_each(|text| self.notice(text));
         let correction =
             replay::correction(&words).filter(|_| !self.sieve.sends_counts).map(|it| owned(&it));
         self.actions

@@ -3,7 +3,6 @@
 use crate::errors::Failure;
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// The files in `dir` whose names have this start and end, and that are not empty.
 fn logs(dir: &Path, start: &str, end: &str) -> impl Iterator<Item = (PathBuf, Metadata)> {
@@ -46,17 +45,15 @@ pub fn find(dir: &Path) -> Result<PathBuf, Failure> {
     ))
 }
 
-/// Returns a warning if Redis has saved a dump long after its last write to the directory of a manifest.
+/// Returns a warning if Redis has saved a dump after its last write to the directory of a manifest.
 pub fn newer_dump(manifest: &Path) -> Option<String> {
-    const LONG: Duration = Duration::from_secs(24 * 3600);
     let manifest = manifest.canonicalize().ok()?;
     let dir = manifest.parent()?;
-    let written_at =
-        logs(dir, "", "").filter_map(|(_, it)| it.modified().ok()).max()?.checked_add(LONG)?;
+    let written_at = logs(dir, "", "").filter_map(|(_, it)| it.modified().ok()).max()?;
     let (dump, _) =
         logs(dir.parent()?, "", ".rdb").find(|(_, it)| it.modified().ok() > Some(written_at))?;
     Some(format!(
-        "warning: {} is over a day newer than the append-only files: if Redis ran with `appendonly no`, import that dump",
+        "warning: {} is newer than the append-only files: if Redis ran with `appendonly no`, import that dump",
         dump.display()
     ))
 }
