@@ -140,6 +140,8 @@ impl Snapshots {
             number += 1;
         };
         files::make_dir(&self.env, &slot.dir)?;
+        // A backup refuses a directory that has the subdirectories of a killed one, without their files.
+        self.env.disk.remove_dir_all(&slot.data())?;
         files::empty(&self.env, &slot.dir)?;
         files::make_dir(&self.env, &slot.data())?;
         self.env.disk.sync_dir(&slot.dir)?;

@@ -129,6 +129,22 @@ fn an_installation_is_all_or_nothing() {
     assert!(found[0] > 0 && found[1] > 0, "{found:?}");
 }
 
+#[test]
+fn a_killed_snapshot_does_not_block_the_next_one() {
+    let (disk, handler) = fresh();
+    handler.apply_chunk(&commands(8, 5)).unwrap();
+    handler.machine().sync().unwrap();
+    let cuts = Arc::new(Mutex::new(Vec::new()));
+    let taken = cuts.clone();
+    disk.watch(move |disk| taken.lock().unwrap().push(disk));
+    let expected = handler.create_snapshot().unwrap().applied;
+    disk.unwatch();
+    for (at, cut) in cuts.lock().unwrap().iter().enumerate() {
+        let created = open(&cut.after_kill()).unwrap().create_snapshot();
+        assert_eq!(created.unwrap_or_else(|error| panic!("call {at}: {error}")).applied, expected);
+    }
+}
+
 /// openraft does this at the start after a crash during an installation.
 #[test]
 fn a_snapshot_of_the_handler_itself_is_installed_without_a_copy() {
