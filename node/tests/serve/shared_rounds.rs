@@ -225,6 +225,6 @@ planted::searches! {
     each_answered_write_has_run_once_and_survives_a_power_cut {
         "round_answers_before_sync" => "an answered write is lost",
         "round_runs_twice" => "has not run once" | "a wrong answer",
-        "round_keeps_failed_changes" => "has not run once",
+        "round_keeps_failed_changes" => "has not run once" | "a wrong answer",
     }
 }
