@@ -58,6 +58,10 @@ const COMMANDS: &str = "
     HGETDEL h FIELDS 3 b b c => ['5' nil '3']
     HSCAN h 0 NOVALUES => ['0' ['a']]
     HEXPIRE h 0 FIELDS 1 a => [:2]
+    WATCH h => OK
+    HSETEX h PXAT 1 FIELDS 1 a 1 => :1
+    MULTI => OK
+    EXEC => nil
     DEL h other => :1";
 
 /// The sweeper removes fields that no command touches, and tells the subscribers and trackers of `reader`.

@@ -141,8 +141,15 @@ pub fn hsetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if !is_gone {
         save(context, arguments, hash, "hset")?;
         second.inspect(|event| context.view.notify(b'h', event, key));
-    } else if existed {
-        context.view.notify(b'h', "hset", key);
+    } else {
+        if existed {
+            context.view.notify(b'h', "hset", key);
+        } else {
+            // As in Redis, the key exists within the command, which ends a `WATCH`.
+            let mut brief = context.view.new_collection::<Hash>();
+            brief.put(b"", b"")?;
+            save(context, arguments, brief, "hset")?;
+        }
         save(context, arguments, hash, "hdel")?;
     }
     context.replies.integer(CHANGED);
