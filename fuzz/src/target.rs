@@ -1,8 +1,8 @@
 //! The type of a target, and the list of all targets.
 
 use crate::targets::{
-    archive, bolt, compressed, double_write, etcd, extension, file_name, flush, frame, hint,
-    history, inspected, key, layer, layer_file, log_scan, lua, manifest, page_map, raft,
+    archive, bolt, compressed, double_write, etcd, extension, file_name, flush, frame, groups,
+    hint, history, inspected, key, layer, layer_file, log_scan, lua, manifest, page_map, raft,
     range_delete, rdb, reader, record, schema, segment, slot, slot_file, slot_load, sorted,
     sorted_file, superblock, typed_key,
 };
@@ -381,6 +381,7 @@ pub const TARGETS: &[Target] = &[
     listed!("notes", server::notes),
     listed!("receipt", server::receipt),
     listed!("bookmark", server::bookmark),
+    listed!("group_step", groups::step),
     listed!("user_row", server::user_row),
     listed!("user_file", server::user_file),
     listed!("inspected", inspected::inspected),

@@ -2,8 +2,8 @@
 
 use crate::commands::{
     archive, aside, backup, check, clear, cluster, completions, copy, create, del, demo, drop,
-    dump, etcd, export, get, health, merge, promote, put, raft_check, raft_dump, redis, rekey,
-    repair, reshard, restore, salvage, scan, stat, status, switchover, ttl, watch,
+    dump, etcd, export, get, group, health, merge, promote, put, raft_check, raft_dump, redis,
+    rekey, repair, reshard, restore, salvage, scan, stat, status, switchover, ttl, watch,
 };
 use crate::output::Global;
 use crate::serve::args::ServeArgs;
@@ -235,6 +235,8 @@ pub enum Command {
     Switchover(switchover::SwitchoverArgs),
     /// Show, compare or change the members of a cluster
     Cluster(cluster::ClusterArgs),
+    /// Add, remove or recover the groups of a Redis Cluster
+    Group(group::GroupArgs),
     /// Import from Redis or Valkey, export a dump, or copy keys to a server
     Redis(Box<redis::RedisArgs>),
     /// Import the keys of an etcd server, or benchmark a server of etcd's API

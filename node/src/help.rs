@@ -9,7 +9,7 @@ type Groups = [(&'static str, &'static str)];
 
 const VERBS: &Groups = &[
     ("Commands to get started", "demo bench completions help"),
-    ("Commands for servers", "serve health status cluster switchover promote aside"),
+    ("Commands for servers", "serve health status cluster group switchover promote aside"),
     ("Commands for rows", "put get del ttl scan watch"),
     ("Commands for stores and tables", "create stat copy clear drop merge reshard rekey"),
     ("Commands to import and export", "load export redis etcd"),
@@ -25,7 +25,7 @@ const OPTIONS: &Groups = &[
     ("Monitoring", "metrics* log-*"),
     ("Archive and backups", "archive* restore-* backups"),
     ("Leader and followers", "replicate leader-addr replace-copy sync-replicas replica-timeout"),
-    ("Cluster", "cluster advertise cluster-* sentinel*"),
+    ("Cluster", "cluster advertise cluster-* sentinel* redis-cluster*"),
     ("Memory and threads", "maxmemory* value-cache threads no-io-uring"),
     ("Limits", "clients-max request-max arguments-max answer-max answers-max buffers-max script-*"),
     ("Timeouts", "request-timeout answer-timeout idle-timeout shutdown-timeout drain-timeout"),

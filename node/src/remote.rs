@@ -267,14 +267,24 @@ impl Remote {
     /// # Errors
     /// As [`Remote::ask`].
     pub fn receive(&mut self) -> Result<String, Failure> {
-        match self.frame(ASK_AGAIN)?.ok_or_else(|| unanswered(&self.address, self.within))? {
-            Reply::Error(error) => Err(self.refused(&error)),
-            Reply::Status(text) => Ok(text),
+        match self.reply()? {
+            Reply::Status(text) | Reply::Error(text) => Ok(text),
             Reply::Bulk(text) => {
                 String::from_utf8(text).map_err(|_| wrong_port(&self.address, FOREIGN))
             }
             Reply::Integer(number) => Ok(number.to_string()),
             Reply::Array(_) | Reply::Null => Ok(String::new()),
+        }
+    }
+
+    /// As [`Remote::receive`], for an answer of any type.
+    ///
+    /// # Errors
+    /// As [`Remote::ask`].
+    pub fn reply(&mut self) -> Result<Reply, Failure> {
+        match self.frame(ASK_AGAIN)?.ok_or_else(|| unanswered(&self.address, self.within))? {
+            Reply::Error(error) => Err(self.refused(&error)),
+            reply => Ok(reply),
         }
     }
 

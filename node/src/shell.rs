@@ -80,6 +80,7 @@ pub fn dispatch(command: &Command, output: &mut Output) -> Result<Exit, Failure>
         Command::Redis(args) => commands::redis::run(args, output),
         Command::Etcd(args) => commands::etcd::run(args, output),
         Command::Cluster(args) => commands::cluster::run(args, output),
+        Command::Group(args) => commands::group::run(args, output),
         Command::Stat(args) => commands::stat::run(args, output),
         Command::Check(args) => commands::check::run(args, output),
         Command::Dump(args) => commands::dump::run(args, output),

@@ -95,7 +95,8 @@ fn tables_in(path: &Path) -> String {
 #[test]
 fn every_bug_outside_the_lists_of_the_explorer_has_a_search() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let dirs = ["base", "engine", "node/tests", "raft/tests", "tests/library"];
+    let dirs =
+        ["base", "engine", "node/tests", "raft/tests", "server/groups/tests", "tests/library"];
     let tables = dirs.map(|dir| tables_in(&root.join(dir))).concat();
     let has_search = |bug: &str| tables.contains(&format!("\n        \"{bug}\" =>"));
     let lists =

@@ -94,6 +94,16 @@ impl Feature {
         file: Some("upgraded-field-expiry"),
         ..Self::new("field_expiry", 512)
     };
+    /// The store belongs to a group, which serves only some hash slots. The table has the group's state.
+    pub const HASH_SLOTS: Self = Self {
+        table: Some("\0hash-slots"),
+        protocol: 10,
+        refusal: "the leader's store belonged to a group of a Redis Cluster, which the release of this follower does not know: update the follower",
+        write_kind: Some(13),
+        label: Some("raft-hash-slots"),
+        file: Some("upgraded-hash-slots"),
+        ..Self::new("hash_slots", 1024)
+    };
 
     /// All features, oldest first. A member that reports one also knows those before it.
     pub const ALL: &[Self] = &[
@@ -108,6 +118,7 @@ impl Feature {
         Self::ETCD_USERS,
         Self::LARGE_TABLES,
         Self::FIELD_EXPIRY,
+        Self::HASH_SLOTS,
     ];
 
     /// A feature that concerns only the files of one store.

@@ -489,6 +489,17 @@ pub const ARCHIVE: &[(&str, &str)] = &[
     ("archive_in_plain", "the archive of an encrypted store is not encrypted"),
 ];
 
+/// Planted bugs of the ownership of hash slots, each with its effect.
+pub const GROUPS: &[(&str, &str)] = &[
+    ("target_first", "the target owns the hash slots once it has the last chunk"),
+    ("source_takes_back", "the source aborts a move after its decision"),
+    ("target_times_out", "the target drops a move whose source is silent"),
+    ("no_freeze", "the source accepts writes while it sends the last rows"),
+    ("no_move_id", "the target accepts the steps of another move"),
+    ("no_chunk_number", "the target accepts chunks in any order"),
+    ("restored_group_serves", "a restored group serves the hash slots that it had at that time"),
+];
+
 /// All lists of planted bugs.
 pub const LISTS: &[&[(&str, &str)]] = &[
     CORE,
@@ -512,6 +523,7 @@ pub const LISTS: &[&[(&str, &str)]] = &[
     ENCRYPTION,
     ARCHIVE,
     LARGE,
+    GROUPS,
 ];
 
 /// Whether this build contains the planted bugs.

@@ -9,6 +9,7 @@ pub mod extension;
 pub mod file_name;
 pub mod flush;
 pub mod frame;
+pub mod groups;
 pub mod hint;
 pub mod history;
 pub mod inspected;

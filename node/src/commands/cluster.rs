@@ -212,7 +212,8 @@ fn check(asked: &Asked, output: &mut Output) -> Result<Exit, Failure> {
     Ok(if is_equal { Exit::Done } else { Exit::No })
 }
 
-fn parse(answer: &str) -> Result<Value, Failure> {
+/// Parses the JSON of a member.
+pub fn parse(answer: &str) -> Result<Value, Failure> {
     serde_json::from_str(answer).map_err(|error| {
         Failure::usage(
             format!("the answer of the member: {error}"),
@@ -222,7 +223,7 @@ fn parse(answer: &str) -> Result<Value, Failure> {
 }
 
 /// Sends a request that may take hours. Gives up when the member answers no other request either.
-fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<String, Failure> {
+pub fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<String, Failure> {
     let mut remote = Remote::connect(address, secret)?;
     remote.set_timeout(None);
     let words = ["SLOTCASK", "CLUSTER"].iter().chain(words).map(|word| word.as_bytes().to_vec());

@@ -72,7 +72,8 @@ pub fn run(args: &HealthArgs, output: &mut Output) -> Result<Exit, Failure> {
     printed.map(|()| exit)
 }
 
-fn ask(address: &str, secret: &SecretArgs, forgets: bool) -> Result<Report, Failure> {
+/// Asks a server for its report. With `forgets`, it first forgets its lost followers.
+pub fn ask(address: &str, secret: &SecretArgs, forgets: bool) -> Result<Report, Failure> {
     let word = if forgets { "FORGET-LOST" } else { "HEALTH" };
     let text = match ask_again(address, secret, ANSWER_WITHIN, |it| {
         it.ask(&[b"SLOTCASK", word.as_bytes()])

@@ -16,6 +16,7 @@ pub mod dump;
 pub mod etcd;
 pub mod export;
 pub mod get;
+pub mod group;
 pub mod health;
 pub mod merge;
 pub mod promote;

@@ -55,6 +55,53 @@ pub struct Facts {
     pub sync_replicas: usize,
     /// The time for which a write waits for them.
     pub replica_timeout_seconds: f64,
+    /// The groups of a Redis Cluster, beginning with that of the asked server. A single one that serves is not listed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<Group>,
+}
+
+/// A group, as the asked server's leader has last heard of it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Group {
+    pub id: String,
+    /// The asked server belongs to it.
+    pub asked: bool,
+    pub state: GroupState,
+    /// Number of its hash slots, and their inclusive ranges.
+    pub hash_slots: usize,
+    pub ranges: Vec<(u16, u16)>,
+    /// Number of the hash slots that move to it. Only the source and the target know of a move.
+    pub receiving: usize,
+    /// It has the same users as the asked server.
+    pub same_users: bool,
+    /// Its leader comes first.
+    pub members: Vec<GroupMember>,
+}
+
+/// The condition of a group.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum GroupState {
+    #[default]
+    Serving,
+    /// It serves, but a recovery is unfinished.
+    Recovering,
+    /// It serves no keys until a recovery.
+    Restored,
+    Unreachable,
+    /// It has left the others.
+    Removed,
+}
+
+/// A member of a group.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupMember {
+    pub address: String,
+    pub clients: Option<String>,
+    /// It answers within its group.
+    pub up: bool,
 }
 
 /// A cluster, as the asked member sees it.

@@ -1,13 +1,25 @@
 //! Formats a report for people.
 
-use super::report::{Report, Role, Server, Verdict, Vitals};
+use super::report::{Group, GroupState, Report, Role, Server, Verdict, Vitals};
 use crate::status::seconds;
 use crate::text::{count, display_size, printable};
 
-/// A column of the table. It is left out if no server has a value.
-type Column = (&'static str, fn(&Server) -> Option<String>);
+/// A column of a table. It is left out if no row has a value.
+type Column<T> = (&'static str, fn(&T) -> Option<String>);
 
-const COLUMNS: [Column; 9] = [
+const GROUP_COLUMNS: [Column<Group>; 6] = [
+    ("GROUP", |it| Some(it.id.clone())),
+    ("STATE", |it| Some(serde_json::json!(it.state).as_str()?.to_owned())),
+    ("LEADER", |it| it.members.first()?.clients.clone()),
+    ("MEMBERS UP", |it| {
+        let up = it.members.iter().filter(|member| member.up).count();
+        (it.state != GroupState::Unreachable).then(|| format!("{up} of {}", it.members.len()))
+    }),
+    ("HASH SLOTS", |it| Some(it.hash_slots.to_string())),
+    ("RECEIVING", |it| (it.receiving > 0).then(|| it.receiving.to_string())),
+];
+
+const COLUMNS: [Column<Server>; 9] = [
     ("SERVER", |it| Some(it.address.clone())),
     ("ROLE", |it| Some(role(it.role).to_owned())),
     ("LAG", lag),
@@ -35,18 +47,22 @@ pub fn lines(report: &Report) -> Vec<String> {
         servers.iter().find_map(|it| Some(it).filter(|it| it.asked).zip(it.vitals.as_ref()))
     {
         lines.push(String::new());
-        lines.extend(table(servers));
+        lines.extend(table(servers, &COLUMNS));
+        if !report.facts.groups.is_empty() {
+            lines.push(String::new());
+            lines.extend(table(&report.facts.groups, &GROUP_COLUMNS));
+        }
         lines.extend([String::new(), summary(asked, vitals)]);
     }
     lines.iter().map(|line| printable(line)).collect()
 }
 
-fn table(servers: &[Server]) -> Vec<String> {
-    let mut rows = vec![String::new(); servers.len() + 1];
+fn table<T>(items: &[T], columns: &[Column<T>]) -> Vec<String> {
+    let mut rows = vec![String::new(); items.len() + 1];
     for (head, cell) in
-        COLUMNS.into_iter().filter(|(_, cell)| servers.iter().any(|it| cell(it).is_some()))
+        columns.iter().copied().filter(|(_, cell)| items.iter().any(|it| cell(it).is_some()))
     {
-        let cells = servers.iter().map(|it| cell(it).unwrap_or_else(|| "-".to_owned()));
+        let cells = items.iter().map(|it| cell(it).unwrap_or_else(|| "-".to_owned()));
         let cells: Vec<String> = std::iter::once(head.to_owned()).chain(cells).collect();
         let width = cells.iter().map(|cell| cell.chars().count()).max().unwrap_or(0).min(255);
         rows.iter_mut().zip(cells).for_each(|(row, cell)| *row += &format!("{cell:width$}  "));

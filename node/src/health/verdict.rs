@@ -1,7 +1,7 @@
 //! The one function that makes the verdict of the command, the page and the metric. It reads no clock and no state.
 
 use super::report::Verdict::{self, Degraded, Failing, Healthy};
-use super::report::{Facts, Problem, Report, Role, Server, Vitals};
+use super::report::{Facts, Group, GroupState, Problem, Report, Role, Server, Vitals};
 use crate::status::{Archive, seconds};
 use crate::text::{count, display_size};
 use std::cmp::Reverse;
@@ -22,6 +22,7 @@ const MEMORY_PERCENT_MAX: u64 = 90;
 pub fn judge(facts: Facts) -> Report {
     let mut found = Found { problems: Vec::new(), server: None };
     found.of_group(&facts);
+    found.of_hash_slots(&facts.groups);
     for server in &facts.servers {
         found.server = Some(server);
         found.of_link(server, &facts);
@@ -112,6 +113,52 @@ impl Found<'_> {
                 what,
                 "start the missing followers, or lower --sync-replicas",
             );
+        }
+    }
+
+    /// Judges the groups of a Redis Cluster.
+    fn of_hash_slots(&mut self, groups: &[Group]) {
+        const RECOVER: &str =
+            "when all groups run, give one address of each to `slotcask group recover`";
+        if groups.iter().any(|it| it.state == GroupState::Removed) {
+            let what = "this group was removed, and only redirects clients";
+            return self.add(Degraded, "group_removed", what, "stop its members");
+        }
+        for Group { id, state, hash_slots, members, asked, same_users, .. } in groups {
+            let address = members.iter().find_map(|it| it.clients.as_deref().filter(|_| it.up));
+            let ask = format!("`slotcask health {}`", address.unwrap_or("ADDR"));
+            let (verdict, owned) = (
+                if *hash_slots > 0 { Failing } else { Degraded },
+                count(*hash_slots as u64, "hash slot"),
+            );
+            let down = members.iter().filter(|member| !member.up).count();
+            match state {
+                GroupState::Restored => {
+                    let what =
+                        format!("the group {id} was restored or is outdated, and serves no keys");
+                    self.add(Failing, "group_restored", what, RECOVER);
+                }
+                GroupState::Unreachable => {
+                    let what = format!("the group {id} with {owned} does not answer");
+                    let next =
+                        format!("run {ask}. If the group is lost, see docs/operating/GROUPS.md");
+                    self.add(verdict, "group_unreachable", what, next);
+                }
+                GroupState::Recovering if *asked => {
+                    let what = "a recovery is unfinished, so no hash slot can move";
+                    self.add(Degraded, "group_recovering", what, RECOVER);
+                }
+                _ if down > 0 && !asked => {
+                    let what = format!("the group {id} lacks {}", count(down as u64, "member"));
+                    self.add(Degraded, "group_member", what, format!("run {ask}"));
+                }
+                _ => {}
+            }
+            if !same_users && *state != GroupState::Unreachable {
+                let what = format!("the group {id} has other users than this one");
+                let next = "compare `ACL LIST`, and send each `ACL SETUSER` to all groups";
+                self.add(Degraded, "group_users", what, next);
+            }
         }
     }
 

@@ -130,6 +130,13 @@ pub struct ServeArgs {
     /// Name under which Sentinel clients look up the cluster
     #[arg(long, env = "SLOTCASK_SENTINEL_NAME", value_name = "NAME", default_value = "slotcask", value_parser = parse_word)]
     pub sentinel_name: String,
+    /// Speak the protocol of Redis Cluster, as the owner of all hash slots. Clusters with this option can share them: see
+    /// `slotcask group`
+    #[arg(long, env = "SLOTCASK_REDIS_CLUSTER")]
+    pub redis_cluster: bool,
+    /// Address to which cluster clients are sent, behind a NAT or a mapped port; default: that of --listen
+    #[arg(long, env = "SLOTCASK_REDIS_CLUSTER_ANNOUNCE", value_name = "HOST:PORT", value_parser = parse_announced)]
+    pub redis_cluster_announce: Option<String>,
     /// Directory or s3://bucket/prefix for the backups of BGSAVE
     #[arg(long, env = "SLOTCASK_BACKUPS", value_name = "DIR|URL")]
     pub backups: Option<PathBuf>,
@@ -272,6 +279,11 @@ fn parse_host_port(text: &str) -> Result<String, String> {
         Some(Ok(1..)) => Ok(text.to_owned()),
         _ => Err("host and port, such as db1.example:7070 or [::1]:7070".to_owned()),
     }
+}
+
+/// As [`parse_host_port`], for an address that stands between spaces in the answers to clients.
+fn parse_announced(text: &str) -> Result<String, String> {
+    parse_word(&parse_host_port(text)?)
 }
 
 /// Parses a name without spaces, because messages use spaces as separators.

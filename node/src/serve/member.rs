@@ -1,7 +1,7 @@
 //! The process as a member of a cluster: its options, its start and its stop.
 
 use crate::errors::{Failure, raft_failure};
-use crate::serve::admin::cluster_info;
+use crate::serve::admin::{cluster_info, groups};
 use crate::serve::archiving::Archiving;
 use crate::serve::args::ServeArgs;
 use crate::serve::descriptors::{self, Port};
@@ -181,9 +181,13 @@ impl Member {
             .clone()
             .label(cluster_info::CLIENTS, args.address_for_others().to_string())
             .shared_setting("--table", &args.table)
+            .shared_setting("--redis-cluster", if args.redis_cluster { "on" } else { "off" })
             .shared_setting("--cluster-heartbeat", format!("{:?}", args.cluster_heartbeat));
         if let Some(address) = args.sentinel {
             options = options.label(cluster_info::SENTINEL, address.to_string());
+        }
+        if let Some(address) = &args.redis_cluster_announce {
+            options = options.label(groups::ANNOUNCED, address);
         }
         let start = Instant::now();
         let etcd = EtcdExtension::new();

@@ -34,6 +34,7 @@ mod startup;
 mod status;
 mod users;
 
+pub use admin::groups::split as split_address;
 pub use restored::advance_counters;
 pub use role::promote_directory;
 pub use run::run;

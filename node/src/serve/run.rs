@@ -109,7 +109,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         .notifications
         .set(args.notify_keyspace_events.as_bytes())
         .expect("the option was checked");
-    let clients = Arc::new(clients.named(args.server_name.clone()).on(loops));
+    let clients = Arc::new(
+        clients.named(args.server_name.clone()).with_hash_slots(args.redis_cluster).on(loops),
+    );
     Box::leak(Box::new(Arc::clone(&clients)));
     // A member does not know its role yet. Report it as a replica, so that load balancers do not take it for the
     // leader.
@@ -150,7 +152,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         Ok(())
     };
     let backups = Backups::new(args.backups.clone(), &args.dir);
-    let mut upload_time = args.shutdown_timeout;
+    let (mut upload_time, mut is_first_store) = (args.shutdown_timeout, true);
     let ended = loop {
         monitor.play(Some(&role));
         if matches!(role, Role::Follows { .. }) && matches!(role.keys(&args.table), Ok(None)) {
@@ -194,10 +196,14 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                     has_etcd,
                     monitor: Arc::downgrade(&monitor),
                     value_cache: args.value_cache,
+                    announced: args.redis_cluster_announce.clone(),
                     next_role: Mutex::new(NextRole::End),
                     ending: tokio::sync::Notify::new(),
                 });
                 let (keyspace, backend) = (Keyspace::new(store, table), backend(args, &host));
+                if args.redis_cluster && std::mem::take(&mut is_first_store) {
+                    check_databases(&keyspace)?;
+                }
                 let server =
                     Server::start(&clients, keyspace, backend, host.clone(), runtime.handle());
                 let server = server.map_err(|error| {
@@ -250,6 +256,17 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     }
     role.end()?;
     ended.map(|()| Exit::Done)
+}
+
+/// Refuses keys that the protocol of Redis Cluster would hide.
+fn check_databases(keyspace: &Keyspace) -> Result<(), Failure> {
+    match keyspace.databases().find(|(db, table)| *db != 0 && !table.is_empty()) {
+        None => Ok(()),
+        Some((db, _)) => Err(Failure::usage(
+            format!("the database {db} has keys, and --redis-cluster serves only database 0"),
+            "start without the option, and empty that database with MOVE or FLUSHDB",
+        )),
+    }
 }
 
 /// Resolves the port of the replication address. The server listens there only once it has a store; binding now reports

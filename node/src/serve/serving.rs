@@ -1,7 +1,7 @@
 //! The process as the host of a Redis server, for the time of one role with one store.
 
 use crate::opening::AnyTable;
-use crate::serve::admin::{info, replication, role_info};
+use crate::serve::admin::{groups, info, replication, role_info};
 use crate::serve::archiving::Archiving;
 use crate::serve::backups::Backups;
 use crate::serve::member::Member;
@@ -11,7 +11,9 @@ use crate::serve::role::{NextRole, Role};
 use parking_lot::Mutex;
 use slotcask::watch::Watch;
 use slotcask::{Error, ShardStats, Store};
-use slotcask_redis::{Admin, CommandError, Context, Deferred, Host, LOOK_EVERY, Section, Server};
+use slotcask_redis::{
+    Admin, CommandError, Context, Deferred, Host, LOOK_EVERY, Section, Server, fields,
+};
 use slotcask_resp::Arguments;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Weak};
@@ -38,6 +40,8 @@ pub struct Serving {
     pub has_etcd: bool,
     /// The size of the value cache, if it is set.
     pub value_cache: Option<u64>,
+    /// The value of `--redis-cluster-announce`.
+    pub announced: Option<String>,
     pub next_role: Mutex<NextRole>,
     /// Wakes the server when it should stop or change its role.
     pub ending: Notify,
@@ -57,8 +61,8 @@ impl Host for Serving {
             (Section::Replication, None) => role_info::info(&self.role, text),
             (Section::Replication, Some(member)) => member.replication(text),
             (Section::Cluster, member) => {
-                // This field refers to Redis Cluster sharding, which this server does not have.
-                *text += "cluster_enabled:0\r\n";
+                // This field refers to the protocol of Redis Cluster, not to Raft.
+                fields!(text, "cluster_enabled": u8::from(server.keyspace.has_hash_slots()));
                 member.iter().for_each(|member| member.info(text));
             }
         }
@@ -101,6 +105,10 @@ impl Host for Serving {
 
     fn defer(&self, command: Admin, arguments: Arguments<'_>, is_muted: bool) -> Option<Deferred> {
         self.member.as_ref()?.defer(command, arguments, is_muted)
+    }
+
+    fn nodes(&self) -> (Vec<slotcask_groups::Node>, usize) {
+        groups::nodes(self)
     }
 
     fn watch(&self, table: &str) -> Result<Watch, Box<dyn std::error::Error>> {

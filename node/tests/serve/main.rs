@@ -34,6 +34,7 @@ mod faults;
 mod field_expiry;
 mod foreign;
 mod forged_text;
+mod groups;
 mod health;
 mod hostile;
 mod import_choices;

@@ -1,13 +1,12 @@
 //! Broadcasts to all other members, bypassing the log. A sender's messages arrive in order and at most once.
 
 use crate::cluster::member::Member;
-use crate::cluster::wire::message::Message;
+use crate::cluster::wire::message::{ClusterId, Message};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::time::timeout;
 
 /// Maximum bytes of messages queued for one member. Further messages are dropped.
 const WAITING_MAX: usize = 64 << 20;
@@ -15,6 +14,9 @@ const WAITING_MAX: usize = 64 << 20;
 const FRAME_LEN: usize = 1 << 20;
 /// Timeout for sending a frame.
 const SENT_WITHIN: Duration = Duration::from_secs(5);
+
+/// The cluster and the address of a member.
+pub(crate) type Recipient = (ClusterId, String);
 
 /// Callback for the broadcasts of other members.
 #[derive(Clone)]
@@ -48,10 +50,21 @@ impl Member {
         // A member and its replacement have the same address.
         addresses.sort_unstable();
         addresses.dedup();
+        let Some(cluster) = self.peers.cluster.get() else { return };
+        self.tell(runtime, addresses.into_iter().map(|address| (*cluster, address)), message);
+    }
+
+    /// Queues a message for members of this cluster, or of others.
+    pub(crate) fn tell(
+        self: &Arc<Self>,
+        runtime: &Handle,
+        recipients: impl Iterator<Item = Recipient>,
+        message: &Bytes,
+    ) {
         let mut outboxes = self.outboxes.lock();
-        for address in addresses {
-            let outbox = outboxes.entry(address.clone()).or_insert_with(|| {
-                runtime.spawn(self.node.guarded(Arc::clone(self).send_all(address.clone())));
+        for recipient in recipients {
+            let outbox = outboxes.entry(recipient.clone()).or_insert_with(|| {
+                runtime.spawn(self.node.guarded(Arc::clone(self).send_all(recipient.clone())));
                 Outbox::default()
             });
             if outbox.size < WAITING_MAX {
@@ -59,7 +72,7 @@ impl Member {
                 outbox.messages.push_back(message.clone());
             } else if self.may_tell_refusal() {
                 tracing::warn!(
-                    address,
+                    address = recipient.1,
                     "a member misses published messages, because it receives them too slowly"
                 );
             }
@@ -67,9 +80,9 @@ impl Member {
     }
 
     /// Takes the messages of the next frame. If there are none, removes the outbox.
-    fn next_frame(&self, address: &str) -> Option<Vec<Bytes>> {
+    fn next_frame(&self, recipient: &Recipient) -> Option<Vec<Bytes>> {
         let (mut outboxes, mut messages, mut size) = (self.outboxes.lock(), Vec::new(), 0);
-        let outbox = outboxes.get_mut(address)?;
+        let outbox = outboxes.get_mut(recipient)?;
         while size < FRAME_LEN
             && let Some(message) = outbox.messages.pop_front()
         {
@@ -78,22 +91,20 @@ impl Member {
         }
         outbox.size -= size;
         if messages.is_empty() {
-            outboxes.remove(address);
+            outboxes.remove(recipient);
             return None;
         }
         Some(messages)
     }
 
-    async fn send_all(self: Arc<Self>, address: String) {
-        while let Some(messages) = self.next_frame(&address) {
-            let Some(cluster) = self.peers.cluster.get().copied() else { continue };
+    async fn send_all(self: Arc<Self>, recipient: Recipient) {
+        let (cluster, address) = (recipient.0, &recipient.1);
+        let is_own = self.peers.cluster.get() == Some(&cluster);
+        let peers = if is_own { &self.peers } else { &self.neighbours };
+        while let Some(messages) = self.next_frame(&recipient) {
             // The messages are dropped if the member is unreachable.
             drop(
-                timeout(
-                    SENT_WITHIN,
-                    self.peers.ask(&address, &Message::Tell { cluster, messages }),
-                )
-                .await,
+                peers.ask_within(address, &Message::Tell { cluster, messages }, SENT_WITHIN).await,
             );
         }
     }

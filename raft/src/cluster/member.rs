@@ -1,7 +1,7 @@
 //! The state shared by a member's tasks, and the handling of messages from other members.
 
 use crate::cluster::SILENCE_MAX;
-use crate::cluster::broadcast::{Listener, Outbox};
+use crate::cluster::broadcast::{Listener, Outbox, Recipient};
 use crate::cluster::change::NO_MAJORITY;
 use crate::cluster::claims::Claims;
 use crate::cluster::clocks::Clocks;
@@ -86,6 +86,8 @@ pub(crate) struct Member {
     pub log: RaftLog,
     pub node: Arc<Node<TableMachine>>,
     pub peers: Arc<Peers>,
+    /// The connections to the members of other clusters.
+    pub neighbours: Arc<Peers>,
     pub evaluator: Arc<Evaluator>,
     pub router: Arc<Router>,
     pub listener: Listener,
@@ -99,8 +101,8 @@ pub(crate) struct Member {
     pub pool: Pool,
     /// Current faults, by the address that they concern.
     pub warnings: Mutex<BTreeMap<String, String>>,
-    /// Messages for other members, by address.
-    pub outboxes: Mutex<BTreeMap<String, Outbox>>,
+    /// Messages for other members.
+    pub outboxes: Mutex<BTreeMap<Recipient, Outbox>>,
     /// Index of the last entry that this member's archiver no longer needs; `u64::MAX` if it needs none.
     pub archived: AtomicU64,
     /// The member is being stopped.
@@ -297,6 +299,7 @@ impl Member {
                 Err(error) => Answer::Refused(error.to_string()),
             },
             Message::Join(hello) => self.admit(&hello),
+            Message::Pass { request } => self.pass(request).await,
         }
     }
 

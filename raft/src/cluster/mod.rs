@@ -47,6 +47,7 @@ mod health;
 pub(crate) mod identity;
 mod leader;
 mod member;
+mod neighbours;
 mod options;
 mod peers;
 mod probes;

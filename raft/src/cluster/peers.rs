@@ -98,8 +98,9 @@ impl Peers {
             Some(channel) => Reached { channel, other: None },
             None => self.connect(address).await.map_err(Silence::Unreachable)?,
         };
-        // A new member may know the cluster by any name, such as that of a load balancer.
-        let suits_all = matches!(message, Message::Hello(_) | Message::Join(_));
+        // A new member or another cluster may know the cluster by any name, such as that of a load balancer.
+        let suits_all =
+            matches!(message, Message::Hello(_) | Message::Join(_) | Message::Pass { .. });
         if let Some(other) = other.as_ref().filter(|_| !suits_all) {
             return Err(Silence::Unreachable(wrong_member(other)));
         }

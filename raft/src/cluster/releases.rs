@@ -46,6 +46,12 @@ impl Cluster {
     pub fn members_without_field_expiry(&self, within: Duration) -> Vec<String> {
         self.link.member.lacking(&Feature::FIELD_EXPIRY, within)
     }
+
+    /// As [`Cluster::older_members`], for the feature `hash_slots`.
+    #[must_use]
+    pub fn members_without_hash_slots(&self, within: Duration) -> Vec<String> {
+        self.link.member.lacking(&Feature::HASH_SLOTS, within)
+    }
 }
 
 impl Member {

@@ -126,9 +126,11 @@ pub(crate) fn start(
         .enable_all()
         .build()
         .map_err(|error| failed("start threads", error))?;
-    let mut peers = Peers::new(&env, options.secrets.clone(), identity.cluster);
-    peers.source = options.listen.map(|local| local.ip());
-    let peers = Arc::new(peers);
+    let [peers, neighbours] = [identity.cluster, None].map(|cluster| {
+        let mut peers = Peers::new(&env, options.secrets.clone(), cluster);
+        peers.source = options.listen.map(|local| local.ip());
+        Arc::new(peers)
+    });
     let wires = Arc::new(Wires(Arc::clone(&peers)));
     let started = Node::start(identity.id, log.group(GroupId(0)), handler, wires, &options.node);
     let node = Arc::new(runtime.block_on(started).map_err(|error| match error {
@@ -160,6 +162,7 @@ pub(crate) fn start(
         log,
         node,
         peers,
+        neighbours,
         evaluator: Arc::clone(&evaluator),
         router,
         clocks,

@@ -75,6 +75,7 @@ impl Source {
     fn retire(self, env: &Env, copy: &Store, on_restore: OnRestore) -> Result<u64> {
         let past = store::retire_members(copy)?;
         if self.may_lag || past.term > 0 {
+            store::mark_restored(copy)?;
             on_restore(copy)?;
         }
         if mutants::active("reset_continues_term") {

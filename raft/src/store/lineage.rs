@@ -12,6 +12,9 @@ use std::collections::BTreeSet;
 /// Key of the row. Its value has 8 bytes for each id.
 const KEY: &[u8] = b"former-members";
 
+/// Key of an empty row, which shows that the cluster was made from a backup, an archive or a member of another cluster.
+const RESTORED: &[u8] = b"restored";
+
 /// The end of a store's time in an earlier cluster. All numbers are 0 for a plain store.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Past {
@@ -35,4 +38,15 @@ pub(crate) fn retire_members(store: &Store) -> Result<Past> {
     let value: Vec<u8> = ids.into_iter().flat_map(u64::to_le_bytes).collect();
     store.open_cask(TABLE)?.put(KEY, value)?;
     Ok(Past { term: row.applied.last.map_or(0, |last| last.term), time_ms: row.numbers[2] })
+}
+
+/// Records that clients may have seen writes that the store lacks.
+pub(crate) fn mark_restored(store: &Store) -> Result<()> {
+    store.open_cask(TABLE)?.put(RESTORED, b"")?;
+    Ok(())
+}
+
+/// Returns whether [`mark_restored`] has run on a store, or on the one that it is a copy of.
+pub(crate) fn is_restored(store: &Store) -> Result<bool> {
+    Ok(store.open_cask(TABLE)?.contains(RESTORED)?)
 }

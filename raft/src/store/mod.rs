@@ -16,7 +16,7 @@ mod writes;
 #[cfg(feature = "cluster")]
 pub(crate) use directory::{current_dir, first_dir, has_stores, select_first};
 #[cfg(feature = "cluster")]
-pub(crate) use lineage::{former_members, retire_members};
+pub(crate) use lineage::{former_members, is_restored, mark_restored, retire_members};
 #[cfg(feature = "cluster")]
 pub(crate) use row::forget_entries;
 

@@ -185,6 +185,11 @@ impl WriteSet {
         self.require(&Feature::FIELD_EXPIRY);
     }
 
+    /// As [`WriteSet::require_redis_types`], for the feature `hash_slots`.
+    pub fn require_hash_slots(&mut self) {
+        self.require(&Feature::HASH_SLOTS);
+    }
+
     /// As [`WriteSet::require_redis_types`], for the feature `guards`.
     #[cfg(feature = "cluster")]
     pub(crate) fn require_guards(&mut self) {

@@ -31,7 +31,7 @@ const REDIS: Equivalents = &[
     (&["min-replicas-to-write", "min-slaves-to-write"], "use --sync-replicas N"),
     (
         &["cluster-enabled", "cluster-config-file", "cluster-node-timeout"],
-        "there is no Redis Cluster; --cluster HOST:PORT,.. replicates all keys with Raft",
+        "use --redis-cluster for its protocol, and --cluster HOST:PORT,.. to replicate with Raft",
     ),
     (&["maxclients"], "use --clients-max N"),
     (&["timeout"], "use --idle-timeout TIME"),

@@ -8,7 +8,8 @@ use crate::parts::Part;
 use crate::progress::step;
 use crate::sieve::{Action, Sieve};
 use crate::target::Target;
-use crate::{Error, ImportError, Progress, Report, Stage, Unsupported, slots};
+use crate::{Error, ImportError, Progress, Report, Stage, Unsupported};
+use slotcask_groups::hash_slot;
 use slotcask_rdb::{Cause, Payload, Skipped};
 use std::collections::{BTreeSet, HashSet};
 
@@ -184,7 +185,7 @@ impl<'a> Run<'a> {
                 target,
                 |_| true,
                 |database, name| {
-                    let slot = slots::of_key(name);
+                    let slot = hash_slot::of(name);
                     ranges.iter().any(|it| it.contains(&slot))
                         && self.sieve.is_own((database, name))
                 },

@@ -11,6 +11,7 @@ use crate::types::items::{Any, Opener};
 use crate::types::value::lifetime;
 use slotcask::{CaskTable, Error, TableView};
 use slotcask_collections::{self as collections, Collection, Source};
+use slotcask_groups::HashSlots;
 use slotcask_rdb::{Dialect, Key, Version, Writer};
 use std::io::{self, Write};
 use std::rc::Rc;
@@ -22,6 +23,8 @@ pub struct Export {
     parts: Parts,
     /// The table with the timer rows, if there may be any, and the map for their tables.
     timers: Option<(TableView<CaskTable>, Mapping)>,
+    /// The hash slots of a group.
+    owned: Option<HashSlots>,
     dialect: Dialect,
     now_ms: u64,
 }
@@ -80,7 +83,16 @@ impl Export {
                     meta.filter(|_| keyspace.may_have_timed_hashes()).map(|it| (it, mapping));
                 let now_ms =
                     keyspace.feature.cluster.as_ref().map_or(snapshot.now_ms(), |it| it.time_ms());
-                return Ok(Self { databases, parts, timers, dialect: Dialect::Redis, now_ms });
+                let state = || keyspace.ownership_in(|table, key| table.at(&snapshot).get(key));
+                let owned = keyspace.has_hash_slots().then(state).transpose()?.map(|it| it.owned());
+                return Ok(Self {
+                    databases,
+                    parts,
+                    timers,
+                    owned,
+                    dialect: Dialect::Redis,
+                    now_ms,
+                });
             }
         }
     }
@@ -147,6 +159,7 @@ impl Export {
                 seen(name, name.len() + stored.len());
                 let lifetime = lifetime(stored);
                 if !selection.has(database, name)
+                    || self.owned.as_ref().is_some_and(|owned| !owned.has_key(name))
                     || lifetime.is_some_and(|it| it.is_over(self.now_ms))
                 {
                     return Ok(());

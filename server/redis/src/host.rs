@@ -4,6 +4,7 @@ use crate::commands::{CommandError, Context, Session};
 use crate::keyspace::feature::Followers;
 use crate::server::Server;
 use slotcask::watch::Watch;
+use slotcask_groups::Node;
 use slotcask_resp::{Arguments, Replies};
 use std::fmt::Debug;
 use std::pin::Pin;
@@ -74,6 +75,12 @@ pub trait Host: Debug + Send + Sync {
         _: &slotcask_format::feature::Feature,
     ) -> Option<std::net::SocketAddr> {
         None
+    }
+
+    /// The servers that have the store, its writer first, and the index of this one. A single server may leave out its own
+    /// address: it then reports the one at which each client has reached it.
+    fn nodes(&self) -> (Vec<Node>, usize) {
+        (vec![Node { is_up: true, ..Node::default() }], 0)
     }
 
     /// Prepares a watch of a table of the store.

@@ -4,7 +4,7 @@
 //! A `connection` reads commands, and finds them in the tables of `commands`. A command reads and writes `types` through
 //! a view of the `keyspace`, and records its `effects` on other clients. The `backend` commits the writes locally or in
 //! the cluster, and the answer is sent when they are durable. Commands that may block run on the threads of `lanes`.
-//! `acl` has the users, and `rules` their permissions.
+//! `acl` has the users, and `rules` their permissions. `groups` speaks the protocol of Redis Cluster.
 
 // The layers, from the bottom up. A module imports only from its own layer and from lower ones. Only `backend` tells
 // `commands` what differs in a cluster. `tests/library/calls/layer_rule.rs` checks both rules.
@@ -16,7 +16,7 @@
 // 5. The keys that clients cache: `tracking`.
 // 6. The data: `keyspace`, `types`.
 // 7. Work on a store without a server: `export`, `offline`.
-// 8. The running server: `server`, `host`, `connection`, `commands`, `backend`, `acl`, `monitor`, `pubsub`, `waiters`, `receipts`, `sweeper`.
+// 8. The running server: `server`, `host`, `connection`, `commands`, `backend`, `acl`, `monitor`, `pubsub`, `waiters`, `receipts`, `sweeper`, `groups`.
 // 9. Callers without a socket: `direct`, `fuzzing`.
 
 #![forbid(unsafe_code)]
@@ -34,6 +34,7 @@ mod export;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod glob;
+mod groups;
 mod host;
 mod keyspace;
 mod lanes;
@@ -68,6 +69,7 @@ pub use error::CommandError;
 pub use error::denial::Denial;
 pub use export::Export;
 pub use glob::Pattern;
+pub use groups::recovery::{Recovery, RecoveryError};
 pub use host::{Admin, Deferred, Host, LoadingHost, Section};
 pub use keyspace::Keyspace;
 pub use pubsub::event::WatchEvent;

@@ -10,11 +10,13 @@ use crate::connection::stage::Stage;
 use crate::connection::task::Rounds;
 use crate::effects::{Kind, add_message};
 use crate::error::CommandError;
+use crate::groups;
 use crate::host::Host;
 use crate::keyspace::Keyspace;
 use crate::keyspace::maxmemory::Room;
+use crate::keyspace::ownership::Ownership;
 use crate::keyspace::tables::Slot;
-use crate::lanes::{Lane, may_block};
+use crate::lanes::{self, Lane, may_block};
 use crate::pubsub::listener::Listener;
 use crate::receipts;
 use crate::settings::Settings;
@@ -78,8 +80,8 @@ pub struct Server {
     /// Writes may have to wait for room in the log once the count of received bytes reaches this value.
     backpressure_from: AtomicU64,
     sweeper: Mutex<Option<JoinHandle<()>>>,
-    /// The task for the receipts of a cluster.
-    receipts: OnceLock<AbortHandle>,
+    /// The tasks of a member: for receipts, and for its group.
+    tasks: OnceLock<[AbortHandle; 2]>,
 }
 
 impl Server {
@@ -105,6 +107,10 @@ impl Server {
         };
         keyspace.feature.followers = Some(Box::new(Arc::clone(&host)));
         keyspace.feature.cluster.clone_from(&cluster);
+        keyspace.ownership = Ownership::new(clients.has_hash_slots, cluster.as_deref())?;
+        if keyspace.has_hash_slots() {
+            lanes::run(|| keyspace.current_ownership()).map_err(std::io::Error::other)?;
+        }
         let server = Arc::new(Self {
             syncer: Arc::new(Syncer::new(keyspace.store())),
             rounds: Rounds::default(),
@@ -122,7 +128,7 @@ impl Server {
             run_id: run_id(),
             backpressure_from: u64::MAX.into(),
             sweeper: Mutex::default(),
-            receipts: OnceLock::new(),
+            tasks: OnceLock::new(),
         });
         server.adopt_users();
         if is_writable && server.cluster.is_none() {
@@ -137,8 +143,10 @@ impl Server {
             *server.sweeper.lock() = Some(thread.inspect_err(|_| server.stop())?);
         }
         if let Some(cluster) = server.cluster.clone() {
-            let task = receipts::run(Arc::downgrade(&server), cluster, clients.waiters.clone());
-            server.receipts.get_or_init(|| runtime.spawn(task).abort_handle());
+            let upkeep = groups::upkeep::run(Arc::downgrade(&server), Arc::clone(&cluster));
+            let receipts = receipts::run(Arc::downgrade(&server), cluster, clients.waiters.clone());
+            let tasks = [runtime.spawn(receipts), runtime.spawn(upkeep)];
+            server.tasks.get_or_init(|| tasks.map(|task| task.abort_handle()));
         }
         Ok(server)
     }
@@ -241,12 +249,13 @@ impl Server {
         self.cluster.as_ref().map(|cluster| cluster.status().term)
     }
 
-    /// Sends a message at once, also to the other members of a cluster. Returns the number of local receivers.
+    /// Sends a message at once, also to all other members and groups. Returns the number of local receivers.
     pub(crate) fn publish(&self, kind: Kind, channel: &[u8], text: &[u8]) -> u64 {
         let count = self.clients.channels.publish(kind, channel, text);
         if let Some(cluster) = &self.cluster {
             let mut message = Vec::new();
             add_message(&mut message, Some(kind), channel, text);
+            self.publish_to_groups(&message);
             cluster.broadcast(message);
         }
         count
@@ -280,9 +289,9 @@ impl Server {
 
     /// Confirms the last blocking pops of a cluster, and stops the threads of the server.
     pub fn stop(&self) {
-        if let Some(task) = self.receipts.get() {
+        if let Some(tasks) = self.tasks.get() {
             self.clients.waiters.receipts.drain();
-            task.abort();
+            tasks.iter().for_each(AbortHandle::abort);
         }
         if let Some(thread) = self.sweeper.lock().take() {
             self.keyspace.owners.stop();

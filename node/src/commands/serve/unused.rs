@@ -10,6 +10,7 @@ pub fn warning(id: &str, args: &ServeArgs) -> Option<String> {
         ("archive", "key_file") => (has_archive || args.backups.is_some(), "--archive"),
         ("archive", _) => (has_archive, "--archive"),
         ("cluster" | "advertise", _) => (!args.cluster.is_empty(), "--cluster"),
+        ("redis", "cluster_announce") => (args.redis_cluster, "--redis-cluster"),
         ("etcd", _) => (args.etcd.is_on(), "--etcd"),
         ("sentinel", _) => (args.sentinel.is_some(), "--sentinel"),
         ("unixsocketperm", _) => (args.unixsocket.is_some() || args.etcd.is_on(), "--unixsocket"),

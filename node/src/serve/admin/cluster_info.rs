@@ -1,5 +1,6 @@
 //! Commands that report on the cluster, and commands whose answer differs on a cluster member.
 
+use crate::serve::admin::groups;
 use crate::serve::admin::role_info::Position;
 use crate::serve::member::Member;
 use metrics::{counter, gauge};
@@ -197,7 +198,7 @@ impl Member {
     }
 
     /// Starts a request that needs other members: `SLOTCASK CLUSTER ADD | LEARN | REMOVE address`, `SLOTCASK CLUSTER LEAD`
-    /// (makes this member the leader), `SLOTCASK CLUSTER CHECK`, or a valid `WAIT` whose answer is not muted.
+    /// (makes this member the leader), `SLOTCASK CLUSTER CHECK | RECOVER`, or a valid `WAIT` whose answer is not muted.
     fn ask_members(
         &self,
         command: Admin,
@@ -225,6 +226,7 @@ impl Member {
             3 if is(kind, "CHECK") => {
                 return Some(Box::pin(async move { done(cluster.compare().await.map(Some)) }));
             }
+            _ if is(kind, "RECOVER") => return Some(groups::recover(cluster, arguments)),
             3 if is(kind, "LEAD") => Change::Lead { address: cluster.status().address },
             4 if is(kind, "ADD") || is(kind, "LEARN") => {
                 Change::Add { address, votes: is(kind, "ADD") }

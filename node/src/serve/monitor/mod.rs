@@ -3,6 +3,7 @@
 //! A thread takes a [`Sample`] each second. Reports only read the last one, so they cost little, and work while the store
 //! hangs. Members fetch each other's vitals with their probes.
 
+mod groups;
 mod marks;
 mod members;
 mod sample;
@@ -153,7 +154,9 @@ impl Monitor {
             Some(status) => members::facts(&status, self.vitals()),
             None => self.facts_of_server(),
         };
-        judge(Facts { time_ms: crate::archive::now().ms(), ..facts })
+        let group = self.scene().running.and_then(|(server, _)| server.group());
+        let groups = group.map(|(state, own)| groups::facts(&state, &own)).unwrap_or_default();
+        judge(Facts { time_ms: crate::archive::now().ms(), groups, ..facts })
     }
 
     fn facts_of_server(&self) -> Facts {

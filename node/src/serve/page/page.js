@@ -18,9 +18,11 @@
  * @typedef {{name: string, kind: string, rows: number, bytes: number, memory_bytes: number}} Table
  * @typedef {{name: string, total: number, bounds_us: number[], counts: number[]}} Traffic
  * @typedef {{from: string, to: string}} Span
+ * @typedef {{id: string, asked: boolean, state: string, hash_slots: number, receiving: number,
+ *   members: {clients: ?string, up: boolean}[]}} Group
  * @typedef {{verdict: Verdict, problems: Problem[], time_ms: number, servers: Server[], sync_replicas: number,
  *   cluster: ?{term: number, leader_seconds: ?number}, tables?: Table[], table_count?: number, traffic?: Traffic[],
- *   restorable?: ?Span[]}} Report
+ *   restorable?: ?Span[], groups?: Group[]}} Report
  */
 
 /**
@@ -456,7 +458,24 @@ function trafficSections({ traffic = [] }, samples) {
   ];
 }
 
-// Tables and the archive
+// Groups, tables and the archive
+
+/** @param {Report} report */
+function groupsSection({ groups = [] }) {
+  if (groups.length === 0) return null;
+  const rows = groups.map(({ id, asked, state, hash_slots: owned, receiving, members }) => ({
+    key: id,
+    cells: [
+      [id, asked && small("this group")],
+      [state],
+      [element("bdi", {}, members[0]?.clients ?? "unknown")],
+      [state === "unreachable" ? "unknown" : `${members.filter(({ up }) => up).length} of ${members.length}`],
+      [whole(owned), receiving > 0 && small(`receives ${whole(receiving)}`), meter(owned / 16384)],
+    ],
+  }));
+  const list = element("div", { class: "scroll" }, table(["Group", "State", "Leader", "Members up", "Hash slots"], rows));
+  return section("groups", "Groups", "", list);
+}
 
 /** @param {Report} report */
 function tablesSection({ tables = [], table_count: all = 0 }) {
@@ -524,6 +543,7 @@ function showReport(report) {
   const sections = [
     problemsSection(report),
     serversSection(report),
+    groupsSection(report),
     ...trafficSections(report, history),
     resourcesSection(report),
     tablesSection(report),

@@ -140,6 +140,7 @@ fn messages_and_answers() {
         Message::Digest { cluster, index: 5 },
         Message::Claim(Claim { cluster, from: 4, address: address(), leads: true }),
         Message::Copies { cluster, index: 5, wanted: 2, within_ms: 9 },
+        Message::Pass { request: "x".into() },
     ];
     pin("message", &messages, Message::encode, Message::decode);
     let done = Outcome::Done("x".into(), 8);

@@ -68,6 +68,8 @@ pub(crate) enum Message {
     Tell { cluster: ClusterId, messages: Vec<Bytes> },
     /// Asks for the digest of the rows at the entry `index`. The answer is [`Answer::Digest`].
     Digest { cluster: ClusterId, index: u64 },
+    /// A request of another cluster for the leader's application. The answer is [`Answer::Ran`].
+    Pass { request: Bytes },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,6 +115,7 @@ kinds! { Message, "message":
     8 => Digest { cluster, index },
     32 => Claim(claim),
     33 => Copies { cluster, index, wanted, within_ms },
+    34 => Pass { request },
 }
 
 kinds! { Answer, "answer":

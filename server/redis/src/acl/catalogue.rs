@@ -3,6 +3,7 @@
 use crate::commands::command::Command;
 use crate::commands::subcommands::Subcommand;
 use crate::commands::{publish, script, table};
+use crate::groups;
 use crate::rules::names::{self, CATEGORIES, Entry, category};
 
 /// Commands of Redis 7.2 that this server lacks, and that of the port for Sentinel clients. Rules may name them, so that
@@ -10,7 +11,8 @@ use crate::rules::names::{self, CATEGORIES, Entry, category};
 const ABSENT: &str = "bgrewriteaof debug failover fcall fcall_ro lolwut migrate pfselftest psync replconf restore-asking sentinel sync";
 
 /// As [`ABSENT`], for subcommands.
-const ABSENT_SUBCOMMANDS: [(&str, &str); 4] = [
+const ABSENT_SUBCOMMANDS: [(&str, &str); 5] = [
+    ("cluster", groups::command::REFUSED),
     ("function", "delete dump kill load restore stats"),
     ("memory", "doctor malloc-stats purge"),
     ("module", "load loadex unload"),
@@ -47,6 +49,7 @@ pub fn subcommands(command: &Command) -> &'static [Subcommand] {
     match command.name {
         "script" => script::SCRIPT,
         "pubsub" => publish::PUBSUB,
+        "cluster" => groups::command::SUBCOMMANDS,
         _ => command.subcommands,
     }
 }
@@ -60,6 +63,9 @@ fn categories(command: &str, word: &str) -> Option<&'static str> {
         ("client", "kill" | "list" | "no-evict" | "pause" | "unblock" | "unpause") => {
             "admin slow dangerous connection"
         }
+        ("cluster", "cancelslotmigrations" | "forget" | "meet" | "migrateslots") => ADMIN,
+        // They show keys, and read all of them.
+        ("cluster", "countkeysinslot" | "getkeysinslot") => "keyspace read slow dangerous",
         ("client", _) => "slow connection",
         ("function", "flush") => "write slow scripting",
         ("function" | "script", _) => "slow scripting",

@@ -14,6 +14,7 @@ use crate::commands::{self, CommandError, Context, Session, dispatch, find};
 use crate::effects::Effects;
 use crate::effects::notice::{Notice, Ticket};
 use crate::error::WHAT_COUNTS;
+use crate::groups;
 use crate::keyspace::view::{Evaluation, Scope, View};
 use crate::lanes;
 use crate::receipts;
@@ -66,6 +67,16 @@ impl Evaluator {
         evaluated
     }
 
+    fn run_step(&self, server: &Server, request: &[u8], room: usize) -> Evaluated {
+        let evaluated = groups::evaluate::run(server, request, room);
+        if let Some(outgoing) = &server.keyspace.ownership.latest().outgoing
+            && outgoing.stage >= slotcask_groups::Stage::Frozen
+        {
+            self.absent.lock().fail(|key| outgoing.hash_slots.has_key(key));
+        }
+        evaluated
+    }
+
     /// Delivers the messages that another member has broadcast.
     pub fn hear(&self, messages: &[u8]) {
         let server = self.server.lock().upgrade();
@@ -87,6 +98,11 @@ impl Application for Evaluator {
             return self.go_on(&server, prepared, room);
         }
         server.refresh_users();
+        // A step of the group has a batch of its own, so the ownership of hash slots holds for a whole batch.
+        let requests = match requests.iter().position(|it| slotcask_groups::Request::is_in(it)) {
+            Some(0) => return self.run_step(&server, &requests[0], room),
+            step => &requests[..step.unwrap_or(requests.len())],
+        };
         let (mut batch, mut answers, mut len) =
             (Batch::new(&server, &self.absent, room), Vec::new(), 0);
         let mut building = None;
@@ -94,7 +110,7 @@ impl Application for Evaluator {
             for request in requests {
                 let answer = batch.answer(request);
                 batch.is_first = false;
-                if answer.done == 0 {
+                if answer.done == 0 && !answer.is_held {
                     break;
                 }
                 len += answer.replies.len() + answer.messages.len();
@@ -128,6 +144,9 @@ impl Application for Evaluator {
     }
 
     fn read(&self, request: &Bytes) -> Option<cluster::Running> {
+        if slotcask_groups::Request::is_in(request) {
+            return groups::evaluate::read(self.server.lock().upgrade()?, request);
+        }
         // Most requests begin with a write, and need not be decoded twice.
         if format::first_name(request).and_then(find).is_some_and(|command| command.is_write()) {
             return None;
@@ -171,6 +190,8 @@ struct Batch<'a> {
     has_called: bool,
     /// The current request has written a receipt.
     has_receipt: bool,
+    /// The last command of the current request waits for the move of its hash slot.
+    is_held: bool,
     /// The running attempt of a blocking command.
     attempt: Option<Box<Attempt>>,
     /// The waiter that the current request has left waiting.
@@ -203,6 +224,7 @@ impl<'a> Batch<'a> {
             messages: Vec::new(),
             has_called: false,
             has_receipt: false,
+            is_held: false,
             attempt: None,
             waiter: None,
             waiters: Vec::new(),
@@ -262,6 +284,9 @@ impl<'a> Batch<'a> {
                     |context: &mut Context<'_>| exec(context, is_unchanged, commands.len(), all());
                 done = if self.call(&mut replies, exec) { commands.len().max(1) } else { 0 };
             }
+            Kind::Watch if !self.admits(&mut replies, commands.iter(request)) => {
+                done = usize::from(!replies.is_empty());
+            }
             Kind::Watch => {
                 let keys = commands.iter(request).flat_map(|arguments| arguments.from(1));
                 match self.absent.lock().watch((self.server, self.db), keys) {
@@ -311,10 +336,22 @@ impl<'a> Batch<'a> {
             done,
             waiting,
             has_receipt: std::mem::take(&mut self.has_receipt),
+            is_held: std::mem::take(&mut self.is_held) && done == 0,
             replies: replies.take(BytesMut::new()).into(),
             watched,
             messages: std::mem::take(&mut self.messages),
         }
+    }
+
+    /// Returns whether this group serves the keys of the commands. If not, writes the error, unless they must wait.
+    fn admits<'b>(
+        &mut self,
+        replies: &mut Replies,
+        commands: impl Iterator<Item = Arguments<'b>>,
+    ) -> bool {
+        !self.server.keyspace.has_hash_slots()
+            || self.call(replies, |context| groups::gate::admit_all(context, commands))
+                && replies.is_empty()
     }
 
     /// Runs a command or a transaction, which writes one answer. Returns false, without any effect, if its writes do
@@ -346,12 +383,15 @@ impl<'a> Batch<'a> {
         let changes_users = !session.changed_users.is_empty();
         let is_first = std::mem::take(&mut self.is_first);
         let is_too_large = view.size() > self.room;
-        if matches!(result, Err(CommandError::Paused))
+        self.is_held = matches!(result, Err(CommandError::Held));
+        if self.is_held
+            || matches!(result, Err(CommandError::Paused))
             || (view.has_builds() || changes_users || is_too_large) && !is_first
         {
             view.undo(mark);
             replies.take_back();
-            (self.tally, self.is_over) = (tally, true);
+            // Other clients need not wait for a hash slot that moves.
+            (self.tally, self.is_over) = (tally, !self.is_held);
             return false;
         }
         if result.is_ok() && replies.is_too_long() {
@@ -396,8 +436,11 @@ pub fn exec<'a>(
     context: &mut Context<'_>,
     is_unchanged: bool,
     count: usize,
-    mut commands: impl Iterator<Item = Arguments<'a>>,
+    mut commands: impl Iterator<Item = Arguments<'a>> + Clone,
 ) -> Result<(), CommandError> {
+    if context.server.keyspace.has_hash_slots() {
+        groups::gate::admit_all(context, commands.clone())?;
+    }
     if !is_unchanged {
         context.replies.null_array();
         return Ok(());

@@ -27,6 +27,9 @@ const WITH_WRITER: u8 = 0x40;
 /// with this byte, it refuses the request.
 pub const NEWER_COMMANDS: u8 = 1;
 
+/// The last byte of an answer that [is held](Answer::is_held).
+const HELD: u8 = 2;
+
 /// Adds the token of its client to a request. A leader of an earlier release refuses the result.
 pub fn with_writer(request: &[u8], token: u64) -> Vec<u8> {
     let (resp3, rest) = request.split_at(1);
@@ -102,6 +105,8 @@ pub struct Answer {
     pub waiting: Option<Waiting>,
     /// The attempt has popped elements, and has written the receipt that it asked for.
     pub has_receipt: bool,
+    /// No command has run, because the first one waits for the move of its hash slot. Only groups have such answers.
+    pub is_held: bool,
 }
 
 impl Kind {
@@ -207,7 +212,7 @@ pub struct Commands {
 
 impl Commands {
     /// Iterates over the commands. `request` must be the bytes that they were decoded from.
-    pub fn iter<'a>(&'a self, request: &'a [u8]) -> impl Iterator<Item = Arguments<'a>> {
+    pub fn iter<'a>(&'a self, request: &'a [u8]) -> impl Iterator<Item = Arguments<'a>> + Clone {
         let begins = std::iter::once(&0).chain(&self.ends);
         let places = begins.zip(&self.ends).map(|(begin, end)| &self.places[*begin..*end]);
         places.map(|places| Arguments::new(request, places))
@@ -316,6 +321,7 @@ impl Answer {
         match &self.waiting {
             Some(waiting) => waiting.write(&mut out),
             None if self.has_receipt => _ = out.u8(1),
+            None if self.is_held => _ = out.u8(HELD),
             None => {}
         }
         out.finish()
@@ -330,10 +336,11 @@ impl Answer {
         let (done, replies) = (reader.u32()? as usize, reader.bytes()?.to_vec());
         let messages = reader.bytes()?.to_vec();
         let watched = Watched::read(&mut reader)?;
-        let has_receipt = reader.remaining() == 1 && reader.u8()? != 0;
+        let flag = if reader.remaining() == 1 { reader.u8()? } else { 0 };
+        let (has_receipt, is_held) = (flag != 0 && flag != HELD, flag == HELD);
         let waiting = (reader.remaining() > 0).then(|| Waiting::read(&mut reader)).transpose()?;
         reader.finish()?;
-        Ok(Self { done, replies, watched, messages, waiting, has_receipt })
+        Ok(Self { done, replies, watched, messages, waiting, has_receipt, is_held })
     }
 }
 
@@ -373,6 +380,7 @@ mod tests {
             messages: vec![7],
             waiting: None,
             has_receipt: true,
+            is_held: false,
         };
         assert_eq!(Answer::decode(&answer.encode()), Ok(answer));
     }

@@ -14,6 +14,8 @@ use crate::commands::queue::Queue;
 use crate::commands::waiting::{self, Wait};
 use crate::commands::{Command, Session, acl, databases, gate, monitor, newer};
 use crate::effects::notice::Notice;
+use crate::error::CommandError;
+use crate::groups;
 use crate::host::Deferred;
 use crate::receipts::member::Held;
 use crate::server::Server;
@@ -36,6 +38,11 @@ pub const COMMAND_MAX: usize = 23 << 20;
 
 /// The collected commands are sent once they reach this size in bytes.
 const ENOUGH: usize = 256 << 10;
+
+/// Maximum wait of a command for the move of its hash slot.
+const HELD_MAX: Duration = Duration::from_secs(5);
+/// The first and the longest pause between its attempts.
+const HELD_PAUSES: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(16)];
 
 /// The answer to a command whose outcome is unknown. Client libraries repeat a command after a closed connection and after
 /// codes such as `TRYAGAIN`, but pass an error with another code to the application.
@@ -200,6 +207,10 @@ pub fn take(
                 }));
                 return Taken::Later;
             }
+            Special::Groups if !is_queued => {
+                session.asked.deferred = groups::operations::defer(server, client, arguments);
+                return if session.asked.deferred.is_some() { Taken::Yes } else { Taken::No };
+            }
             Special::Host(admin) if !is_queued => {
                 session.asked.deferred =
                     server.host.defer(admin, arguments, !session.wants_answers());
@@ -288,7 +299,8 @@ async fn pop(
         let mut request = Head { kind, ..*head }.encode();
         add_command(&mut request, arguments);
         let answer = cluster.run(request).await.map(|it| Answer::decode(&it));
-        if matches!(&answer, Ok(Ok(answer)) if !answer.replies.starts_with(b"-")) {
+        if matches!(&answer, Ok(Ok(answer)) if !answer.is_held && !answer.replies.starts_with(b"-"))
+        {
             earlier.into_iter().for_each(Held::forget);
         }
         match &answer {
@@ -355,34 +367,50 @@ async fn ask(
         // After a failure, the commands only see the waiters unserved.
         drop(tokio::time::timeout(HOLD_MAX, settle).await);
     }
-    let local = match route {
-        Some(Route::Short | Route::Long) => {
-            Some(reading::read(&server, Side::Client, &request).await)
+    let mut held_at = None;
+    let answer = loop {
+        let local = match route {
+            Some(Route::Short | Route::Long) => {
+                Some(reading::read(&server, Side::Client, &request).await)
+            }
+            _ => None,
+        };
+        let answer = match (local, route) {
+            (_, None) => Err(Error::Stopped),
+            (Some(answer @ (Ok(_) | Err(Error::NotLeader { .. }))), _) => answer.map(Ok),
+            (_, Some(Route::Batch)) => match head.kind {
+                Kind::Attempt(asking) => {
+                    attempt((&server, cluster), (&head, asking, &request), &mut replied.receipt)
+                        .await
+                }
+                _ => {
+                    let began = Instant::now();
+                    let answer = write(cluster, &request, writer).await;
+                    server.counters.commits.record(began.elapsed());
+                    answer
+                }
+            },
+            // The leader also answers the reads that this member cannot.
+            _ => cluster.run_read(request.clone()).await.map(|it| Answer::decode(&it)),
+        };
+        if !matches!(answer, Ok(Ok(Answer { is_held: true, .. }))) {
+            break answer;
         }
-        _ => None,
-    };
-    let answer = match (local, route) {
-        (_, None) => Err(Error::Stopped),
-        (Some(answer @ (Ok(_) | Err(Error::NotLeader { .. }))), _) => answer.map(Ok),
-        (_, Some(Route::Batch)) => match head.kind {
-            Kind::Attempt(asking) => {
-                attempt((&server, cluster), (&head, asking, &request), &mut replied.receipt).await
-            }
-            _ => {
-                let began = Instant::now();
-                let answer = write(cluster, &request, writer).await;
-                server.counters.commits.record(began.elapsed());
-                answer
-            }
-        },
-        // The leader also answers the reads that this member cannot.
-        _ => cluster.run_read(request.clone()).await.map(|it| Answer::decode(&it)),
+        let waited = held_at.get_or_insert_with(Instant::now).elapsed();
+        if waited >= HELD_MAX {
+            break answer;
+        }
+        tokio::time::sleep((waited / 8).clamp(HELD_PAUSES[0], HELD_PAUSES[1])).await;
     };
     let answer = answer.map_err(|error| match error {
         Error::Stopped => Error::NotLeader { leader: None },
         error => error,
     });
     match answer {
+        Ok(Ok(Answer { is_held: true, .. })) => {
+            let count = if head.kind == Kind::Each { ends.len() } else { 1 };
+            replied.bytes = format!("-{}\r\n", CommandError::Held).repeat(count).into_bytes();
+        }
         Ok(Ok(mut answer)) => {
             if is_refused(&answer) && has_newer_transaction(&request) {
                 answer.replies = OLDER_COMMANDS.into();
@@ -393,6 +421,7 @@ async fn ask(
             if !answer.messages.is_empty() {
                 replied.has_called = Notice::all_in(&answer.messages).any(|it| it == Notice::Held);
                 server.clients.hear(&answer.messages);
+                server.publish_to_groups(&answer.messages);
                 cluster.broadcast(answer.messages);
             }
             if route == Some(Route::Batch) && server.keyspace.tracking.is_on() {

@@ -66,6 +66,8 @@ pub enum Side {
 enum Need {
     Thread(Lane),
     Reading(Flaw),
+    /// The end of the move of its hash slot.
+    Move,
 }
 
 /// A running request.
@@ -120,9 +122,10 @@ pub async fn read(server: &Arc<Server>, side: Side, request: &Bytes) -> Result<A
             }
         };
         match need {
-            None => {
+            None | Some(Need::Move) => {
                 return Ok(Answer {
                     done: run.done,
+                    is_held: need.is_some() && run.done == 0,
                     replies: run.replies.take(BytesMut::new()).into(),
                     waiting: run.attempt.and_then(|attempt| attempt.waiting),
                     ..Answer::default()
@@ -206,6 +209,7 @@ impl Run {
             (_, Err(CommandError::Store(slotcask::Error::WouldBlock))) => {
                 Some(Need::Thread(Lane::Reads))
             }
+            (_, Err(CommandError::Held)) => Some(Need::Move),
             (_, Err(CommandError::Paused)) => Some(Need::Thread(Lane::Pause)),
             _ => None,
         };

@@ -10,7 +10,9 @@ use crate::keyspace::absent::AbsentKey;
 use crate::keyspace::tables::Slot;
 use crate::server::Server;
 use slotcask::Error;
+use slotcask_groups::State;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The bit that marks a number as a ticket. No version has this bit set.
 const TICKET: u64 = 1 << 63;
@@ -68,12 +70,24 @@ impl AbsentWatches {
         ticket
     }
 
+    /// Drops the tickets of some keys, whose hash slots are about to leave. Another group could write them unnoticed.
+    pub fn fail(&mut self, leaves: impl Fn(&[u8]) -> bool) {
+        self.tickets.retain(|_, (absent, _)| !leaves(absent.key()));
+        self.size = self.tickets.values().map(|(_, size)| size).sum();
+    }
+
     /// Ends a watch, and returns whether none of its keys was written. A key that cannot be read counts as written.
     pub fn is_unchanged(&mut self, server: &Server, watched: &Watched) -> bool {
         if !watched.keys.is_empty() && watched.run != leadership(server) {
             return false;
         }
-        let mut is_unchanged = true;
+        let ownership =
+            server.keyspace.has_hash_slots().then(|| server.keyspace.current_ownership());
+        let is_served = |key: &[u8]| {
+            let shows = |state: &Arc<State>| server.keyspace.ownership.shows(state, key);
+            ownership.as_ref().is_none_or(|state| state.as_ref().is_ok_and(shows))
+        };
+        let mut is_unchanged = watched.keys.iter().all(|(_, key, _)| is_served(key));
         for (db, key, version) in &watched.keys {
             let now =
                 server.keyspace.mapping().and_then(|it| server.keyspace.version(it.slot(*db), key));

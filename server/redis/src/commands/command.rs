@@ -145,6 +145,8 @@ pub enum Special {
     Script,
     Acl,
     Config,
+    /// `CLUSTER`.
+    Groups,
     /// The commands that run a script.
     Eval,
     /// The commands that begin and end subscriptions.

@@ -9,6 +9,7 @@ use crate::commands::{
     Command, CommandError, Context, acl, gate, monitor, subcommands, table, transaction, waiting,
 };
 use crate::connection::answer_memory;
+use crate::groups;
 use crate::keyspace::Touched;
 use crate::keyspace::view::Scope;
 use crate::lanes::{Lane, may_block};
@@ -252,6 +253,13 @@ fn attempt(
         context.replies.free();
         return Err(CommandError::AnswerMemory(needed + reading.map_or(0, |reading| reading.size)));
     }
+    if command.flags.contains(Flags::READONLY)
+        && keyspace.has_stored_ownership()
+        && keyspace.has_hash_slots()
+    {
+        // Without a snapshot, the rows may have left after the first check.
+        groups::gate::admit(context, command, arguments)?;
+    }
     if reads_directly {
         let holds = (before.is_none() || sequence() == before) && context.view.has_same_tables()?;
         return Ok(if holds { Attempt::Done(Touched::default()) } else { Attempt::Conflict });
@@ -274,6 +282,10 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     let command = table::find(arguments.get(0));
     let mut checked = gate::admit(context.client, command, arguments)
         .and_then(|command| check_role(context, command).map(|()| command));
+    if let (Ok(command), true) = (&checked, context.server.keyspace.has_hash_slots()) {
+        let command = *command;
+        checked = groups::gate::admit(context, command, arguments).map(|()| command);
+    }
     if let Err(error) = &mut checked {
         gate::report((&context.server.clients, context.client, context.session), error);
     }
@@ -299,6 +311,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
             CommandError::ScriptEnded(_)
             | CommandError::NotUpgraded(_)
             | CommandError::Paused
+            | CommandError::Held
             | CommandError::Collection(_)
             | CommandError::Store(Error::WouldBlock | Error::Conflict),
         ) => true,
@@ -427,7 +440,7 @@ fn finish(
 
 /// Returns the command if it may run with these arguments and in this state of the connection.
 fn check(
-    context: &Context<'_>,
+    context: &mut Context<'_>,
     command: Option<&'static Command>,
     arguments: Arguments<'_>,
 ) -> Result<&'static Command, CommandError> {
@@ -453,6 +466,13 @@ fn check(
         // A leader of an earlier release would run the other commands of the transaction.
         if command.is_write() && command.categories.intersects(NEW_TYPES) {
             context.server.keyspace.expect_extension()?;
+        }
+    }
+    if context.server.keyspace.has_hash_slots() {
+        match groups::gate::admit(context, command, arguments) {
+            // The move may have ended before `EXEC`.
+            Err(CommandError::Held) if transaction::queues(context.session, command) => {}
+            admitted => admitted?,
         }
     }
     if command.flags.contains(Flags::BLOCKING) {

@@ -108,7 +108,7 @@ fn server(server: &Server, text: &mut String) {
     fields!(text,
         "redis_version": REDIS_VERSION,
         "slotcask_version": env!("CARGO_PKG_VERSION"),
-        "redis_mode": "standalone",
+        "redis_mode": server.clients.mode(),
         "os": std::env::consts::OS,
         "arch_bits": usize::BITS,
         "multiplexing_api": server.clients.loops.as_ref().map_or("epoll", |it| it.interface()),

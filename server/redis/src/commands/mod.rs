@@ -47,7 +47,7 @@ pub mod server;
 pub mod session;
 mod sets;
 mod slowlog;
-mod sort;
+pub mod sort;
 mod sorted_sets;
 mod streams;
 mod strings;

@@ -8,6 +8,7 @@ use crate::commands::options::{integer, is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done, Session, databases, gate, tracking};
 use crate::connection::clients::Clients;
+use crate::groups;
 use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,12 +35,13 @@ pub static COMMANDS: &[Command] = commands! { CONNECTION:
 
 /// The group `cluster`.
 pub static CLUSTER: &[Command] = commands! { CLUSTER:
-    "readonly" 1 OWN NONE readonly, "Runs later reads on this cluster member, which may lag",
+    "readonly" 1 OWN NONE groups::command::accept, "Runs later reads on this cluster member, which may lag",
         special: Special::ReadOnly;
-    "readwrite" 1 OWN NONE readonly, "Runs later reads on the cluster's leader again",
+    "readwrite" 1 OWN NONE groups::command::accept, "Runs later reads on the cluster's leader again",
         special: Special::ReadWrite;
-    "cluster" -2 LOCAL NONE readonly, "Refused: one server has all keys";
-    "asking" 1 PLAIN NONE readonly, "Refused: one server has all keys";
+    "cluster" -2 LOCAL NONE groups::command::run, "Lists the groups, and moves hash slots between them",
+        special: Special::Groups;
+    "asking" 1 PLAIN NONE groups::command::accept, "Has no effect: hash slots move as a whole";
 };
 
 /// `PING [message]`.
@@ -102,11 +104,6 @@ pub fn start_over(
     }
     client.name.lock().clear();
     replies.simple("RESET");
-}
-
-/// The commands of Redis Cluster. Clients detect a single server by this error.
-pub fn readonly(_: &mut Context<'_>, _: Arguments<'_>) -> Done {
-    Err(CommandError::text("ERR This instance has cluster support disabled"))
 }
 
 /// `AUTH [username] password`.
@@ -193,7 +190,7 @@ pub fn greet(
     replies.bulk(b"id");
     replies.count(client.id);
     for (name, value) in
-        [("mode", "standalone"), ("role", if is_master { "master" } else { "replica" })]
+        [("mode", clients.mode()), ("role", if is_master { "master" } else { "replica" })]
     {
         replies.bulk(name.as_bytes());
         replies.bulk(value.as_bytes());

@@ -34,6 +34,13 @@ fn stored_key(arguments: Arguments<'_>) -> Vec<usize> {
     Sort::parse(arguments, true).ok().and_then(|sort| sort.destination).into_iter().collect()
 }
 
+/// The starts of the keys that the patterns of a call name.
+pub fn prefixes(arguments: Arguments<'_>) -> Vec<&[u8]> {
+    let sort = Sort::parse(arguments, true).unwrap_or_default();
+    let prefix = |it| if let Pattern::Key { prefix, .. } = it { Some(prefix) } else { None };
+    sort.by.into_iter().chain(sort.gets).filter_map(prefix).collect()
+}
+
 /// The argument of `BY` or `GET`.
 #[derive(Debug, Clone, Copy)]
 enum Pattern<'a> {

@@ -4,6 +4,7 @@
 use crate::commands::command::{Special, commands};
 use crate::commands::queue::Queue;
 use crate::commands::{Command, CommandError, Context, Done, Session, dispatch, table};
+use crate::groups;
 use crate::keyspace::absent::AbsentKey;
 use crate::keyspace::locks::Name;
 use crate::lanes::{Lane, may_block};
@@ -144,6 +145,9 @@ fn run(context: &mut Context<'_>, queue: &Queue, watched: &Watched) -> Done {
     }
     if queue.len() > SHORT_MAX && !may_block() {
         return Err(Error::WouldBlock.into());
+    }
+    if context.server.keyspace.has_hash_slots() {
+        groups::gate::admit_all(context, queue.commands())?;
     }
     context.view.join_transaction(false);
     // A long script reads a snapshot, which must begin before the commands in front of it.

@@ -100,6 +100,8 @@ pub struct Clients {
     pub(crate) idle_timeout: Mutex<Duration>,
     /// The name of the server in `HELLO`.
     pub(crate) server_name: String,
+    /// The server has `--redis-cluster`.
+    pub(crate) has_hash_slots: bool,
     /// The setting `tracking-table-max-keys`.
     pub(crate) tracked_keys_max: AtomicUsize,
     /// The `maxmemory` settings: the size limit and the eviction policy.
@@ -145,6 +147,7 @@ impl Clients {
             notifications: Notifications::default(),
             idle_timeout: settings.patience.idle.into(),
             server_name: "slotcask".to_owned(),
+            has_hash_slots: false,
             tracked_keys_max: KEYS_MAX_DEFAULT.into(),
             maxmemory: MaxMemory::new(settings.maxmemory, settings.maxmemory_policy),
             scripts: Library::new(settings.script_time, settings.script_memory, |name| {
@@ -176,6 +179,17 @@ impl Clients {
     #[must_use]
     pub fn named(self, server_name: String) -> Self {
         Self { server_name, ..self }
+    }
+
+    /// Makes the server speak the protocol of Redis Cluster, as the owner of all hash slots until it meets other groups.
+    #[must_use]
+    pub fn with_hash_slots(self, has_hash_slots: bool) -> Self {
+        Self { has_hash_slots, ..self }
+    }
+
+    /// The mode that `HELLO` and `INFO` report.
+    pub(crate) const fn mode(&self) -> &'static str {
+        if self.has_hash_slots { "cluster" } else { "standalone" }
     }
 
     /// The current timeouts.

@@ -189,7 +189,8 @@ fn answer(
             host.replication(&mut text);
             // Clients check the version when they connect.
             text += &format!(
-                "\r\n# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\n"
+                "\r\n# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:{}\r\n",
+                clients.mode()
             );
             replies.text(&text);
             return Ok(());

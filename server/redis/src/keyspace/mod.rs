@@ -15,6 +15,7 @@ pub mod locks;
 pub mod maxmemory;
 pub mod notes;
 pub mod owners;
+pub mod ownership;
 pub mod receipt;
 pub mod tables;
 pub mod timers;
@@ -50,6 +51,7 @@ pub struct Keyspace {
     mapping: AtomicU64,
     pub(crate) owners: Arc<Owners>,
     pub(crate) feature: feature::Feature,
+    pub(crate) ownership: ownership::Ownership,
     /// Tells views whether to record keyspace events.
     pub(crate) audience: Audience,
     /// The key of each shard's row of notes.
@@ -205,6 +207,7 @@ impl Keyspace {
             mapping: Mapping::INITIAL.0.into(),
             owners: Arc::default(),
             feature: feature::Feature::default(),
+            ownership: ownership::Ownership::default(),
             audience: Audience::default(),
             keys_of_notes: OnceLock::new(),
             tracking: Tracking::default(),

@@ -20,6 +20,7 @@ mod listing;
 mod locking;
 mod marks;
 mod open;
+mod ownership;
 mod parts;
 mod receipts;
 mod spill;
@@ -107,6 +108,8 @@ pub struct Evaluation {
     effects: Effects,
     /// In a cluster: the snapshot of commands that only read.
     frozen: Option<Rc<Frozen>>,
+    /// The state of the group, once it was read with a snapshot.
+    ownership: Option<Arc<slotcask_groups::State>>,
 }
 
 /// The commands that an evaluation covers.

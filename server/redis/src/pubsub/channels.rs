@@ -119,6 +119,13 @@ impl Channels {
         known.map(|subscribers| subscribers.mailboxes.len() as u64).sum()
     }
 
+    /// Makes the subscribers of shard channels check their hash slots.
+    pub fn review_shard_channels(&self) {
+        let names = self.names.read();
+        let mailboxes = names[Kind::Shard as usize].values().flat_map(|it| it.mailboxes.values());
+        mailboxes.for_each(|mailbox| mailbox.ask_review());
+    }
+
     /// Names that have subscribers, and match the pattern if there is one.
     pub fn list(&self, kind: Kind, pattern: Option<&Pattern>) -> Vec<Arc<[u8]>> {
         let names = self.names.read();

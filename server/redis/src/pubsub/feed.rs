@@ -71,7 +71,7 @@ impl Feed {
             }
             Self::Channels(subscriptions) => {
                 poll_fn(|context| subscriptions.poll(context, server, replies)).await;
-                true
+                !subscriptions.is_empty()
             }
         }
     }
@@ -122,6 +122,11 @@ impl Subscriptions {
                 self.begin_events(server);
             }
             self.channels.subscribe(kind, name, &self.mailbox);
+            let ownership = &server.keyspace.ownership;
+            if kind == Kind::Shard && !ownership.shows(&ownership.latest(), name) {
+                // The hash slot has left since the command was admitted.
+                self.mailbox.ask_review();
+            }
             self.show();
         }
     }
@@ -161,6 +166,9 @@ impl Subscriptions {
         if self.mailbox.poll(context, replies, AT_ONCE).is_ready() {
             return Poll::Ready(());
         }
+        if self.mailbox.take_review() && self.leave_moved(server, replies) {
+            return Poll::Ready(());
+        }
         if let Some(bookmark) = self.mailbox.take_bookmark().filter(|_| self.notified > 0) {
             self.journal = Journal::start(server, Some(bookmark)).map(Box::new);
             self.rejoin_if_lost(server);
@@ -184,6 +192,22 @@ impl Subscriptions {
             return Poll::Pending;
         }
         Poll::Ready(())
+    }
+
+    /// Ends the subscriptions to shard channels of other groups, and tells the client. Returns whether there were any.
+    fn leave_moved(&mut self, server: &Server, replies: &mut Replies) -> bool {
+        let (ownership, mut names) = (&server.keyspace.ownership, self.names(Kind::Shard));
+        let state = ownership.latest();
+        names.retain(|name| !ownership.shows(&state, name));
+        for name in &names {
+            self.remove(Kind::Shard, name);
+            replies.begin();
+            replies.push(3);
+            replies.bulk(b"sunsubscribe");
+            replies.bulk(name);
+            replies.count(self.count(Kind::Shard) as u64);
+        }
+        !names.is_empty()
     }
 
     /// Returns to the server's watch if the log no longer has the client's next events.

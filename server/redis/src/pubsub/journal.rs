@@ -172,7 +172,11 @@ impl Journal {
                 (slot, kind!(event.kind,), event.more, Position::Cluster(event.position))
             }
         };
-        if let Some(slot) = slot {
+        // A key that is arriving or has left expires on two groups.
+        let (keyspace, ownership) = (&server.keyspace, &server.keyspace.ownership);
+        let is_foreign = matches!(&kind, Kind::Gone(key, Action::Remove(..))
+            if keyspace.has_hash_slots() && !ownership.shows(&ownership.latest(), key));
+        if let Some(slot) = slot.filter(|_| !is_foreign) {
             self.apply(slot, kind);
         }
         let next = || Commit::after(Bookmark { position, mapping: self.mapping });

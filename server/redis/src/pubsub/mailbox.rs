@@ -109,6 +109,8 @@ struct Queue {
     events: Events,
     /// The client is being disconnected, and gets no more messages.
     is_closed: bool,
+    /// The group may have lost the hash slots of some shard channels.
+    needs_review: bool,
 }
 
 impl Mailbox {
@@ -183,6 +185,18 @@ impl Mailbox {
         }
         self.write(&mut queue, replies, enough);
         Poll::Ready(())
+    }
+
+    /// Asks the client's task to check the hash slots of its shard channels.
+    pub fn ask_review(&self) {
+        let mut queue = self.queue.lock();
+        queue.needs_review = true;
+        wake(queue);
+    }
+
+    /// Takes the request of [`Mailbox::ask_review`].
+    pub fn take_review(&self) -> bool {
+        std::mem::take(&mut self.queue.lock().needs_review)
     }
 
     /// Writes all messages.

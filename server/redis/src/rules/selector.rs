@@ -224,7 +224,8 @@ fn check_name(allows: bool, name: &[u8]) -> Result<(), Fault> {
         Err("Allowing first-arg of a subcommand is not supported")
     } else if first.is_empty() || has_spaces(first) {
         Err(SYNTAX)
-    } else if entry.has_subcommands() {
+    } else if entry.has_subcommands() && entry.name != "cluster" {
+        // The stored rules of 0.2.0 may name any subcommand of `CLUSTER`.
         Err(UNKNOWN)
     } else {
         Ok(())

@@ -171,7 +171,18 @@ impl Fields {
         // A snapshot has all writes that observers have reported, and its reads do not count as uses for eviction.
         let put_back = |_: &Error| taken.iter().for_each(|timer| self.add(keyspace, timer, now_ms));
         let snapshot = keyspace.store().snapshot().inspect_err(put_back)?;
+        let ownership = keyspace.has_hash_slots().then(|| keyspace.ownership.latest());
         taken.retain(|timer| {
+            if ownership.as_ref().is_some_and(|state| !keyspace.ownership.shows(state, &timer.key))
+            {
+                // The hash is arriving, or a purge deletes it with its timer row.
+                let has_timer =
+                    self.meta.size_on_disk(keyspace.timer_key(timer.slot, &timer.key)) > 0;
+                if has_timer {
+                    self.add(keyspace, timer, now_ms + IDLE_PAUSE.as_millis() as u64);
+                    return false;
+                }
+            }
             let row = (timer.slot, self.meta.hash_of(&timer.key));
             match self.due_ms(keyspace, &snapshot, timer) {
                 Ok(Some(at_ms)) if at_ms <= now_ms => return true,

@@ -139,7 +139,7 @@ impl Waiters {
     }
 
     /// Makes all local waiters register with the leader again.
-    fn renew_all(&self) {
+    pub fn renew_all(&self) {
         self.local.lock().signals.values().for_each(|signal| signal.renew());
     }
 

@@ -52,12 +52,12 @@ impl View<'_> {
     /// # Errors
     /// Errors of the table. [`Error::Conflict`] inside a transaction, if other writers are not excluded yet.
     pub fn for_each_key(&mut self, mut f: impl FnMut(&[u8]) -> bool) -> Result<(), Error> {
-        let is_spent = self.spent_filter()?;
+        let is_hidden = self.hidden_filter()?;
         let (frozen, snapshot) = (self.evaluation.frozen.clone(), self.snapshot()?.cloned());
         let Listing { table, own } = self.listing()?;
         if let Some(Table { cask, .. }) = table {
             if let Some(frozen) = frozen {
-                return frozen.for_each_key(cask, |key| is_spent(key) || f(key));
+                return frozen.for_each_key(cask, |key| is_hidden(key) || f(key));
             }
             let begin = || snapshot.as_ref().map_or_else(|| cask.iter(), |it| cask.at(it).iter());
             let (mut records, mut restarts) = (begin(), RESTARTS_MAX);
@@ -68,7 +68,7 @@ impl View<'_> {
                     }
                     Err(error) => return Err(error),
                     Ok(None) => break,
-                    Ok(Some(key)) if !own.contains_key(&key) && !is_spent(&key) && !f(&key) => {
+                    Ok(Some(key)) if !own.contains_key(&key) && !is_hidden(&key) && !f(&key) => {
                         return Ok(());
                     }
                     // Beginning again would now repeat keys.
@@ -90,7 +90,7 @@ impl View<'_> {
         (cursor, count): (u64, usize),
         keeps: &dyn Fn(Option<&[u8]>) -> bool,
     ) -> Result<(Vec<Vec<u8>>, u64), Error> {
-        let is_spent = self.spent_filter()?;
+        let is_hidden = self.hidden_filter()?;
         let (frozen, snapshot) = (self.evaluation.frozen.clone(), self.snapshot()?.cloned());
         let Listing { table, own } = self.listing()?;
         let (mut keys, next) = match (table, frozen) {
@@ -103,7 +103,7 @@ impl View<'_> {
         if let (0, Some(Table { cask, .. }), Some(snapshot)) = (next, table, &snapshot) {
             add_removed(cask, snapshot, &mut keys)?;
         }
-        keys.retain(|key| !own.contains_key(key) && !is_spent(key));
+        keys.retain(|key| !own.contains_key(key) && !is_hidden(key));
         if next == 0 {
             // The last page includes the keys of pending writes, which have no position in the table yet.
             keys.extend(
@@ -118,7 +118,7 @@ impl View<'_> {
     /// # Errors
     /// As [`View::for_each_key`].
     pub fn random_key(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        let is_spent = self.spent_filter()?;
+        let is_hidden = self.hidden_filter()?;
         let (frozen, snapshot) = (self.evaluation.frozen.clone(), self.snapshot()?.cloned());
         if let Listing { table: Some(Table { cask, .. }), own } = self.listing()? {
             for _ in 0..DRAWS {
@@ -128,8 +128,9 @@ impl View<'_> {
                 };
                 match drawn {
                     Some(key)
-                        if own.get(&key).map_or_else(|| is_spent(&key), |has_value| !has_value) => {
-                    }
+                        if own
+                            .get(&key)
+                            .map_or_else(|| is_hidden(&key), |has_value| !has_value) => {}
                     Some(key) => return Ok(Some(key)),
                     None => break,
                 }

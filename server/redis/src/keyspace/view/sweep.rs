@@ -59,6 +59,9 @@ impl View<'_> {
         if self.keyspace.owners.is_building(id) {
             return Ok(Err(Sweep::Alive));
         }
+        if !self.may_sweep(key)? {
+            return Ok(Err(Sweep::From(0)));
+        }
         // A cluster's leader has neither conflicts nor locks, and must see its pending writes.
         if !self.evaluation.is_exclusive {
             if self.is_replaced(id, (slot, key), row.as_deref())? {

@@ -54,14 +54,19 @@ impl<'a> View<'a> {
         Ok(self.keyspace.find(Slot::META)?.map(|meta| &meta.cask))
     }
 
-    /// Returns a test for the spent hashes among the stored keys of a listing. A key that cannot be read stays listed.
-    pub(super) fn spent_filter(&mut self) -> Result<impl Fn(&[u8]) -> bool + use<'a>, Error> {
+    /// Returns a test for the stored keys that a listing omits: spent hashes, and the keys of other groups. A key that cannot be
+    /// read stays listed.
+    pub(super) fn hidden_filter(&mut self) -> Result<impl Fn(&[u8]) -> bool + use<'a>, Error> {
         let (keyspace, slot) = (self.keyspace, self.slot()?);
         let state = match self.table_of_timers()?.zip(keyspace.find(slot)?) {
             Some((meta, table)) => Some((meta, &table.cask, self.stored_rows()?, self.now_ms()?)),
             None => None,
         };
+        let ownership = keyspace.has_hash_slots().then(|| self.ownership()).transpose()?;
         Ok(move |key: &[u8]| {
+            if ownership.as_ref().is_some_and(|state| !keyspace.ownership.shows(state, key)) {
+                return true;
+            }
             let Some((meta, table, rows, now_ms)) = &state else { return false };
             let is_over =
                 |row: Excerpt<'_>| lifetime(row.bytes).is_some_and(|it| it.is_over(*now_ms));
@@ -123,8 +128,9 @@ impl<'a> View<'a> {
                 break;
             }
             // The holder of a lock may write a head again that has expired or was evicted meanwhile.
-            let is_locked =
-                !self.evaluation.is_exclusive && self.keyspace.locks.is_taken(Name::of(key));
+            let is_locked = !self.evaluation.is_exclusive
+                && self.keyspace.locks.is_taken(Name::of(key))
+                || !self.may_sweep(key)?;
             if !is_locked
                 && !self
                     .in_db(self.mapping()?.db(*slot), |view| view.expire_fields_of(key, count))?

@@ -1,0 +1,112 @@
+//! The process as a node of a Redis Cluster: its addresses for clients, and the recovery of groups.
+
+use crate::serve::admin::cluster_info::{CLIENTS, address_of};
+use crate::serve::role::Role;
+use crate::serve::serving::Serving;
+use crate::serve::status::clients_of_leader;
+use serde_json::{Value, json};
+use slotcask_groups::Node;
+use slotcask_groups::recovery::{Fault, Finding};
+use slotcask_raft::Cluster;
+use slotcask_raft::cluster::{ClusterStatus, MemberStatus};
+use slotcask_redis::{Deferred, Recovery, is, text};
+use slotcask_resp::{Arguments, Replies};
+use std::sync::Arc;
+
+/// Name of the label with a member's `--redis-cluster-announce`.
+pub const ANNOUNCED: &str = "announced";
+
+/// Splits an address into its host, without brackets, and its port.
+pub fn split(address: &str) -> Option<(String, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+}
+
+/// Answers [`Host::nodes`](slotcask_redis::Host::nodes).
+pub fn nodes(serving: &Serving) -> (Vec<Node>, usize) {
+    if let Some(status) = serving.member.as_ref().and_then(|member| member.status()) {
+        return of_members(&status);
+    }
+    let leader = match &serving.role {
+        Role::Follows { follower, .. } => clients_of_leader(&follower.status()),
+        _ => None,
+    };
+    let node = |address: Option<&str>| {
+        let (host, port) = address.and_then(split).unwrap_or_default();
+        Node { host, port, is_up: true, ..Node::default() }
+    };
+    let addresses = leader.as_deref().map(Some).into_iter().chain([serving.announced.as_deref()]);
+    (addresses.map(node).collect(), usize::from(leader.is_some()))
+}
+
+/// Without a leader, a member that answers comes first.
+fn of_members(status: &ClusterStatus) -> (Vec<Node>, usize) {
+    let node = |member: &MemberStatus| {
+        let announced = member.labels.get(ANNOUNCED).and_then(|address| split(address));
+        let (host, port) = announced.or_else(|| address_of(member, CLIENTS)).unwrap_or_default();
+        Node {
+            id: member.id,
+            address: member.address.clone(),
+            host,
+            port,
+            is_up: member.is_reachable,
+        }
+    };
+    let mut nodes = Vec::from_iter(status.members.iter().map(node));
+    nodes.sort_by_key(|node| (Some(node.id) != status.leader, !node.is_up, node.id));
+    let own = nodes.iter().position(|node| node.id == status.id).unwrap_or(nodes.len());
+    (nodes, own)
+}
+
+/// Starts `SLOTCASK CLUSTER RECOVER [ASSIGN] [WITHOUT group | MEMBER address] ..`.
+pub fn recover(cluster: Arc<Cluster>, arguments: Arguments<'_>) -> Deferred {
+    let recovery = parse(arguments);
+    Box::pin(async move {
+        let mut replies = Replies::new(usize::MAX);
+        let Some(recovery) = recovery else {
+            replies.error("ERR syntax error");
+            return replies.buffer().to_vec();
+        };
+        match recovery.run(cluster).await {
+            Ok((plan, is_done)) => {
+                let groups = plan.known.groups.iter().map(|group| {
+                    let count = plan.known.map.of_group(group.id).len();
+                    json!({ "id": group.id.to_string(), "hash_slots": count })
+                });
+                let findings = Vec::from_iter(plan.findings.iter().map(describe));
+                let all = json!({ "recovered": is_done, "groups": Vec::from_iter(groups), "findings": findings });
+                replies.bulk(all.to_string().as_bytes());
+            }
+            Err(error) => replies.error(&format!("ERR {error}")),
+        }
+        replies.buffer().to_vec()
+    })
+}
+
+fn parse(arguments: Arguments<'_>) -> Option<Recovery> {
+    let (mut recovery, mut words) = (Recovery::default(), arguments.from(3));
+    while let Some(word) = words.next() {
+        match word {
+            _ if is(word, "ASSIGN") => recovery.assigns = true,
+            _ if is(word, "WITHOUT") => recovery.lost.push(text(words.next()?).parse().ok()?),
+            _ if is(word, "MEMBER") => recovery.members.push(text(words.next()?)),
+            _ => return None,
+        }
+    }
+    Some(recovery)
+}
+
+fn describe(Finding { hash_slots, fault, owner }: &Finding) -> Value {
+    let mut object = match fault {
+        Fault::TwoOwners(others) => {
+            let others = Vec::from_iter(others.iter().map(ToString::to_string));
+            json!({ "fault": "two_owners", "others": others })
+        }
+        Fault::NoOwner { last, has_rows } => {
+            json!({ "fault": "no_owner", "last": last.to_string(), "has_keys": has_rows })
+        }
+    };
+    (object["hash_slots"], object["owner"]) =
+        (hash_slots.to_string().into(), owner.to_string().into());
+    object
+}

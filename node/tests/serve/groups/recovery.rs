@@ -1,0 +1,104 @@
+//! Groups that return to an earlier time, by `cluster reset` from a copy. `tests/scenarios/groups` does so from archives.
+
+use super::{A, B, Groups};
+use crate::common::{Server, json, run};
+use serde_json::{Value, json};
+
+impl Groups {
+    /// Copies the store of a group.
+    fn back_up(&mut self, at: usize) {
+        self.stop(at);
+        run(&["cluster", "leave", &self.dir(at), &self.dir("copy")], 0);
+        run(&["cluster", "reset", &self.dir(at), &self.dir("earlier"), &self.members[at]], 0);
+        self.servers[at] = self.start(at, &self.dir(at));
+    }
+
+    fn restore(&mut self, at: usize) {
+        self.stop(at);
+        self.servers[at] = self.start(at, &self.dir("earlier"));
+    }
+
+    fn recover(&self, at: usize, options: &[&str], code: i32) -> Value {
+        json(&[&["group", "recover", &self.address(at)], options].concat(), code)["findings"]
+            .clone()
+    }
+
+    fn id(&self, at: usize) -> String {
+        self.ask(at, "CLUSTER MYSHARDID")[1..17].to_owned()
+    }
+}
+
+#[test]
+fn a_restored_group_revives_no_hash_slot() {
+    for has_met in [false, true] {
+        let mut groups = Groups::apart(2);
+        assert_eq!([groups.ask(0, "SET a old"), groups.ask(0, "SET b stays")], ["OK", "OK"]);
+        if has_met {
+            groups.add(1);
+        }
+        groups.back_up(0);
+        groups.add(1);
+        groups.shift(0, 1, (A, A));
+        assert_eq!(groups.ask(1, "SET a new"), "OK");
+        groups.restore(0);
+        for line in ["GET a", "SET b 1", "KEYS *", "FLUSHALL"] {
+            assert!(
+                groups.ask(0, line).starts_with("-CLUSTERDOWN the group was restored"),
+                "{line}"
+            );
+        }
+        assert_eq!(groups.ask(1, "GET a"), "'new'");
+        let two = json!([{ "fault": "two_owners", "hash_slots": "15495", "owner": groups.id(1), "others": [groups.id(0)] }]);
+        assert_eq!(groups.recover(1, &[], 0), two);
+        assert_eq!(
+            [groups.ask(0, "GET a"), groups.ask(0, "GET b")],
+            [&groups.moved(A, 1), "'stays'"]
+        );
+        assert_eq!(
+            [groups.ask(1, "GET a"), groups.ask(1, "GET b")],
+            ["'new'", &groups.moved(B, 0)]
+        );
+        groups.await_answer(0, "DBSIZE", ":1");
+        groups.shift(1, 0, (A, A));
+        assert_eq!(groups.ask(0, "GET a"), "'new'");
+    }
+}
+
+#[test]
+fn hash_slots_without_an_owner_need_the_operator() {
+    let mut groups = Groups::new(2);
+    groups.back_up(1);
+    // The first group refuses a move until it has heard of the restart.
+    groups.await_problems(0, &[]);
+    assert_eq!(groups.ask(0, "SET a 1"), "OK");
+    groups.shift(0, 1, (A, A));
+    groups.restore(1);
+    let id = groups.id(1);
+    let none = json!([{ "fault": "no_owner", "hash_slots": "15495", "owner": id, "last": id, "has_keys": false }]);
+    assert_eq!(groups.recover(0, &[], 1), none);
+    groups.await_problems(0, &["group_restored", "group_recovering"]);
+    assert!(groups.ask(1, "GET a").starts_with("-CLUSTERDOWN"));
+    assert_eq!(groups.recover(0, &["--assign"], 0), none);
+    assert_eq!(groups.ask(1, "GET a"), "nil");
+    groups.await_problems(0, &[]);
+    // A copy of one group does not pose as the whole.
+    let copy = Server::start(&groups.dir("copy"), &["--redis-cluster"]);
+    assert!(
+        copy.client().ask("GET b").starts_with("-CLUSTERDOWN the store is a copy of one group")
+    );
+}
+
+#[test]
+fn a_group_that_was_given_up_stops_serving_when_it_returns() {
+    let mut groups = Groups::new(2);
+    groups.shift(0, 1, (A, A));
+    let (first, lost) = (groups.address(0), groups.id(1));
+    run(&["group", "recover", &first, "--without", &lost, "--assign"], 6);
+    groups.stop(1);
+    run(&["group", "recover", &first, "--assign"], 6);
+    assert_eq!(groups.recover(0, &["--without", &lost, "--assign"], 0)[0]["owner"], groups.id(0));
+    assert_eq!(groups.ask(0, "SET a 1"), "OK");
+    groups.servers[1] = groups.start(1, &groups.dir(1));
+    groups.await_problems(1, &["group_restored"]);
+    assert!(groups.ask(1, "GET a").starts_with("-CLUSTERDOWN"));
+}

@@ -1,0 +1,267 @@
+//! What groups know of each other. Each leader asks the other groups for reports, and commits the changes that it hears of.
+
+use crate::hash_slot;
+use crate::map::{GroupId, Map};
+use crate::moves::{Ending, Incoming, Outgoing, Stage};
+use crate::refusal::Refusal;
+use crate::state::State;
+use crate::step::Context;
+use crate::wire::encode;
+use slotcask_format::mutants;
+
+/// Maximum number of groups.
+const GROUPS_MAX: usize = 1000;
+
+/// A member of a group.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Node {
+    /// Its id in its Raft cluster.
+    pub id: u64,
+    /// Its address for other members.
+    pub address: String,
+    /// Its host for clients.
+    pub host: String,
+    /// Its port for clients; 0 if that is unknown.
+    pub port: u16,
+    /// It answers within its group.
+    pub is_up: bool,
+}
+
+/// The condition of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// It serves its hash slots, and takes part in moves.
+    Serving,
+    /// It serves its hash slots, but a recovery is unfinished.
+    Held,
+    /// It serves nothing until a recovery.
+    Restored,
+    /// It does not answer.
+    Silent,
+}
+
+/// A group, as of its last report.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Group {
+    /// The group.
+    pub id: GroupId,
+    /// The id of its Raft cluster.
+    pub cluster: u128,
+    /// Its condition.
+    pub standing: Standing,
+    /// A digest of its users.
+    pub users: u64,
+    /// Its members, the leader first.
+    pub nodes: Vec<Node>,
+}
+
+/// The knowledge that groups share.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Known {
+    /// The owners of all hash slots.
+    pub map: Map,
+    /// The other groups, by id.
+    pub groups: Vec<Group>,
+    /// The groups that have left, by id. They stay listed, so that no old report brings them back.
+    pub removed: Vec<GroupId>,
+}
+
+/// A group's account of itself. The fields without a comment are those of [`State`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(missing_docs, reason = "`State` explains them")]
+pub struct Report {
+    pub origin: u64,
+    pub generation: u64,
+    /// The group that reports.
+    pub own: Group,
+    /// It has no keys.
+    pub is_empty: bool,
+    pub last_epoch: u64,
+    pub outgoing: Option<Outgoing>,
+    pub incoming: Option<Incoming>,
+    /// `None` if the group that has asked knows the same.
+    pub known: Option<Known>,
+}
+
+impl Report {
+    /// Returns whether the group could join others.
+    #[must_use]
+    pub fn can_join(&self) -> bool {
+        self.origin == 0 && self.is_empty
+    }
+}
+
+impl Known {
+    /// Finds one of the other groups.
+    #[must_use]
+    pub fn group(&self, id: GroupId) -> Option<&Group> {
+        self.groups.iter().find(|group| group.id == id)
+    }
+
+    /// Adds a group, unless it is known or has left.
+    pub(crate) fn add(&mut self, group: &Group) {
+        if let Err(at) = self.groups.binary_search_by_key(&group.id, |known| known.id)
+            && !self.removed.contains(&group.id)
+        {
+            self.groups.insert(at, group.clone());
+        }
+    }
+
+    pub(crate) fn remove(&mut self, id: GroupId) {
+        if let Err(at) = self.removed.binary_search(&id) {
+            self.removed.insert(at, id);
+            self.groups.retain(|group| group.id != id);
+        }
+    }
+}
+
+impl State {
+    /// A number that is equal on groups which know the same owners and groups.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        let mut ids = Vec::from_iter(self.known.groups.iter().map(|group| group.id));
+        ids.extend((!self.is_removed()).then_some(self.id));
+        ids.sort_unstable();
+        let parts = [encode(&self.known.map), encode(&ids), encode(&self.known.removed)];
+        xxhash_rust::xxh3::xxh3_64(&parts.concat())
+    }
+
+    /// This group, as the others list it.
+    #[must_use]
+    pub fn own(&self, cx: &Context) -> Group {
+        let (cluster, users, nodes) = (cx.cluster, cx.users, cx.nodes.clone());
+        Group { id: self.id, cluster, standing: self.standing(cluster), users, nodes }
+    }
+
+    pub(crate) fn report(&self, cx: &Context, digest: Option<u64>) -> Report {
+        Report {
+            origin: self.origin,
+            generation: self.generation,
+            own: self.own(cx),
+            is_empty: cx.is_empty,
+            last_epoch: self.last_epoch,
+            outgoing: self.outgoing.clone(),
+            incoming: self.incoming.clone(),
+            known: digest.is_none_or(|it| it != self.digest()).then(|| self.known.clone()),
+        }
+    }
+
+    pub(crate) fn found(&mut self, cluster: u128) -> Result<(), Refusal> {
+        if self.is_removed() {
+            return Err(Refusal::Removed(self.id));
+        } else if self.known.groups.len() + 1 >= GROUPS_MAX {
+            return Err(Refusal::TooManyGroups(GROUPS_MAX));
+        } else if self.origin == 0 {
+            self.origin = number_of(cluster);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn join(&mut self, report: &Report, cx: &Context) -> Result<(), Refusal> {
+        match &report.known {
+            _ if self.is_removed() => Err(Refusal::Removed(self.id)),
+            _ if report.origin == 0 => Err(Refusal::Stranger),
+            _ if report.origin == self.origin => Ok(()),
+            Some(_) if self.origin == 0 && !cx.is_empty => Err(Refusal::NotEmpty),
+            Some(known) if self.origin == 0 => {
+                (self.origin, self.generation) = (report.origin, report.generation);
+                (self.id, self.known) = (GroupId(number_of(cx.cluster)), known.clone());
+                self.known.add(&report.own);
+                // The parts of its former keys may still wait for the sweeper.
+                self.disown_other_rows();
+                Ok(())
+            }
+            _ => Err(Refusal::Stranger),
+        }
+    }
+
+    pub(crate) fn leave(&mut self) -> Result<(), Refusal> {
+        match self.owned().len() {
+            _ if self.outgoing.is_some() || self.incoming.is_some() => return Err(Refusal::Busy),
+            0 => self.known.remove(self.id),
+            count => return Err(Refusal::OwnsHashSlots(count)),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn note_silence(&mut self, id: GroupId) {
+        let groups = self.known.groups.iter_mut();
+        groups.filter(|group| group.id == id).for_each(|group| group.standing = Standing::Silent);
+        let is_source = self.incoming.as_ref().is_some_and(|it| it.id.source == id);
+        if is_source && mutants::active("target_times_out") {
+            self.drop_incoming();
+        }
+    }
+
+    pub(crate) fn hear(&mut self, report: &Report, cluster: u128) -> Result<(), Refusal> {
+        let other = &report.own;
+        if report.origin == 0 || report.origin != self.origin || other.id == self.id {
+            return Err(Refusal::Stranger);
+        }
+        let groups = self.known.groups.iter_mut();
+        groups.filter(|group| group.id == other.id).for_each(|group| group.clone_from(other));
+        let both_serve = [self.standing(cluster), other.standing] == [Standing::Serving; 2];
+        if !both_serve || report.generation < self.generation {
+            return Ok(());
+        }
+        if report.generation > self.generation {
+            // A recovery has left this group out, and has given its hash slots to others.
+            self.cluster = None;
+            return Ok(());
+        }
+        self.known.add(other);
+        let has_ended = |it: &Incoming| {
+            it.id.source == other.id
+                && it.id.epoch <= report.last_epoch
+                && report.outgoing.as_ref().is_none_or(|outgoing| outgoing.id != it.id)
+        };
+        if self.incoming.as_ref().is_some_and(has_ended) {
+            self.drop_incoming();
+        }
+        report.known.iter().for_each(|known| self.learn(known));
+        Ok(())
+    }
+
+    /// Takes the newer hints. One that contradicts this group's own log shows that the group runs on old copies of its files.
+    fn learn(&mut self, other: &Known) {
+        let (own, id) = (&self.known.map, self.id);
+        let starts = || own.starts().chain(other.map.starts());
+        let is_expected = |epoch| self.incoming.as_ref().is_some_and(|it| it.id.epoch == epoch);
+        let is_outdated = hash_slot::pieces(starts()).into_iter().any(|(at, _)| {
+            let (known, heard) = (own.owner(at), other.map.owner(at));
+            heard.epoch > known.epoch
+                && (known.group == id || heard.group == id && !is_expected(heard.epoch))
+        });
+        if is_outdated || other.removed.contains(&id) && !self.is_removed() {
+            self.cluster = None;
+            return;
+        }
+        self.known.map = Map::build(starts(), |(at, _)| {
+            let (known, heard) = (own.owner(at), other.map.owner(at));
+            if heard.epoch > known.epoch && heard.group != id { heard } else { known }
+        });
+        other.removed.iter().for_each(|removed| self.known.remove(*removed));
+        other.groups.iter().filter(|it| it.id != id).for_each(|group| self.known.add(group));
+        self.end_moves_of_removed();
+    }
+
+    /// A group leaves only without a move, and answers no step afterwards. So it has aborted any move from it, and has taken
+    /// the hash slots that were given to it.
+    fn end_moves_of_removed(&mut self) {
+        if self.incoming.as_ref().is_some_and(|it| self.known.removed.contains(&it.id.source)) {
+            self.drop_incoming();
+        }
+        let removed = &self.known.removed;
+        let is_taken =
+            |it: &mut Outgoing| it.stage == Stage::Given && removed.contains(&it.id.target);
+        if let Some(outgoing @ Outgoing { changed_ms, .. }) = self.outgoing.take_if(is_taken) {
+            self.set_strays(self.strays.union(&outgoing.hash_slots));
+            self.remember(outgoing, Ending::Success, "", changed_ms);
+        }
+    }
+}
+
+/// A number above [`GroupId::FIRST`], from the random id of a Raft cluster.
+fn number_of(cluster: u128) -> u64 {
+    (cluster as u64).max(GroupId::FIRST.0 + 1)
+}

@@ -1,0 +1,127 @@
+//! Single rules that the simulation does not judge: hash slots of keys, clocks, findings and the stored bytes.
+
+use slotcask_groups::recovery::{self, Fault, Finding};
+use slotcask_groups::{
+    Context, GroupId, HashSlots, Outcome, Refusal, Report, Stage, State, Step, hash_slot,
+};
+
+struct Site(State, Context);
+
+impl Site {
+    fn new(cluster: u128) -> Self {
+        let context = Context { cluster, now_ms: 10_000, is_empty: true, ..Context::default() };
+        Self(State::first(Some(cluster)), context)
+    }
+
+    fn run(&mut self, step: Step) -> Result<Outcome, Refusal> {
+        let (outcome, next) = self.0.apply(&step, &self.1)?;
+        self.0 = next.unwrap_or_else(|| self.0.clone());
+        Ok(outcome)
+    }
+
+    fn report(&mut self) -> Box<Report> {
+        let Ok(Outcome::Report(report)) = self.run(Step::Look { digest: None }) else { panic!() };
+        report
+    }
+}
+
+fn ten() -> HashSlots {
+    HashSlots::new([(0, 9)]).unwrap()
+}
+
+/// Two groups, of which the first has requested to move ten hash slots.
+fn pair() -> (Site, Site) {
+    let (mut first, mut second) = (Site::new(10), Site::new(11));
+    first.run(Step::Found { cluster: 10 }).unwrap();
+    second.run(Step::Join { cluster: 11, report: first.report() }).unwrap();
+    second.run(Step::Purge { version: second.0.strays_version, is_last: true }).unwrap();
+    first.run(Step::Hear { report: second.report() }).unwrap();
+    first.run(Step::Move { target: second.0.id, hash_slots: ten() }).unwrap();
+    (first, second)
+}
+
+/// Runs that move up to its decision, and returns the step that ends it.
+fn give(first: &mut Site, second: &mut Site) -> Step {
+    let id = first.0.outgoing.as_ref().unwrap().id;
+    second.run(Step::Begin { id, hash_slots: ten(), now_ms: first.1.now_ms }).unwrap();
+    second.run(Step::Chunk { id, number: 0, is_last: true }).unwrap();
+    for stage in [Stage::Copying, Stage::Closing, Stage::Frozen, Stage::Given] {
+        first.run(Step::Advance { epoch: id.epoch, stage }).unwrap();
+    }
+    Step::Take { id, hash_slots: ten(), given_ms: first.1.now_ms }
+}
+
+#[test]
+fn keys_have_the_hash_slots_of_redis() {
+    // The answers of Valkey 9.1 to `CLUSTER KEYSLOT`.
+    for (key, slot) in [("", 0), ("123456789", 12_739), ("foo", 12_182), ("a{foo}{b}", 12_182)] {
+        assert_eq!(hash_slot::of(key.as_bytes()), slot, "{key}");
+    }
+    for (key, tag) in [("{}{a}", None), ("{a", None), ("}{a}", Some("a")), ("{{a}}", Some("{a"))] {
+        assert_eq!(hash_slot::tag(key.as_bytes()), tag.map(str::as_bytes), "{key}");
+    }
+}
+
+#[test]
+fn sets_join_their_ranges() {
+    let set = HashSlots::new([(20, 20), (5, 10), (0, 7), (11, 11), (16_383, 16_383)]).unwrap();
+    assert_eq!((set.to_string().as_str(), set.len()), ("0-11 20 16383", 14));
+    assert_eq!(set.without(&ten()).lowest(3).to_string(), "10-11 20");
+    assert_eq!((HashSlots::new([(2, 1)]), HashSlots::new([(0, 16_384)])), (None, None));
+}
+
+#[test]
+fn the_target_waits_for_the_time_of_the_source() {
+    let (mut first, mut second) = pair();
+    let id = first.0.outgoing.as_ref().unwrap().id;
+    let far = Step::Begin { id, hash_slots: ten(), now_ms: 13_000 };
+    assert_eq!(second.run(far), Err(Refusal::Clocks(3000)));
+    first.1.now_ms = 10_500;
+    let take = give(&mut first, &mut second);
+    assert_eq!(second.run(take.clone()), Err(Refusal::Early));
+    second.1.now_ms = 10_500;
+    assert_eq!(second.run(take), Ok(Outcome::Done));
+    assert_eq!(second.0.owned(), ten());
+}
+
+#[test]
+fn a_recovery_reports_hash_slots_with_no_owner_or_two() {
+    let (mut first, mut second) = pair();
+    let before = [first.report(), second.report()];
+    let take = give(&mut first, &mut second);
+    let given = first.report();
+    second.run(take).unwrap();
+    let findings = |reports: &[&Report], lost: &[GroupId]| {
+        let reports = Vec::from_iter(reports.iter().copied().cloned());
+        recovery::plan(&reports, lost, 99).map(|plan| plan.findings)
+    };
+    let found = |fault, owner| Ok(vec![Finding { hash_slots: ten(), fault, owner }]);
+    let (one, two, now) = (first.0.id, second.0.id, second.report());
+    assert_eq!(findings(&[&given, &now], &[]), Ok(Vec::new()));
+    assert_eq!(findings(&[&before[0], &now], &[]), found(Fault::TwoOwners(vec![one]), two));
+    let no_owner = Fault::NoOwner { last: two, has_rows: true };
+    assert_eq!(findings(&[&given, &before[1]], &[]), found(no_owner.clone(), one));
+    assert_eq!(findings(&[&given], &[two]), found(no_owner, one));
+    assert_eq!(findings(&[&given], &[]), Err(Refusal::Unavailable(two)));
+    assert_eq!(findings(&[&given, &now], &[two]), Err(Refusal::NotLost(two)));
+    assert_eq!(findings(&[&given, &before[0]], &[]), Err(Refusal::Twins(one)));
+}
+
+#[test]
+fn a_group_on_old_files_stops_when_it_hears_of_a_later_owner() {
+    let (mut first, mut second) = pair();
+    let mut old = Site(first.0.clone(), first.1.clone());
+    let take = give(&mut first, &mut second);
+    second.run(take).unwrap();
+    old.run(Step::Hear { report: second.report() }).unwrap();
+    assert_eq!(old.0.cluster, None);
+}
+
+#[test]
+fn the_stored_bytes_stay() {
+    let (mut first, mut second) = pair();
+    give(&mut first, &mut second);
+    let hex = |site: &Site| String::from_iter(site.0.encode().iter().map(|it| format!("{it:02x}")));
+    let found = [hex(&first), hex(&second)].join("\n");
+    assert_eq!(found, include_str!("states.txt").trim_end(), "this build encodes:\n{found}\n");
+}

@@ -1,0 +1,138 @@
+//! Decides whether this group serves the keys of a command.
+//!
+//! Each command passes here where it runs, also within a transaction or script. The view supplies the ownership, so it belongs
+//! to the same batch or snapshot as the rows.
+
+use crate::commands::command::{Special, counted};
+use crate::commands::{Command, CommandError, Context, Done, databases, find, sort};
+use crate::groups::topology::endpoint;
+use crate::words::is;
+use slotcask_groups::{Access, Refusal, Stage, Standing, State, Use, hash_slot};
+use slotcask_resp::Arguments;
+
+const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
+
+/// Checks a call with a valid number of arguments.
+///
+/// # Errors
+/// The error for the client, or [`CommandError::Held`] if the command must wait.
+#[inline(never)]
+pub fn admit(context: &mut Context<'_>, command: &Command, arguments: Arguments<'_>) -> Done {
+    check_reach(command, arguments)?;
+    let Some(hash_slot) = common(None, command, arguments)? else {
+        return admit_keyless(context, command);
+    };
+    let has_receipt = context.session.attempt.as_ref().is_some_and(|it| it.receipt.is_some());
+    let wanted = match command.is_write() {
+        true if has_receipt => Use::Pop,
+        true => Use::Write,
+        false => Use::Read,
+    };
+    admit_hash_slot(context, hash_slot, wanted)
+}
+
+/// Checks the commands of a transaction before the first one runs. All their keys must have one hash slot.
+pub fn admit_all<'a>(
+    context: &mut Context<'_>,
+    commands: impl Iterator<Item = Arguments<'a>>,
+) -> Done {
+    let mut hash_slot = None;
+    for arguments in commands {
+        if let Some(command) = find(arguments.get(0)).filter(|it| it.takes(arguments.len())) {
+            hash_slot = common(hash_slot, command, arguments)?;
+        }
+    }
+    hash_slot.map_or(Ok(()), |hash_slot| admit_hash_slot(context, hash_slot, Use::Read))
+}
+
+/// Returns the hash slot of a call's keys, which must be `found` if that is set.
+fn common(
+    mut found: Option<u16>,
+    command: &Command,
+    arguments: Arguments<'_>,
+) -> Result<Option<u16>, CommandError> {
+    let others = match command.name {
+        _ if command.special == Special::Eval => counted::<2>(arguments),
+        "spublish" => vec![1],
+        "ssubscribe" => (1..arguments.len()).collect(),
+        _ => Vec::new(),
+    };
+    for key in command.keys_of(arguments).chain(others.into_iter().map(|at| arguments.get(at))) {
+        let hash_slot = hash_slot::of(key);
+        if *found.get_or_insert(hash_slot) != hash_slot {
+            return Err(CommandError::text(CROSS_SLOT));
+        }
+    }
+    Ok(found)
+}
+
+/// Refuses a call that reaches another database, or keys of other hash slots that it does not name.
+fn check_reach(command: &Command, arguments: Arguments<'_>) -> Done {
+    let is_other = |at| databases::database(arguments.get(at)).is_ok_and(|db| db != 0);
+    let names_other = |at: usize| is(arguments.get(at), "DB") && is_other(at + 1);
+    let stays = |prefix: &&[u8]| {
+        hash_slot::tag(prefix).is_some() && hash_slot::of(prefix) == hash_slot::of(arguments.get(1))
+    };
+    Err(CommandError::text(match command.name {
+        "select" if is_other(1) => "ERR SELECT is not allowed in cluster mode",
+        "move" => "ERR MOVE is not allowed in cluster mode",
+        "swapdb" => "ERR SWAPDB is not allowed in cluster mode",
+        "copy" if (3..arguments.len()).any(names_other) => {
+            "ERR Copying to another database is not allowed in cluster mode"
+        }
+        "sort" | "sort_ro" if !sort::prefixes(arguments).iter().all(stays) => {
+            "ERR BY and GET options of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
+        }
+        _ => return Ok(()),
+    }))
+}
+
+fn admit_hash_slot(context: &mut Context<'_>, hash_slot: u16, wanted: Use) -> Done {
+    let (state, ownership) = (context.view.ownership()?, &context.server.keyspace.ownership);
+    let now_ms = || context.view.now_ms().unwrap_or(0);
+    match ownership.access(&state, hash_slot, wanted) {
+        Access::Here if wanted == Use::Read || !ownership.slows(&state, hash_slot, now_ms) => {
+            Ok(())
+        }
+        Access::Here | Access::Wait => Err(CommandError::Held),
+        Access::Down => Err(down(context)),
+        // A client cannot follow a redirection for a key that the script has not declared.
+        Access::Moved(_) if context.session.is_in_script => Err(CommandError::ScriptEnded(
+            "ERR Script attempted to access a non local key in a cluster node. Nothing was written"
+                .to_owned(),
+        )),
+        Access::Moved(owner) => {
+            let nodes = state.known.group(owner).into_iter().flat_map(|group| &group.nodes);
+            Err(CommandError::Text(match nodes.filter_map(endpoint).next() {
+                Some(endpoint) => format!("MOVED {hash_slot} {endpoint}"),
+                None => "CLUSTERDOWN Hash slot not served".to_owned(),
+            }))
+        }
+    }
+}
+
+fn admit_keyless(context: &mut Context<'_>, command: &Command) -> Done {
+    let flushes = matches!(command.name, "flushall" | "flushdb");
+    if !flushes && !matches!(command.name, "keys" | "scan" | "randomkey") {
+        return Ok(());
+    }
+    let (state, cluster) = (context.view.ownership()?, context.server.keyspace.ownership.cluster);
+    match &*state {
+        _ if state.standing(cluster) == Standing::Restored => Err(down(context)),
+        State { incoming: Some(_), .. } if flushes => Err(CommandError::text(
+            "ERR this group receives hash slots: wait for the end of the move, or send CLUSTER CANCELSLOTMIGRATIONS to its source",
+        )),
+        // Until then, the source's leader sees the flush in the log, and aborts.
+        State { outgoing: Some(it), .. } if flushes && it.stage >= Stage::Frozen => {
+            Err(CommandError::Held)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn down(context: &Context<'_>) -> CommandError {
+    CommandError::Text(match context.server.cluster {
+        Some(_) => format!("CLUSTERDOWN {}", Refusal::Restored),
+        None => "CLUSTERDOWN the store is a copy of one group: start it with --cluster, and run `slotcask group recover`. To read the copy alone, leave out --redis-cluster".to_owned(),
+    })
+}

@@ -1,0 +1,192 @@
+//! The groups in the words of Redis Cluster: each is a shard, whose leader is the master of the other members.
+
+use crate::client::Client;
+use crate::server::Server;
+use slotcask_groups::{Group, GroupId, HashSlots, Node, Standing, State, hash_slot};
+use slotcask_net::Address;
+use slotcask_resp::Replies;
+use std::fmt::Write;
+use std::sync::Arc;
+
+/// An id in the 40 hex digits that clients expect. Tools abbreviate it by its start.
+pub fn name(id: u64) -> String {
+    format!("{id:016x}{:024}", 0)
+}
+
+/// The address for clients, if it is known. Redis writes an IPv6 address without brackets.
+pub fn endpoint(node: &Node) -> Option<String> {
+    (node.port != 0).then(|| format!("{}:{}", node.host, node.port))
+}
+
+/// All groups, as one server sees them.
+pub struct Topology {
+    pub state: Arc<State>,
+    /// This server's group comes first. Each has only the nodes whose addresses are known, and at least one.
+    groups: Vec<Group>,
+    /// The id of this server.
+    pub own: u64,
+}
+
+impl Topology {
+    /// A single server reports the address at which `client` has reached it.
+    pub fn new(server: &Server, state: Arc<State>, client: &Client) -> Self {
+        let (mut nodes, at) = server.host.nodes();
+        if server.cluster.is_none() {
+            let reached = match client.local_address {
+                Some(Address::Tcp(address)) => address,
+                _ => server.settings.address,
+            };
+            for node in &mut nodes {
+                if node.port == 0 {
+                    (node.host, node.port) =
+                        (reached.ip().to_canonical().to_string(), reached.port());
+                }
+                let address = endpoint(node).unwrap_or_default();
+                node.id = xxhash_rust::xxh3::xxh3_64(address.as_bytes());
+            }
+        }
+        let own = nodes.get(at).map_or(0, |node| node.id);
+        let (id, cluster) = (state.id, server.keyspace.ownership.cluster);
+        let group = Group { id, cluster, standing: state.standing(cluster), users: 0, nodes };
+        let mut groups = Vec::from_iter([group].into_iter().chain(state.known.groups.clone()));
+        for group in &mut groups {
+            group.nodes.retain(|node| node.port != 0);
+            let is_silent = group.standing == Standing::Silent;
+            group.nodes.iter_mut().for_each(|node| node.is_up &= !is_silent);
+        }
+        groups.retain(|group| !group.nodes.is_empty());
+        Self { state, groups, own }
+    }
+
+    /// The group with this id, or with a node of this name.
+    pub fn find(&self, word: &[u8]) -> Option<&Group> {
+        self.groups.iter().find(|group| {
+            let mut ids = group.nodes.iter().map(|node| node.id).chain([group.id.0]);
+            word == group.id.to_string().as_bytes() || ids.any(|id| word == name(id).as_bytes())
+        })
+    }
+
+    /// The name of a group's master.
+    pub fn master(&self, id: GroupId) -> String {
+        let group = self.groups.iter().find(|group| group.id == id);
+        name(group.map_or(id.0, |group| group.nodes[0].id))
+    }
+
+    fn hash_slots(&self, group: &Group) -> HashSlots {
+        self.state.known.map.of_group(group.id)
+    }
+
+    /// The lines of `CLUSTER NODES` for a group, the master first.
+    pub fn lines(&self, group: &Group) -> Vec<String> {
+        let (epoch, master) = (self.state.known.map.epoch_of(group.id), name(group.nodes[0].id));
+        let line = |(at, node): (usize, &Node)| {
+            let port = node.address.rsplit_once(':').map_or("0", |(_, port)| port);
+            let myself = if node.id == self.own { "myself," } else { "" };
+            let (role, master) = if at == 0 { ("master", "-") } else { ("slave", &*master) };
+            let (fail, link) =
+                if node.is_up { ("", "connected") } else { (",fail", "disconnected") };
+            let (name, endpoint) = (name(node.id), endpoint(node).unwrap_or_default());
+            let mut line = format!(
+                "{name} {endpoint}@{port} {myself}{role}{fail} {master} 0 0 {epoch} {link}"
+            );
+            if let Some(owned) = Some(self.hash_slots(group)).filter(|it| at == 0 && !it.is_empty())
+            {
+                let _ = write!(line, " {owned}");
+            }
+            line
+        };
+        group.nodes.iter().enumerate().map(line).collect()
+    }
+
+    /// `CLUSTER NODES`.
+    pub fn nodes(&self, replies: &mut Replies) {
+        let lines = self.groups.iter().flat_map(|group| self.lines(group));
+        replies.text(&String::from_iter(lines.map(|line| line + "\n")));
+    }
+
+    /// `CLUSTER SLOTS`.
+    pub fn slots(&self, replies: &mut Replies) {
+        let mut ranges = Vec::new();
+        for group in &self.groups {
+            ranges.extend(self.hash_slots(group).ranges().iter().map(|range| (*range, group)));
+        }
+        ranges.sort_unstable_by_key(|(range, _)| *range);
+        replies.array(ranges.len());
+        for ((first, last), group) in ranges {
+            let nodes = || group.nodes.iter().enumerate().filter(|(at, it)| *at == 0 || it.is_up);
+            replies.array(2 + nodes().count());
+            replies.count(first.into());
+            replies.count(last.into());
+            for (_, node) in nodes() {
+                replies.array(4);
+                replies.bulk(node.host.as_bytes());
+                replies.count(node.port.into());
+                replies.bulk(name(node.id).as_bytes());
+                replies.map(0);
+            }
+        }
+    }
+
+    /// `CLUSTER SHARDS`. Each node has one port, which is for TLS if `has_tls` is set.
+    pub fn shards(&self, replies: &mut Replies, has_tls: bool) {
+        replies.array(self.groups.len());
+        for group in &self.groups {
+            let hash_slots = self.hash_slots(group);
+            replies.map(2);
+            replies.bulk(b"slots");
+            replies.array(2 * hash_slots.ranges().len());
+            for (first, last) in hash_slots.ranges() {
+                replies.count((*first).into());
+                replies.count((*last).into());
+            }
+            replies.bulk(b"nodes");
+            replies.array(group.nodes.len());
+            for (at, node) in group.nodes.iter().enumerate() {
+                let texts = [
+                    ("id", &*name(node.id)),
+                    ("ip", &node.host),
+                    ("endpoint", &node.host),
+                    ("role", if at == 0 { "master" } else { "replica" }),
+                    ("health", if node.is_up { "online" } else { "fail" }),
+                ];
+                let port = if has_tls { "tls-port" } else { "port" };
+                fields(replies, &texts, &[(port, node.port.into()), ("replication-offset", 0)]);
+            }
+        }
+    }
+
+    /// `CLUSTER INFO`. The state is `ok` while this server's group serves, because clients refuse to start otherwise.
+    pub fn info(&self, replies: &mut Replies) {
+        let count = |has: &dyn Fn(&Group) -> bool| -> usize {
+            self.groups.iter().filter(|it| has(it)).map(|it| self.hash_slots(it).len()).sum()
+        };
+        let served = count(&|it| matches!(it.standing, Standing::Serving | Standing::Held));
+        let is_down = |it: &Group| it.id == self.state.id && it.standing == Standing::Restored;
+        let (map, mut text) = (&self.state.known.map, String::new());
+        crate::fields!(text,
+            "cluster_state": if self.groups.iter().any(is_down) { "fail" } else { "ok" },
+            "cluster_slots_assigned": hash_slot::COUNT,
+            "cluster_slots_ok": served,
+            "cluster_slots_pfail": 0,
+            "cluster_slots_fail": usize::from(hash_slot::COUNT) - served,
+            "cluster_known_nodes": self.groups.iter().map(|it| it.nodes.len()).sum::<usize>(),
+            "cluster_size": self.groups.iter().filter(|it| !self.hash_slots(it).is_empty()).count(),
+            "cluster_current_epoch": map.epoch(),
+            "cluster_my_epoch": map.epoch_of(self.state.id),
+        );
+        replies.text(&text);
+    }
+}
+
+/// Writes a map of texts and numbers.
+pub fn fields(replies: &mut Replies, texts: &[(&str, &str)], numbers: &[(&str, u64)]) {
+    replies.map(texts.len() + numbers.len());
+    for (name, text) in texts {
+        replies.bulk(name.as_bytes());
+        replies.bulk(text.as_bytes());
+    }
+    for (name, number) in numbers {
+        replies.bulk(name.as_bytes());
+        replies.count(*number);
+    }
+}
