@@ -1,8 +1,8 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Measures a rebalance from one group to three: bench/groups.py BINARY DIRECTORY [KEYS [MEMBERS]].
 
-The first group gets KEYS keys (5,000,000) with 100 random bytes each; a group has MEMBERS members (1). While `valkey-cli`
-rebalances, one client writes to a hash slot of each move without a break. Needs valkey-cli 9.1 on the PATH.
+The first group gets KEYS keys (5,000,000) with 100 random bytes each; a group has MEMBERS members (1). While
+`valkey-cli` rebalances, one client writes to a hash slot of each move without a break. Needs valkey-cli 9.1.
 
 | figure | method |
 | --- | --- |
@@ -24,7 +24,6 @@ from contextlib import ExitStack, closing
 from datetime import datetime
 from pathlib import Path
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests"))
 
 from harness import resp
@@ -55,12 +54,17 @@ def disk_mb(server: Server) -> float:
 
 def times_of(step: str, groups: list[Group]) -> list[float]:
     logs = "".join(member.log() for group in groups for member in group.members)
-    return sorted(datetime.fromisoformat(it).timestamp() for it in re.findall(rf'^(\S+) .*step="{step}"', logs, re.MULTILINE))
+    return sorted(
+        datetime.fromisoformat(it).timestamp() for it in re.findall(rf'^(\S+) .*step="{step}"', logs, re.MULTILINE)
+    )
 
 
 def write(groups: list[Group], is_over: threading.Event) -> list[tuple[float, float]]:
     """valkey-cli moves the lowest hash slots first. Returns the start and the duration of each write."""
-    keys = [next(key for key in map(str, range(10**6)) if binascii.crc_hqx(key.encode(), 0) % 16384 == it) for it in (100, 8000)]
+    keys = [
+        next(key for key in map(str, range(10**6)) if binascii.crc_hqx(key.encode(), 0) % 16384 == it)
+        for it in (100, 8000)
+    ]
     routers, writes, turn = [Router(groups) for _ in keys], [], 0
     while not is_over.is_set():
         turn += 1
@@ -105,9 +109,11 @@ def measure(stack: ExitStack, binary: str, directory: Path, count: int = 5_000_0
     print(f"keys: {', '.join(str(group.leader().try_ask('DBSIZE')) for group in groups)}")
     print(f"rebalance: {moved:.1f} s; purged after {purged:.1f} s")
     print(f"pauses: {', '.join(f'{1000 * (end - start):.0f} ms' for start, end in pauses)}")
-    print(f"longest write: {1000 * max(near):.0f} ms; at any time: {1000 * max(took for _, took in writes):.0f} ms of {len(writes)}")
+    longest = max(took for _, took in writes)
+    print(f"longest write: {1000 * max(near):.0f} ms; at any time: {1000 * longest:.0f} ms of {len(writes)}")
     print(f"memory: {max(memory) - memory[0]:.0f} MB above {memory[0]:.0f} MB")
-    print(f"disk: {disk:.0f} MB before, {sizes[-1]:.0f} MB after; the others {[round(disk_mb(it.leader())) for it in groups[1:]]}")
+    others = [round(disk_mb(group.leader())) for group in groups[1:]]
+    print(f"disk: {disk:.0f} MB before, {sizes[-1]:.0f} MB after; the others {others}")
 
 
 if len(sys.argv) < 3:

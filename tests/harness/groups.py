@@ -19,7 +19,9 @@ def text(server: Server) -> str:
     return f"127.0.0.1:{server.port}"
 
 
-def start_group(stack: ExitStack, binary: str, directory: Path, size: int, *options: str, store: Path | None = None) -> Group:
+def start_group(
+    stack: ExitStack, binary: str, directory: Path, size: int, *options: str, store: Path | None = None
+) -> Group:
     """Starts a new group. Its members may not answer yet."""
     own = ["--redis-cluster", "--cluster-founding-delay", "0s", *options]
     if size == 1:
@@ -44,7 +46,9 @@ def newest_move(group: Group) -> dict[str, Any]:
     """The newest move from a group; empty while it has no leader."""
     for member in group.members:
         if member.leads():
-            moves = [dict(zip(it[::2], it[1::2], strict=True)) for it in member.try_ask("CLUSTER", "GETSLOTMIGRATIONS") or []]
+            moves = [
+                dict(zip(it[::2], it[1::2], strict=True)) for it in member.try_ask("CLUSTER", "GETSLOTMIGRATIONS") or []
+            ]
             return next((move for move in moves if move["operation"] == "EXPORT"), {"name": ""})
     return {}
 

@@ -1,4 +1,4 @@
-"""The loss of one group, and of all. Three groups own the keys a, b and c in the end, which the first had at the start."""
+"""The loss of one group, and of all. Three groups own the keys a, b and c in the end; the first had them all."""
 
 import json
 import shutil
@@ -47,7 +47,9 @@ class Site:
         """Returns the fault, the hash slots and the owner of each finding."""
         done = attempt(self.binary, "--json", "group", "recover", *(text(it.leader()) for it in self.groups), *options)
         assert done.returncode == status, done
-        return {(it["fault"], it["hash_slots"], self.ids.index(it["owner"])) for it in json.loads(done.stdout)["findings"]}
+        return {
+            (it["fault"], it["hash_slots"], self.ids.index(it["owner"])) for it in json.loads(done.stdout)["findings"]
+        }
 
     def read(self) -> list[Any]:
         router = Router(self.groups)
@@ -66,7 +68,9 @@ def check(stack: ExitStack, binary: str, directory: Path) -> None:
         router.ask("SET", key, "old")
     before = site.archived(archives)
     for at in (0, 2):
-        shutil.copytree(directory / archives[at], directory / f"stalled-{at}", ignore=shutil.ignore_patterns(".*", "*#*"))
+        shutil.copytree(
+            directory / archives[at], directory / f"stalled-{at}", ignore=shutil.ignore_patterns(".*", "*#*")
+        )
     for at, key in ((1, "b"), (2, "c")):
         move(site.groups[0], site.groups[at], HASH_SLOTS[key], HASH_SLOTS[key])
         router.ask("SET", key, "new")
@@ -93,4 +97,7 @@ def check(stack: ExitStack, binary: str, directory: Path) -> None:
     assert site.recover(0, "--assign") == findings
     assert site.read() == ["old", "new", "old"]
     move(site.groups[0], site.groups[2], 0, 3000)
-    wait_for("valkey-cli's check", lambda: attempt("valkey-cli", "--cluster", "check", text(site.groups[0].leader())).returncode == 0)
+    wait_for(
+        "valkey-cli's check",
+        lambda: attempt("valkey-cli", "--cluster", "check", text(site.groups[0].leader())).returncode == 0,
+    )

@@ -1,4 +1,4 @@
-"""Unchanged cluster clients run while valkey-cli spreads the hash slots over three groups, and while one group leaves."""
+"""Unchanged cluster clients run while valkey-cli spreads the hash slots over three groups, and while one leaves."""
 
 import os
 import re
@@ -22,7 +22,9 @@ def check(stack: ExitStack, binary: str, directory: Path) -> None:
         "redis-py": [os.environ.get("REDIS_PYTHON", sys.executable), "-B", HERE / "with_redis_py.py"],
         "node": ["node", HERE / "with_node.js"],
     }
-    clients = {name: stack.enter_context(session(directory / name, *it, first.port, end)) for name, it in commands.items()}
+    clients = {
+        name: stack.enter_context(session(directory / name, *it, first.port, end)) for name, it in commands.items()
+    }
     logs = [directory / f"{name}.log" for name in clients]
     wait_for("the clients", lambda: all(log.read_text() for log in logs))
     join(binary, groups)
@@ -32,7 +34,18 @@ def check(stack: ExitStack, binary: str, directory: Path) -> None:
     counts = re.findall(r"\| (\d+) slots \| 2 replicas", run(*tool, "info", text(first)))
     assert len(counts) == 3 and all(5400 < int(count) < 5500 for count in counts), counts
     ids = [group.leader().try_ask("CLUSTER", "MYID") for group in groups]
-    run(*tool, "reshard", text(first), "--cluster-from", "all", "--cluster-to", ids[1], "--cluster-slots", 3000, "--cluster-yes")
+    run(
+        *tool,
+        "reshard",
+        text(first),
+        "--cluster-from",
+        "all",
+        "--cluster-to",
+        ids[1],
+        "--cluster-slots",
+        3000,
+        "--cluster-yes",
+    )
     time.sleep(2)
     run(binary, "group", "remove", text(groups[1].members[0]))
     time.sleep(2)

@@ -1,4 +1,4 @@
-"""Kills either leader at each step of a move. A leader logs a step before it commits it, so the kill races with the commit."""
+"""Kills either leader at each step of a move. A step is logged before its commit, so the kill races with that."""
 
 import json
 import os
@@ -48,7 +48,9 @@ def settle(groups: list[Group]) -> None:
         member.wait()
 
 
-def move_with_kill(pool: ThreadPoolExecutor, source: Group, target: Group, step: str, kills_source: bool) -> tuple[bool, str]:
+def move_with_kill(
+    pool: ThreadPoolExecutor, source: Group, target: Group, step: str, kills_source: bool
+) -> tuple[bool, str]:
     teller, victim = (source if STEPS[step] else target).leader(), (source if kills_source else target).leader()
     ready, is_over = threading.Event(), threading.Event()
     killer = pool.submit(kill_at, step, teller, victim, ready, is_over)
@@ -75,7 +77,9 @@ def check_stores(binary: str, groups: list[Group]) -> None:
             data = member.directory / "db/data"
             report = json.loads(run(binary, "--json", "check", data / (data / "current").read_text().strip("\0\n")))
             parts = report.get("parts", 0)
-            assert not report.get("parts_to_sweep") and (parts > 0) == (group is groups[0]), f"{member.directory}: {report}"
+            assert not report.get("parts_to_sweep") and (parts > 0) == (group is groups[0]), (
+                f"{member.directory}: {report}"
+            )
 
 
 def check(stack: ExitStack, binary: str, directory: Path) -> None:
@@ -111,5 +115,9 @@ def check(stack: ExitStack, binary: str, directory: Path) -> None:
     is_over.set()
     for worker in workers:
         worker.result()
-    print(f"  {jobs.kills} kills, {successes} moves;", "; ".join(load.judge(Router(everyone)) for load, _ in loads), flush=True)
+    print(
+        f"  {jobs.kills} kills, {successes} moves;",
+        "; ".join(load.judge(Router(everyone)) for load, _ in loads),
+        flush=True,
+    )
     check_stores(binary, groups)

@@ -122,7 +122,9 @@ class SortedSet:
     def __init__(self, router: Router, megabytes: int) -> None:
         self.numbers, self.present = itertools.count(megabytes * 1000), list(range(megabytes * 1000))
         for at in range(0, len(self.present), 500):
-            router.insist("ZADD", self.KEY, *(it for number in range(at, at + 500) for it in (number, self.member(number))))
+            router.insist(
+                "ZADD", self.KEY, *(it for number in range(at, at + 500) for it in (number, self.member(number)))
+            )
         random.shuffle(self.present)
 
     @staticmethod

@@ -1,4 +1,4 @@
-"""redis-py's cluster client, until a file exists: with_redis_py.py PORT FILE. Any error, and any wrong count, ends it."""
+"""redis-py's cluster client, until a file exists: with_redis_py.py PORT FILE. An error or a wrong count ends it."""
 
 import sys
 from pathlib import Path
