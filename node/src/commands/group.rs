@@ -212,9 +212,9 @@ fn await_move(address: &str, secret: &SecretArgs) -> Result<Option<String>, Fail
         // Any other move has a time limit on the server.
         let (own, others) = groups(address, secret)?;
         let is_stuck = |it: &&Group| it.state != GroupState::Serving;
-        let is_involved = |it: &&Group| {
-            it.asked || own.receiving > 0 || field("state").as_deref() == Some("given")
-        };
+        // The name of a move begins with its source.
+        let name = field("name").unwrap_or_default();
+        let is_involved = |it: &&Group| it.asked || it.receiving > 0 || name.starts_with(&it.id);
         if let Some(group) = [&own].into_iter().chain(&others).filter(is_stuck).find(is_involved) {
             let what = format!("a move waits, and the group {} does not serve", group.id);
             return Err(Failure::new(

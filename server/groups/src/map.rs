@@ -12,6 +12,8 @@ pub struct GroupId(pub u64);
 impl GroupId {
     /// The group that had all hash slots at first. A restore from that time thus has the right id without any stored state.
     pub const FIRST: Self = Self(1);
+    /// Stands for an unknown owner.
+    pub(crate) const NONE: Self = Self(0);
 }
 
 impl fmt::Display for GroupId {

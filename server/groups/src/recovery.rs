@@ -126,7 +126,7 @@ impl Holding {
 
 /// Chooses the owner of a hash slot.
 fn choose(all: &[Holding]) -> Option<(GroupId, Option<Fault>)> {
-    let last = all.iter().max_by_key(|it| (it.owner.epoch, it.owns()))?.owner.group;
+    let last = all.iter().max_by_key(|it| (it.owner.epoch, it.owns(), it.owner.group))?.owner.group;
     let named = all.iter().find(|it| it.group == last);
     if named.is_some_and(|it| it.owns() || it.has_received) {
         let others = all.iter().filter(|it| it.owns() && it.group != last);

@@ -1,7 +1,7 @@
 //! What groups know of each other. Each leader asks the other groups for reports, and commits the changes that it hears of.
 
 use crate::hash_slot;
-use crate::map::{GroupId, Map};
+use crate::map::{GroupId, Map, Owner};
 use crate::moves::{Ending, Incoming, Outgoing, Stage};
 use crate::refusal::Refusal;
 use crate::state::State;
@@ -173,6 +173,18 @@ impl State {
             }
             _ => Err(Refusal::Stranger),
         }
+    }
+
+    /// A group that has lost its files starts as the owner of all hash slots, and clients are still sent to it. It becomes
+    /// that group again, restored to a state without hash slots.
+    pub(crate) fn claim(&mut self, id: GroupId, report: &Report) -> Result<(), Refusal> {
+        if self.origin != 0 || report.origin == 0 || report.own.id == id {
+            return Err(Refusal::Stranger);
+        }
+        (self.origin, self.id, self.cluster) = (report.origin, id, None);
+        self.known.map = Map::build([0], |_| Owner { epoch: 0, group: GroupId::NONE });
+        self.known.add(&report.own);
+        Ok(())
     }
 
     pub(crate) fn leave(&mut self) -> Result<(), Refusal> {

@@ -56,6 +56,8 @@ pub enum Step {
     Hold { cluster: u128, generation: u64 },
     /// Ends that recovery with its plan.
     Resume { cluster: u128, generation: u64, origin: u64, known: Known },
+    /// Tells a single group that it was founded at the addresses of the group `id`, which the reporting group knows.
+    Claim { cluster: u128, id: GroupId, report: Box<Report> },
 }
 
 /// The result of a step that was accepted.
@@ -88,6 +90,7 @@ impl State {
             | Step::Leave { cluster }
             | Step::Hold { cluster, .. }
             | Step::Resume { cluster, .. }
+            | Step::Claim { cluster, .. }
                 if *cluster != cx.cluster =>
             {
                 return Err(Refusal::Stranger);
@@ -105,6 +108,7 @@ impl State {
             Step::Silence { group } => self.note_silence(*group),
             Step::Found { .. } => self.found(cx.cluster)?,
             Step::Join { report, .. } => self.join(report, cx)?,
+            Step::Claim { id, report, .. } => self.claim(*id, report)?,
             Step::Leave { .. } => self.leave()?,
             Step::Move { target, hash_slots } => self.request(*target, hash_slots, cx.now_ms)?,
             Step::Advance { epoch, stage } => self.advance(*epoch, *stage, cx.now_ms)?,

@@ -229,4 +229,5 @@ kinds! { Step:
     13 => Purge { version, is_last },
     14 => Hold { cluster, generation },
     15 => Resume { cluster, generation, origin, known },
+    16 => Claim { cluster, id, report },
 }

@@ -107,7 +107,8 @@ impl Server {
         };
         keyspace.feature.followers = Some(Box::new(Arc::clone(&host)));
         keyspace.feature.cluster.clone_from(&cluster);
-        keyspace.ownership = Ownership::new(clients.has_hash_slots, cluster.as_deref())?;
+        keyspace.ownership =
+            Ownership::new(clients.has_hash_slots.load(Ordering::Relaxed), cluster.as_deref())?;
         if keyspace.has_hash_slots() {
             lanes::run(|| keyspace.current_ownership()).map_err(std::io::Error::other)?;
         }

@@ -22,7 +22,9 @@ use crate::server::Server;
 use bookmark::{Bookmark, Work};
 use fields::Fields;
 use slotcask::{CaskTable, Error, Snapshot};
-use std::collections::BTreeMap;
+use slotcask_groups::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
@@ -50,6 +52,10 @@ struct Sweeper {
     observed: Slots,
     /// Ids whose key has no head that names them.
     orphans: BTreeMap<u64, Sweep>,
+    /// Ids whose key belongs to another group, and the state of this group at their review. They wait for the end of their
+    /// move or purge.
+    foreign: BTreeSet<u64>,
+    ownership: Option<Arc<State>>,
     /// The next step begins at this orphan, so that none holds up the others.
     next_id: u64,
     /// Maximum number of ids in the next step. A conflict on one key discards a whole step, so steps shrink beside busy keys.
@@ -126,6 +132,8 @@ impl Sweeper {
             parts: parts.cask.clone(),
             observed: Slots::default(),
             orphans: BTreeMap::new(),
+            foreign: BTreeSet::new(),
+            ownership: None,
             next_id: 0,
             ids_max: IDS_MAX,
             bookmarked: None,
@@ -158,6 +166,7 @@ impl Sweeper {
         let (owners, weighs) = (&keyspace.owners, maxmemory.size() > 0);
         let is_over_limit = weighs && keyspace.size() > maxmemory.size();
         observe(keyspace, &mut self.observed)?;
+        self.follow_ownership(keyspace);
         let found = owners.with(|list| {
             list.weighs = weighs;
             (list.has_work(), list.doubts.as_ref().is_some_and(|it| it.is_due || is_over_limit))
@@ -186,6 +195,18 @@ impl Sweeper {
             false if has_work || has_orphans => BUSY_PAUSE,
             false => IDLE_PAUSE,
         })
+    }
+
+    /// Makes the foreign ids suspects again, if a move or a purge has ended.
+    fn follow_ownership(&mut self, keyspace: &Keyspace) {
+        let now = keyspace.has_hash_slots().then(|| keyspace.ownership.latest());
+        if let (Some(before), Some(now)) = (&self.ownership, &now)
+            && (&before.known.map, before.strays_version) != (&now.known.map, now.strays_version)
+        {
+            let ids = std::mem::take(&mut self.foreign);
+            keyspace.owners.with(|list| list.suspects.extend(ids));
+        }
+        self.ownership = now;
     }
 
     /// Links the keys of all owner rows, without reading their heads.
@@ -253,6 +274,11 @@ impl Sweeper {
             owners.with(|list| list.forget(id));
             return Ok(());
         };
+        if self.ownership.as_ref().is_some_and(|state| !keyspace.ownership.shows(state, owner.key))
+        {
+            self.foreign.insert(id);
+            return Ok(());
+        }
         let head = match keyspace.find(owner.slot)? {
             Some(_) if !self.observed.has(owner.slot) => {
                 owners.with(|list| list.suspects.insert(id));
@@ -312,7 +338,8 @@ impl Sweeper {
     /// Writes a bookmark if the store has changed. A store without parts needs none.
     fn save(&mut self, server: &Server, runtime: &Handle) {
         let keyspace = &server.keyspace;
-        let Some(sequence) = last_sequence(server).filter(|it| Some(*it) != self.bookmarked) else {
+        let is_due = |it: &u64| Some(*it) != self.bookmarked && self.foreign.is_empty();
+        let Some(sequence) = last_sequence(server).filter(is_due) else {
             return;
         };
         let row = if self.parts.is_empty() {

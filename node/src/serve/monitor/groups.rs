@@ -1,7 +1,7 @@
 //! The facts of all groups, from the state of the asked server's group.
 
 use crate::health::report::{Group, GroupMember, GroupState};
-use slotcask_groups::{self as groups, Node, Stage, Standing, State};
+use slotcask_groups::{self as groups, Node, Standing, State};
 
 /// Lists `own` first. A single group that serves needs no list.
 pub fn facts(state: &State, own: &groups::Group) -> Vec<Group> {
@@ -19,7 +19,7 @@ pub fn facts(state: &State, own: &groups::Group) -> Vec<Group> {
     let group = |group: &groups::Group| {
         let hash_slots = state.known.map.of_group(group.id);
         let outgoing = state.outgoing.as_ref().filter(|it| it.id.target == group.id);
-        let outgoing = outgoing.filter(|it| it.stage < Stage::Given).map(|it| &it.hash_slots);
+        let outgoing = outgoing.map(|it| &it.hash_slots);
         let incoming = state.incoming.as_ref().filter(|it| it.id.target == group.id);
         Group {
             id: group.id.to_string(),

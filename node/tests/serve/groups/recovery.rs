@@ -102,3 +102,24 @@ fn a_group_that_was_given_up_stops_serving_when_it_returns() {
     groups.await_problems(1, &["group_restored"]);
     assert!(groups.ask(1, "GET a").starts_with("-CLUSTERDOWN"));
 }
+
+#[test]
+fn a_group_that_starts_without_its_files_stops_serving() {
+    for (emptied, other, hash_slots) in [(0, 1, "0-15494 15496-16383"), (1, 0, "15495")] {
+        let mut groups = Groups::new(2);
+        groups.shift(0, 1, (A, A));
+        let (id, keys) = (groups.id(emptied), ["b", "a"]);
+        let [lost, kept] = [emptied, other].map(|at| format!("GET {}", keys[at]));
+        assert_eq!([groups.ask(0, "SET b 1"), groups.ask(1, "SET a 1")], ["OK", "OK"]);
+        groups.stop(emptied);
+        groups.servers[emptied] = groups.start(emptied, &groups.dir("empty"));
+        groups.await_problems(emptied, &["group_restored"]);
+        assert!(groups.ask(emptied, &kept).starts_with("-CLUSTERDOWN"));
+        let findings = groups.recover(other, &[], 1);
+        assert_eq!([&findings[0]["last"], &findings[0]["hash_slots"]], [&id, hash_slots]);
+        assert_eq!(groups.recover(other, &["--assign"], 0), findings);
+        assert!(groups.ask(emptied, &kept).starts_with("-MOVED"));
+        assert_eq!(groups.ask(other, &kept), "'1'");
+        assert_eq!(groups.ask(emptied, &lost), "nil");
+    }
+}

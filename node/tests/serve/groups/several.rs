@@ -1,6 +1,7 @@
 //! Groups that meet, redirect, publish to each other and leave.
 
 use super::{A, B, Groups};
+use crate::clusters::Trio;
 use crate::common::{json, run, slotcask};
 
 #[test]
@@ -109,4 +110,19 @@ fn a_removed_group_leaves_its_keys_to_the_others() {
         assert_eq!(answers[0], groups.moved(hash_slot, owner));
     }
     groups.await_answer(0, "DBSIZE", ":0");
+}
+
+#[test]
+fn a_database_that_was_selected_before_the_option_takes_no_keys() {
+    let (mut trio, new) = (Trio::with(&["--redis-cluster"]), Groups::apart(1));
+    let (leader, follower) = (trio.leader(0), (trio.leader(0) + 1) % 3);
+    trio.servers[follower].signal("TERM");
+    trio.servers[follower].ended();
+    trio.options.clear();
+    trio.servers[follower] = trio.start(follower, "127.0.0.1:0");
+    let mut client = trio.client(follower);
+    assert_eq!(client.ask("SELECT 1"), "OK");
+    run(&["group", "add", &trio.servers[leader].address.to_string(), &new.address(0)], 0);
+    assert_eq!(client.ask("SET a 1"), "-ERR groups serve only database 0: send SELECT 0");
+    assert_eq!([client.ask("SELECT 0"), client.ask("SET a 1")], ["OK", "OK"]);
 }

@@ -42,7 +42,7 @@ const ENOUGH: usize = 256 << 10;
 /// Maximum wait of a command for the move of its hash slot.
 const HELD_MAX: Duration = Duration::from_secs(5);
 /// The first and the longest pause between its attempts.
-const HELD_PAUSES: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(16)];
+const HELD_PAUSES: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(8)];
 
 /// The answer to a command whose outcome is unknown. Client libraries repeat a command after a closed connection and after
 /// codes such as `TRYAGAIN`, but pass an error with another code to the application.

@@ -32,7 +32,7 @@ use std::fmt::Write;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -101,7 +101,7 @@ pub struct Clients {
     /// The name of the server in `HELLO`.
     pub(crate) server_name: String,
     /// The server has `--redis-cluster`.
-    pub(crate) has_hash_slots: bool,
+    pub(crate) has_hash_slots: AtomicBool,
     /// The setting `tracking-table-max-keys`.
     pub(crate) tracked_keys_max: AtomicUsize,
     /// The `maxmemory` settings: the size limit and the eviction policy.
@@ -147,7 +147,7 @@ impl Clients {
             notifications: Notifications::default(),
             idle_timeout: settings.patience.idle.into(),
             server_name: "slotcask".to_owned(),
-            has_hash_slots: false,
+            has_hash_slots: AtomicBool::new(false),
             tracked_keys_max: KEYS_MAX_DEFAULT.into(),
             maxmemory: MaxMemory::new(settings.maxmemory, settings.maxmemory_policy),
             scripts: Library::new(settings.script_time, settings.script_memory, |name| {
@@ -184,12 +184,17 @@ impl Clients {
     /// Makes the server speak the protocol of Redis Cluster, as the owner of all hash slots until it meets other groups.
     #[must_use]
     pub fn with_hash_slots(self, has_hash_slots: bool) -> Self {
-        Self { has_hash_slots, ..self }
+        Self { has_hash_slots: has_hash_slots.into(), ..self }
     }
 
     /// The mode that `HELLO` and `INFO` report.
-    pub(crate) const fn mode(&self) -> &'static str {
-        if self.has_hash_slots { "cluster" } else { "standalone" }
+    pub(crate) fn mode(&self) -> &'static str {
+        if self.has_hash_slots.load(Ordering::Relaxed) { "cluster" } else { "standalone" }
+    }
+
+    /// Notes that the server is a member of a group, possibly without the option.
+    pub(crate) fn note_hash_slots(&self) {
+        self.has_hash_slots.store(true, Ordering::Relaxed);
     }
 
     /// The current timeouts.

@@ -31,6 +31,8 @@ pub struct Changes {
     pub sieve: Sieve,
     /// The rows that the target does not have as they are.
     changed: BTreeSet<(Table, Vec<u8>)>,
+    /// The owner rows that were deleted.
+    ended: Vec<Vec<u8>>,
     size: usize,
     /// One bit for the hash of each row that has changed at any time. A scan has an older value of such a row.
     touched: Vec<u64>,
@@ -47,7 +49,8 @@ impl Changes {
     /// Pass all stored rows of the table `meta` to [`Changes::note_meta`] before the first [`Changes::read`].
     pub fn new(watcher: Watcher, keys: Slot, hash_slots: &HashSlots) -> Self {
         let (sieve, changed, receipts) = (Sieve::new(hash_slots), BTreeSet::new(), HashMap::new());
-        Self { watcher, keys, sieve, changed, size: 0, touched: vec![0; WORDS], receipts }
+        let (ended, touched) = (Vec::new(), vec![0; WORDS]);
+        Self { watcher, keys, sieve, changed, ended, size: 0, touched, receipts }
     }
 
     /// Learns the id of a large value, or an open receipt.
@@ -79,10 +82,10 @@ impl Changes {
         self.size >= SIZE_MAX / 4
     }
 
-    /// Takes the changed rows.
-    pub fn take(&mut self) -> BTreeSet<(Table, Vec<u8>)> {
+    /// Takes the changed rows, and the deleted owner rows.
+    pub fn take(&mut self) -> (BTreeSet<(Table, Vec<u8>)>, Vec<Vec<u8>>) {
         self.size = 0;
-        std::mem::take(&mut self.changed)
+        (std::mem::take(&mut self.changed), std::mem::take(&mut self.ended))
     }
 
     /// The age of the oldest open receipt.
@@ -132,9 +135,13 @@ impl Changes {
                 (None, None) => {}
             }
         }
-        for (table, key, _) in entry {
+        for (table, key, row) in entry {
             if self.sieve.has(*table, key) {
                 self.add(*table, key);
+                if (*table, row) == (Table::Meta, &None) {
+                    self.size += key.len() + KEY_REST;
+                    self.ended.push(key.to_vec());
+                }
             }
         }
     }

@@ -22,6 +22,10 @@ pub fn admit(context: &mut Context<'_>, command: &Command, arguments: Arguments<
     let Some(hash_slot) = common(None, command, arguments)? else {
         return admit_keyless(context, command);
     };
+    // The client may have selected it before its member has joined the group.
+    if context.view.db() != 0 {
+        return Err(CommandError::text("ERR groups serve only database 0: send SELECT 0"));
+    }
     let has_receipt = context.session.attempt.as_ref().is_some_and(|it| it.receipt.is_some());
     let wanted = match command.is_write() {
         true if has_receipt => Use::Pop,

@@ -18,6 +18,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(20);
 const CHUNK_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum wait for a target that deletes rows, or receives another move.
 const BEGUN_WITHIN: Duration = Duration::from_secs(600);
+/// Time within which an answer must come, for a comparison of clocks to count.
+const PROMPT: Duration = Duration::from_millis(250);
 /// A move fails if writes would wait longer. It is below the time after which they get an error.
 const FROZEN_MAX: Duration = Duration::from_secs(3);
 /// Maximum wait for open receipts. Those of a lost member end after 10 seconds.
@@ -68,11 +70,15 @@ impl Mover {
             Stage::Given => Ok(()),
             _ => Err("the leader of the source has changed: request the move again".to_owned()),
         };
-        self.server.keyspace.ownership.slowed_ms.store(0, Ordering::Relaxed);
+        self.stop_slowing();
         match copied {
             Ok(()) => self.hand_over(outgoing.id),
             Err(reason) => self.end(outgoing.id, Ending::Failed, reason),
         }
+    }
+
+    fn stop_slowing(&self) {
+        self.server.keyspace.ownership.slowed_ms.store(0, Ordering::Relaxed);
     }
 
     /// The current state, while this member leads.
@@ -130,8 +136,13 @@ impl Mover {
         let watcher = self.link.0.watch("").all_tables().start().map_err(text)?;
         let mut changes =
             Changes::new(watcher, self.server.table_of_keys().map_err(text)?, hash_slots);
-        for row in self.table(Table::Meta)?.into_iter().flat_map(CaskTable::iter) {
+        for (count, row) in
+            self.table(Table::Meta)?.into_iter().flat_map(CaskTable::iter).enumerate()
+        {
             row.map(|(key, row)| changes.note_meta(&key, &row)).map_err(text)?;
+            if count.is_multiple_of(LOOK_EVERY_ROWS) {
+                self.state_of(id)?;
+            }
         }
         let (chunk, sent, frozen_at) = (Chunk::default(), 0, None);
         Copy { mover: self, id, changes, chunk, sent, frozen_at }.run()
@@ -142,8 +153,12 @@ impl Mover {
         loop {
             let (hash_slots, now_ms) = (hash_slots.clone(), self.link.0.time_ms());
             let request = link::encode(Step::Begin { id: *id, hash_slots, now_ms }, Vec::new());
+            let asked = Instant::now();
             match self.ask_target(*id, &request, ANSWER_WITHIN) {
                 Ok(_) => return Ok(()),
+                // To the target, a late request looks like a wrong clock.
+                Err(Failure::Refused(_))
+                    if asked.elapsed() > PROMPT && heard.elapsed() < SILENCE_MAX => {}
                 Err(Failure::Later(_)) if began.elapsed() < BEGUN_WITHIN => {
                     // The target's own move may wait for this purge.
                     self.purge(&*self.state()?)?;
@@ -193,16 +208,21 @@ impl Mover {
         let (mut sieve, mut chunk, version) =
             (Sieve::new(&state.strays), Chunk::default(), state.strays_version);
         let mut delete = |table, key| {
-            let Some(rows) = chunk.add(Row { table, key, value: None, expires_ms: None }) else {
-                return Ok(true);
-            };
-            self.own(Step::Purge { version, is_last: false }, rows)?;
-            self.state().map(|now| now.outgoing == state.outgoing)
+            let full = chunk.add(Row { table, key, value: None, expires_ms: None });
+            full.map_or(Ok(()), |rows| self.own(Step::Purge { version, is_last: false }, rows))
+        };
+        let mut count = 0_usize;
+        let mut must_stop = || {
+            count += 1;
+            Ok::<_, String>(
+                count.is_multiple_of(LOOK_EVERY_ROWS) && self.state()?.outgoing != state.outgoing,
+            )
         };
         // The parts are found by their owner rows, so these go last.
         let mut last = Vec::new();
         for row in self.table(Table::Meta)?.into_iter().flat_map(CaskTable::iter) {
             match row.map(|(key, row)| (sieve.meta(&key, &row), key)) {
+                _ if must_stop()? => return Ok(()),
                 Ok((Some(Meta::Owner(id, _)), _)) => drop(sieve.ids.insert(id)),
                 Ok((Some(_), key)) => last.push(key),
                 Err(error) if !error.is_corruption() => return Err(text(error)),
@@ -216,8 +236,10 @@ impl Mover {
                 continue;
             };
             while let Some(key) = keys.next_key().map_err(text)? {
-                if sieve.has(table, &key) && !delete(table, key)? {
+                if must_stop()? {
                     return Ok(());
+                } else if sieve.has(table, &key) {
+                    delete(table, key)?;
                 }
             }
         }
@@ -241,9 +263,11 @@ struct Copy<'a> {
 
 impl Copy<'_> {
     fn run(mut self) -> Done {
-        for table in [Table::Meta, Table::Parts, Table::Keys] {
-            self.scan(table)?;
-        }
+        // After an abort, the target finds parts only by their owner rows. So these arrive first, and are deleted last.
+        self.scan(Table::Meta)?;
+        self.add_changes()?;
+        self.scan(Table::Parts)?;
+        self.scan(Table::Keys)?;
         self.flush(false)?;
         self.outwait_receipts(|age| age < RECEIPT_AGE_MAX)?;
         self.advance(Stage::Closing)?;
@@ -291,7 +315,7 @@ impl Copy<'_> {
             }
             if self.changes.are_many() {
                 self.catch_up()?;
-                self.mover.server.keyspace.ownership.slowed_ms.store(0, Ordering::Relaxed);
+                self.mover.stop_slowing();
             }
         }
         Ok(())
@@ -304,7 +328,11 @@ impl Copy<'_> {
     /// Adds the current values of changed rows. Returns whether these were all that the log had.
     fn add_changes(&mut self) -> Done<bool> {
         let are_all = self.read_changes()?;
-        for (table, key) in self.changes.take() {
+        let (changed, ended) = self.changes.take();
+        let changed = changed.into_iter().map(|(table, key)| (table, key, table != Table::Meta));
+        for (table, key, may_delete) in
+            changed.chain(ended.into_iter().map(|key| (Table::Meta, key, true)))
+        {
             let read = |cask: &CaskTable| {
                 cask.excerpt(&key, 0..usize::MAX, true, |it| {
                     (it.bytes.to_vec(), it.head.deadline_ms())
@@ -312,7 +340,9 @@ impl Copy<'_> {
             };
             let found = self.mover.table(table)?.map(read).transpose().map_err(text)?.flatten();
             let (value, expires_ms) = found.unzip();
-            self.add(Row { table, key, value, expires_ms: expires_ms.flatten() })?;
+            if value.is_some() || may_delete {
+                self.add(Row { table, key, value, expires_ms: expires_ms.flatten() })?;
+            }
         }
         Ok(are_all)
     }
@@ -357,6 +387,7 @@ impl Copy<'_> {
                 return Err(text("a client does not read the answer to its blocking pop"));
             }
             self.mover.state_of(self.id)?;
+            self.mover.stop_slowing();
             std::thread::sleep(PAUSES[0]);
         }
     }

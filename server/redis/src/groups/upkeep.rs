@@ -4,7 +4,7 @@ use crate::groups::link::{self, Link};
 use crate::groups::mover::{Mover, has_work};
 use crate::lanes;
 use crate::server::Server;
-use slotcask_groups::{Group, GroupId, HashSlots, Report, Standing, Step};
+use slotcask_groups::{Group, GroupId, HashSlots, Report, Standing, State, Step};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -38,6 +38,7 @@ pub async fn run(weak: Weak<Server>, cluster: Arc<slotcask_raft::Cluster>) {
         let (state, cluster) =
             (server.keyspace.ownership.latest(), server.keyspace.ownership.cluster);
         if has_hash_slots && seen.as_ref().is_none_or(|(version, _)| *version != state.version) {
+            server.clients.note_hash_slots();
             let is_down = state.standing(cluster) == Standing::Restored;
             let served = if is_down { HashSlots::default() } else { state.owned() };
             let before = seen.replace((state.version, served.clone()));
@@ -91,17 +92,39 @@ async fn work(server: Arc<Server>, link: Link) {
     }
 }
 
+/// Asks one member of a group after another for its report. Stops a new group that has taken its place.
+async fn look(link: &Link, state: &State, group: &Group) -> Result<Box<Report>, String> {
+    let look = || Step::Look { digest: Some(state.digest()) };
+    let (mut reasons, mut newcomer) = (Vec::new(), None);
+    for address in link::addresses(group) {
+        match link::report(link.other(std::slice::from_ref(&address), look()).await) {
+            Ok(it) if (it.origin, it.own.id) == (state.origin, group.id) => return Ok(it),
+            Ok(it) => {
+                reasons.push(format!("{address}: it belongs to another group"));
+                if it.origin == 0 && it.own.standing == Standing::Serving {
+                    newcomer = Some(it.own);
+                }
+            }
+            Err(failure) => reasons.push(failure.to_string()),
+        }
+    }
+    if let Some(newcomer) = newcomer
+        && let Ok(report) = link::report(link.own(look(), Vec::new()).await)
+        && report.own.standing != Standing::Restored
+    {
+        let claim = Step::Claim { cluster: newcomer.cluster, id: group.id, report };
+        if link.other(&link::addresses(&newcomer), claim).await.is_ok() {
+            tracing::error!(group = %group.id, "a group has started without its files: restore it, or run `slotcask group recover`");
+        }
+    }
+    Err(reasons.join("; "))
+}
+
 /// Asks a group for its report, and commits that if it changes anything.
 async fn ask(server: Arc<Server>, link: Link, group: Group) {
-    let before = server.keyspace.ownership.latest();
-    let look = Step::Look { digest: Some(before.digest()) };
-    let is_it = |it: &Report| (it.origin, it.own.id) == (before.origin, group.id);
-    let (step, reason) = match link::report(link.other(&link::addresses(&group), look).await) {
-        Ok(report) if is_it(&report) => (Step::Hear { report }, None),
-        Ok(_) => {
-            (Step::Silence { group: group.id }, Some("another group has its addresses".to_owned()))
-        }
-        Err(failure) => (Step::Silence { group: group.id }, Some(failure.to_string())),
+    let (step, reason) = match look(&link, &server.keyspace.ownership.latest(), &group).await {
+        Ok(report) => (Step::Hear { report }, None),
+        Err(reason) => (Step::Silence { group: group.id }, Some(reason)),
     };
     let context = slotcask_groups::Context {
         cluster: server.keyspace.ownership.cluster,
