@@ -60,8 +60,8 @@ enum Action {
         #[command(flatten)]
         secret: SecretArgs,
     },
-    /// After a restore or a loss: report each hash slot with no owner or two, and let all groups serve again. Exit code 1 if
-    /// that needs --assign
+    /// After a restore or a loss: let all groups serve again. If a hash slot has no owner or two, only report that, with
+    /// exit code 1
     Recover {
         /// Client address of one member of each group
         #[arg(value_name = "ADDR", required = true)]
@@ -69,7 +69,7 @@ enum Action {
         /// Remove a group that is lost for good
         #[arg(long, value_name = "GROUP")]
         without: Vec<GroupId>,
-        /// Give the hash slots without an owner to the group that has their newest keys, if any has
+        /// Give the reported hash slots to the reported groups. All others delete their keys of these
         #[arg(long)]
         assign: bool,
         /// Authentication at the servers
@@ -144,7 +144,10 @@ fn hash_slots(number: usize) -> String {
 
 fn remove(address: &str, secret: &SecretArgs, output: &mut Output) -> Result<Exit, Failure> {
     // An earlier run may have left a move, whose failure does not matter.
-    await_move(address, secret)?;
+    await_move(address, secret).map_err(|mut failure| {
+        failure.help += ". For a lost group, use `slotcask group recover --without`";
+        failure
+    })?;
     let mut moved = 0;
     let id = loop {
         let (own, others) = groups(address, secret)?;
@@ -249,7 +252,7 @@ fn recover(
             format!("the group {} serves {number}", group["id"].as_str().unwrap_or_default())
         }));
     } else {
-        lines.push("nothing has changed, but moves wait. Restore the last owners to a later time, or accept the loss with --assign".to_owned());
+        lines.push("nothing has changed, but moves wait. Restore groups to a later time, or accept this with --assign".to_owned());
     }
     let lines = Vec::from_iter(lines.iter().map(|line| printable(line)));
     output.result(&result, &lines.join("\n"))?;
@@ -263,8 +266,10 @@ fn describe(finding: &Value, is_done: bool) -> String {
     match finding["others"].as_array() {
         Some(others) => {
             let others = Vec::from_iter(others.iter().filter_map(Value::as_str)).join(", ");
+            let (keeps, loses) =
+                if is_done { ("keeps", "deletes") } else { ("would keep", "would delete") };
             format!(
-                "two owners: {hash_slots}: the group {owner} keeps them, because it took them after {others} had them"
+                "two owners: {hash_slots}: the later owner {owner} {keeps} them; {others} {loses} its keys of them"
             )
         }
         None => {

@@ -124,6 +124,7 @@ impl Found<'_> {
             let what = "this group was removed, and only redirects clients";
             return self.add(Degraded, "group_removed", what, "stop its members");
         }
+        let recovering = groups.iter().find(|it| it.state == GroupState::Recovering);
         for Group { id, state, hash_slots, members, asked, same_users, .. } in groups {
             let address = members.iter().find_map(|it| it.clients.as_deref().filter(|_| it.up));
             let ask = format!("`slotcask health {}`", address.unwrap_or("ADDR"));
@@ -140,11 +141,12 @@ impl Found<'_> {
                 }
                 GroupState::Unreachable => {
                     let what = format!("the group {id} with {owned} does not answer");
-                    let next =
-                        format!("run {ask}. If the group is lost, see docs/operating/GROUPS.md");
+                    let next = format!(
+                        "run {ask}, and read the log of this group's leader. If the group is lost, see docs/operating/GROUPS.md"
+                    );
                     self.add(verdict, "group_unreachable", what, next);
                 }
-                GroupState::Recovering if *asked => {
+                GroupState::Recovering if Some(id) == recovering.map(|it| &it.id) => {
                     let what = "a recovery is unfinished, so no hash slot can move";
                     self.add(Degraded, "group_recovering", what, RECOVER);
                 }

@@ -46,14 +46,6 @@ pub enum Fault {
     NoOwner { last: GroupId, has_rows: bool },
 }
 
-impl Plan {
-    /// Returns whether some hash slots have no owner, so that the plan gives up their latest rows.
-    #[must_use]
-    pub fn loses_rows(&self) -> bool {
-        self.findings.iter().any(|it| matches!(it.fault, Fault::NoOwner { .. }))
-    }
-}
-
 fn knowledge(reports: &[Report]) -> impl Iterator<Item = &Known> {
     reports.iter().filter_map(|report| report.known.as_ref())
 }
@@ -72,10 +64,11 @@ pub fn missing(reports: &[Report], lost: &[GroupId]) -> Result<Vec<Group>, Refus
         known.removed.iter().for_each(|id| all.remove(*id));
         known.groups.iter().for_each(|group| all.add(group));
     }
-    for (at, Report { own, origin: its, .. }) in reports.iter().enumerate() {
-        // The first group may be restored to a time before it had an origin.
-        if *its != origin && (*its != 0 || own.standing != Standing::Restored) {
-            return Err(Refusal::Stranger);
+    for (at, Report { own, origin: its, generation, .. }) in reports.iter().enumerate() {
+        // The first group may be restored to a time before it had an origin, and may have been recovered alone since.
+        if *its != origin && (*its != 0 || own.standing != Standing::Restored && *generation == 0) {
+            let address = own.nodes.first().map(|node| node.address.clone());
+            return Err(Refusal::Foreign(address.unwrap_or_default()));
         } else if reports[..at].iter().any(|earlier| earlier.own.id == own.id) {
             return Err(Refusal::Twins(own.id));
         } else if lost.contains(&own.id) {
@@ -158,7 +151,10 @@ pub fn plan(reports: &[Report], lost: &[GroupId], generation: u64) -> Result<Pla
         incoming.chain(report.outgoing.iter().map(|it| &it.hash_slots))
     });
     let starts = knowledge(reports).flat_map(|known| known.map.starts());
-    let mut findings = Vec::<Finding>::new();
+    let (origin, mut findings) = (origin(reports), Vec::<Finding>::new());
+    // All epochs rise, so that a later restore from before this recovery loses against them. But a group that has met no
+    // other must not outrank those that it has forgotten.
+    let epoch = if origin == 0 { 0 } else { generation };
     known.map = Map::build(starts.chain(moving.flat_map(HashSlots::starts)), |piece| {
         let holding = |report: &Report| Some(Holding::of(report, report.known.as_ref()?, piece.0));
         let all = Vec::from_iter(reports.iter().filter_map(holding));
@@ -170,10 +166,9 @@ pub fn plan(reports: &[Report], lost: &[GroupId], generation: u64) -> Result<Pla
                 None => findings.push(Finding { hash_slots, fault, owner }),
             }
         }
-        // All epochs rise, so that a later restore from before this recovery loses against them.
-        Owner { epoch: generation, group: owner }
+        Owner { epoch, group: owner }
     });
-    Ok(Plan { origin: origin(reports), known, findings })
+    Ok(Plan { origin, known, findings })
 }
 
 impl State {

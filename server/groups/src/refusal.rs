@@ -21,6 +21,8 @@ pub enum Refusal {
     Removed(GroupId),
     #[error("the groups do not belong together: only a new, empty group can be added to another")]
     Stranger,
+    #[error("the member {0} is new, or belongs to other groups than the rest: leave it out")]
+    Foreign(String),
     #[error("only a group without keys can be added: import its keys afterwards")]
     NotEmpty,
     #[error("there are {0} groups already, which is the limit")]
@@ -50,7 +52,7 @@ pub enum Refusal {
     #[error("the time of the target has not reached that of the source")]
     Early,
     #[error(
-        "two servers answer as the group {0}: stop the outdated one, or name only the right one"
+        "two clusters answer as the group {0}: stop the outdated one. A group that was restored to before its `group add` also counts as the first"
     )]
     Twins(GroupId),
     #[error("the group {0} answers, so it is not lost: stop its members, or leave out --without")]

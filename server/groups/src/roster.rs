@@ -76,6 +76,8 @@ pub struct Report {
     pub own: Group,
     /// It has no keys.
     pub is_empty: bool,
+    /// The groups that do not answer it. They may have new addresses.
+    pub silent: Vec<GroupId>,
     pub last_epoch: u64,
     pub outgoing: Option<Outgoing>,
     pub incoming: Option<Incoming>,
@@ -134,7 +136,9 @@ impl State {
     }
 
     pub(crate) fn report(&self, cx: &Context, digest: Option<u64>) -> Report {
+        let silent = self.known.groups.iter().filter(|group| group.standing == Standing::Silent);
         Report {
+            silent: silent.map(|group| group.id).collect(),
             origin: self.origin,
             generation: self.generation,
             own: self.own(cx),
@@ -175,14 +179,27 @@ impl State {
         }
     }
 
-    /// A group that has lost its files starts as the owner of all hash slots, and clients are still sent to it. It becomes
-    /// that group again, restored to a state without hash slots.
-    pub(crate) fn claim(&mut self, id: GroupId, report: &Report) -> Result<(), Refusal> {
-        if self.origin != 0 || report.origin == 0 || report.own.id == id {
+    /// A group that has lost its files, or was restored to a time before it met others, takes itself for the owner of all
+    /// hash slots. It learns who it is, and awaits a recovery.
+    pub(crate) fn claim(
+        &mut self,
+        id: GroupId,
+        report: &Report,
+        cx: &Context,
+    ) -> Result<(), Refusal> {
+        let is_restored = self.standing(cx.cluster) == Standing::Restored;
+        // The first group may be restored at the addresses of another.
+        let may_be_first = is_restored && id != GroupId::FIRST && !cx.is_empty;
+        if self.origin != 0 || report.origin == 0 || report.own.id == id || may_be_first {
             return Err(Refusal::Stranger);
+        } else if self.is_held {
+            return Err(Refusal::Held);
+        }
+        let is_new = !is_restored && self.generation == 0;
+        if is_new || id != GroupId::FIRST {
+            self.known.map = Map::build([0], |_| Owner { epoch: 0, group: GroupId::NONE });
         }
         (self.origin, self.id, self.cluster) = (report.origin, id, None);
-        self.known.map = Map::build([0], |_| Owner { epoch: 0, group: GroupId::NONE });
         self.known.add(&report.own);
         Ok(())
     }

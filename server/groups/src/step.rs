@@ -56,7 +56,7 @@ pub enum Step {
     Hold { cluster: u128, generation: u64 },
     /// Ends that recovery with its plan.
     Resume { cluster: u128, generation: u64, origin: u64, known: Known },
-    /// Tells a single group that it was founded at the addresses of the group `id`, which the reporting group knows.
+    /// Tells a single group that it runs at the addresses of the group `id`, which the reporting group knows.
     Claim { cluster: u128, id: GroupId, report: Box<Report> },
 }
 
@@ -99,7 +99,8 @@ impl State {
             | Step::Hear { .. }
             | Step::Silence { .. }
             | Step::Hold { .. }
-            | Step::Resume { .. } => {}
+            | Step::Resume { .. }
+            | Step::Claim { .. } => {}
             _ => self.expect_serving(cx.cluster)?,
         }
         match step {
@@ -108,7 +109,7 @@ impl State {
             Step::Silence { group } => self.note_silence(*group),
             Step::Found { .. } => self.found(cx.cluster)?,
             Step::Join { report, .. } => self.join(report, cx)?,
-            Step::Claim { id, report, .. } => self.claim(*id, report)?,
+            Step::Claim { id, report, .. } => self.claim(*id, report, cx)?,
             Step::Leave { .. } => self.leave()?,
             Step::Move { target, hash_slots } => self.request(*target, hash_slots, cx.now_ms)?,
             Step::Advance { epoch, stage } => self.advance(*epoch, *stage, cx.now_ms)?,

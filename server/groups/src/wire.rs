@@ -199,7 +199,7 @@ structs! {
     Outgoing { id, hash_slots, stage, began_ms, changed_ms }
     Incoming { id, hash_slots, chunks, is_complete }
     Ended { outgoing, ending, reason }
-    Report { origin, generation, own, is_empty, last_epoch, outgoing, incoming, known }
+    Report { origin, generation, own, is_empty, silent, last_epoch, outgoing, incoming, known }
     State {
         version, origin, id, cluster, generation, is_held, known, last_epoch, outgoing, incoming, strays,
         strays_version, history

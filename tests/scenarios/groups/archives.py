@@ -81,7 +81,7 @@ def check(stack: ExitStack, binary: str, directory: Path) -> None:
     archives[0] = "archive-0-again"
     site.groups[0] = site.start(archives[0], store=directory / "restored")
     site.expect_down(site.groups[0])
-    assert site.recover(0) == {("two_owners", "3300", 1), ("two_owners", "7365", 2)}
+    assert site.recover(0, "--assign") == {("two_owners", "3300", 1), ("two_owners", "7365", 2)}
     assert site.read() == ["old", "new", "new"]
 
     # All are lost, and restore themselves. The archives of two have stalled before the moves.

@@ -154,7 +154,8 @@ fn a_move_waits_for_open_receipts_and_hides_its_rows() {
         assert_eq!(groups.ask(1, line), answer);
     }
     assert!(groups.ask(1, "FLUSHALL").starts_with("-ERR this group receives hash slots"));
-    assert_eq!(groups.ask(0, "SET {a}key 2"), "OK");
+    assert_eq!([groups.ask(0, "SET {a}key 2"), groups.ask(0, "RPUSH {a}other 1")], ["OK", ":1"]);
+    assert_eq!(groups.ask(0, "BLPOP {a}other 0"), "['{a}other' '1']");
     drop(slow);
     groups.await_move(0, "success");
     assert_eq!(

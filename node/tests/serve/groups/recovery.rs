@@ -1,7 +1,8 @@
 //! Groups that return to an earlier time, by `cluster reset` from a copy. `tests/scenarios/groups` does so from archives.
 
 use super::{A, B, Groups};
-use crate::common::{Server, json, run};
+use crate::addresses::free_address;
+use crate::common::{Server, json, run, slotcask};
 use serde_json::{Value, json};
 
 impl Groups {
@@ -16,6 +17,14 @@ impl Groups {
     fn restore(&mut self, at: usize) {
         self.stop(at);
         self.servers[at] = self.start(at, &self.dir("earlier"));
+    }
+
+    /// Starts the copy of a group as a further server, with new addresses.
+    fn restore_elsewhere(&mut self) {
+        self.members.push(free_address().to_string());
+        let at = self.servers.len();
+        run(&["cluster", "reset", &self.dir("earlier"), &self.dir(at), &self.members[at]], 0);
+        self.servers.push(self.start(at, &self.dir(at)));
     }
 
     fn recover(&self, at: usize, options: &[&str], code: i32) -> Value {
@@ -49,7 +58,10 @@ fn a_restored_group_revives_no_hash_slot() {
         }
         assert_eq!(groups.ask(1, "GET a"), "'new'");
         let two = json!([{ "fault": "two_owners", "hash_slots": "15495", "owner": groups.id(1), "others": [groups.id(0)] }]);
-        assert_eq!(groups.recover(1, &[], 0), two);
+        // The restored group hears of the other, so its own address suffices.
+        groups.await_problems(1, &["group_restored"]);
+        assert_eq!(groups.recover(0, &[], 1), two);
+        assert_eq!(groups.recover(1, &["--assign"], 0), two);
         assert_eq!(
             [groups.ask(0, "GET a"), groups.ask(0, "GET b")],
             [&groups.moved(A, 1), "'stays'"]
@@ -122,4 +134,31 @@ fn a_group_that_starts_without_its_files_stops_serving() {
         assert_eq!(groups.ask(other, &kept), "'1'");
         assert_eq!(groups.ask(emptied, &lost), "nil");
     }
+}
+
+#[test]
+fn a_group_that_was_recovered_alone_does_not_outrank_the_others() {
+    let mut groups = Groups::apart(2);
+    groups.back_up(0);
+    groups.add(1);
+    groups.shift(0, 1, (A, A));
+    assert_eq!(groups.ask(1, "SET a new"), "OK");
+    groups.stop(0);
+    groups.restore_elsewhere();
+    assert_eq!(groups.recover(2, &[], 0), json!([]));
+    let findings = groups.recover(2, &[&groups.address(1), "--assign"], 0);
+    assert_eq!([&findings[0]["fault"], &findings[0]["owner"]], ["two_owners", &groups.id(1)]);
+    assert_eq!([groups.ask(1, "GET a"), groups.ask(2, "GET a")], ["'new'", &groups.moved(A, 1)]);
+}
+
+#[test]
+fn a_restored_group_does_not_replace_a_running_one() {
+    let mut groups = Groups::new(2);
+    groups.back_up(0);
+    assert_eq!(groups.ask(0, "SET a 1"), "OK");
+    groups.restore_elsewhere();
+    let recover = ["group", "recover", &groups.address(2), "--assign"];
+    let output = slotcask(&recover).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("two clusters answer"), "{output:?}");
+    assert_eq!(groups.ask(0, "GET a"), "'1'");
 }

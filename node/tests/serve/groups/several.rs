@@ -1,8 +1,9 @@
 //! Groups that meet, redirect, publish to each other and leave.
 
 use super::{A, B, Groups};
+use crate::addresses::free_address;
 use crate::clusters::Trio;
-use crate::common::{json, run, slotcask};
+use crate::common::{Server, json, run, serve, slotcask, wait_for};
 
 #[test]
 fn each_way_to_a_key_of_another_group_is_refused() {
@@ -125,4 +126,24 @@ fn a_database_that_was_selected_before_the_option_takes_no_keys() {
     run(&["group", "add", &trio.servers[leader].address.to_string(), &new.address(0)], 0);
     assert_eq!(client.ask("SET a 1"), "-ERR groups serve only database 0: send SELECT 0");
     assert_eq!([client.ask("SELECT 0"), client.ask("SET a 1")], ["OK", "OK"]);
+}
+
+#[test]
+fn a_group_learns_the_new_members_of_another_from_its_requests() {
+    let mut groups = Groups::new(2);
+    groups.stop(1);
+    let (old, new) = (groups.members[0].clone(), free_address().to_string());
+    let options =
+        ["--redis-cluster", "--cluster", &old, "--advertise", &new, "--cluster-secret-file"];
+    let (mut command, first) = (serve(&groups.dir("new"), &options), groups.address(0));
+    let successor = std::thread::scope(|scope| {
+        let starting = scope.spawn(|| Server::of(command.arg(groups.place.path("secret"))));
+        let add = || slotcask(&["cluster", "add", &first, &new]).output().unwrap().status;
+        wait_for("the new member", || add().success().then_some(()));
+        starting.join().unwrap()
+    });
+    run(&["cluster", "remove", &successor.address.to_string(), &old], 0);
+    groups.servers[0] = successor;
+    groups.servers[1] = groups.start(1, &groups.dir(1));
+    groups.await_answer(1, "GET a", &groups.moved(A, 0));
 }

@@ -125,6 +125,12 @@ impl Member {
         let group = self.world.borrow_mut().rng.choice(&state.known.groups)?.id;
         let report =
             self.other(group, Step::Look { digest: Some(state.digest()) }, Vec::new()).await;
+        if let Some(Some(single)) = report.as_ref().filter(|it| it.iter().all(|it| it.origin == 0))
+        {
+            let own = self.other(state.id, Step::Look { digest: None }, Vec::new()).await??;
+            let claim = Step::Claim { cluster: single.own.cluster, id: group, report: own };
+            return self.other(group, claim, Vec::new()).await.map(drop);
+        }
         let is_healed = self.world.borrow().is_healed;
         let step = match report.flatten().filter(|_| is_healed || !self.has_chance(6)) {
             Some(report) => Step::Hear { report },

@@ -63,7 +63,10 @@ fn categories(command: &str, word: &str) -> Option<&'static str> {
         ("client", "kill" | "list" | "no-evict" | "pause" | "unblock" | "unpause") => {
             "admin slow dangerous connection"
         }
-        ("cluster", "cancelslotmigrations" | "forget" | "meet" | "migrateslots") => ADMIN,
+        (
+            "cluster",
+            "cancelslotmigrations" | "forget" | "getslotmigrations" | "meet" | "migrateslots",
+        ) => ADMIN,
         // They show keys, and read all of them.
         ("cluster", "countkeysinslot" | "getkeysinslot") => "keyspace read slow dangerous",
         ("client", _) => "slow connection",

@@ -10,7 +10,7 @@ use slotcask_groups::{HashSlots, Table};
 use slotcask_raft::cluster::watch::{EventKind, Watcher};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Bytes of keys above which further changes wait in the log.
 const SIZE_MAX: usize = 16 << 20;
@@ -88,9 +88,9 @@ impl Changes {
         (std::mem::take(&mut self.changed), std::mem::take(&mut self.ended))
     }
 
-    /// The age of the oldest open receipt.
-    pub fn oldest_receipt(&self) -> Option<Duration> {
-        self.receipts.values().min().map(Instant::elapsed)
+    /// The time at which the oldest open receipt was found.
+    pub fn oldest_receipt(&self) -> Option<Instant> {
+        self.receipts.values().min().copied()
     }
 
     /// Reads the applied entries. Returns false if some are left for later, because many rows have changed.

@@ -60,10 +60,22 @@ pub fn unknown_node(word: &[u8]) -> CommandError {
 pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     expect_hash_slots(context)?;
     if let Some(word) = REFUSED.split(' ').find(|word| is(arguments.get(1), word)) {
-        return Err(CommandError::Text(format!(
-            "ERR CLUSTER {} is not supported. Add groups with `slotcask group add`, and move hash slots with CLUSTER MIGRATESLOTS, or with valkey-cli 9.1 and --cluster-use-atomic-slot-migration",
-            word.to_ascii_uppercase()
-        )));
+        let advice = match word {
+            "failover" => "`slotcask switchover` changes the leader of a group",
+            "replicate" => "`slotcask cluster add` adds a member to a group",
+            "reset" => "`slotcask group remove` removes a group",
+            "count-failure-reports" | "links" | "slot-stats" => {
+                "`slotcask health` shows all groups"
+            }
+            "bumpepoch" | "saveconfig" | "set-config-epoch" => {
+                "Each group commits its state itself"
+            }
+            _ => {
+                "Add groups with `slotcask group add`, and move hash slots with CLUSTER MIGRATESLOTS, or with valkey-cli 9.1 and --cluster-use-atomic-slot-migration"
+            }
+        };
+        let word = word.to_ascii_uppercase();
+        return Err(CommandError::Text(format!("ERR CLUSTER {word} is not supported. {advice}")));
     }
     let Some(word) = subcommands::find(context, "CLUSTER", SUBCOMMANDS, arguments)? else {
         return Ok(());

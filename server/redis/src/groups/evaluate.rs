@@ -38,9 +38,10 @@ fn apply(
 ) -> Result<(Outcome, Option<State>), Answer> {
     let keyspace = &server.keyspace;
     if !keyspace.has_hash_slots() {
-        return Err(refused(
-            "a leader lacks --redis-cluster: give it to all members of each group",
-        ));
+        let leader = server.host.nodes().0.first().map(|it| it.address.clone()).unwrap_or_default();
+        return Err(refused(format!(
+            "the leader {leader} lacks --redis-cluster: give it to all members of each group"
+        )));
     }
     keyspace.check_names().map_err(refused)?;
     // `is_empty` would read the disk.

@@ -22,10 +22,8 @@ const BEGUN_WITHIN: Duration = Duration::from_secs(600);
 const PROMPT: Duration = Duration::from_millis(250);
 /// A move fails if writes would wait longer. It is below the time after which they get an error.
 const FROZEN_MAX: Duration = Duration::from_secs(3);
-/// Maximum wait for open receipts. Those of a lost member end after 10 seconds.
+/// Maximum wait for open receipts, while blocking pops go on. Those of a lost member end after 10 seconds.
 const RECEIPTS_END_WITHIN: Duration = Duration::from_secs(15);
-/// Blocking pops go on while a receipt is older than this.
-const RECEIPT_AGE_MAX: Duration = Duration::from_millis(500);
 
 /// The changed rows are few if sending them takes one request, or this long.
 const PASS_TIME: Duration = Duration::from_millis(40);
@@ -269,12 +267,15 @@ impl Copy<'_> {
         self.scan(Table::Parts)?;
         self.scan(Table::Keys)?;
         self.flush(false)?;
-        self.outwait_receipts(|age| age < RECEIPT_AGE_MAX)?;
+        self.outwait_receipts(RECEIPTS_END_WITHIN)?;
         self.advance(Stage::Closing)?;
-        self.outwait_receipts(|_| false)?;
+        self.outwait_receipts(FROZEN_MAX / 2)?;
         self.frozen_at = Some(Instant::now());
         self.advance(Stage::Frozen)?;
         while !self.add_changes()? {}
+        if self.changes.oldest_receipt().is_some() {
+            return Err(text("a blocking pop has come too late: request the move again"));
+        }
         self.flush(true)?;
         self.mover.own(Step::Advance { epoch: self.id.epoch, stage: Stage::Given }, Vec::new())
     }
@@ -376,19 +377,20 @@ impl Copy<'_> {
         }
     }
 
-    /// Sends changes until no receipt is open, or `is_young` accepts the age of the oldest.
-    fn outwait_receipts(&mut self, is_young: impl Fn(Duration) -> bool) -> Done {
+    /// Sends changes until the receipts have ended that are open now.
+    fn outwait_receipts(&mut self, within: Duration) -> Done {
+        self.catch_up()?;
         let began = Instant::now();
         loop {
-            self.catch_up()?;
-            if self.changes.oldest_receipt().is_none_or(&is_young) {
+            if self.changes.oldest_receipt().is_none_or(|found| found > began) {
                 return Ok(());
-            } else if began.elapsed() > RECEIPTS_END_WITHIN {
+            } else if began.elapsed() > within {
                 return Err(text("a client does not read the answer to its blocking pop"));
             }
             self.mover.state_of(self.id)?;
             self.mover.stop_slowing();
             std::thread::sleep(PAUSES[0]);
+            self.catch_up()?;
         }
     }
 

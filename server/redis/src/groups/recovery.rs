@@ -2,8 +2,9 @@
 
 use crate::groups::link::{Failure, Link, addresses, report};
 use slotcask_groups::recovery::{self, Plan};
-use slotcask_groups::{Group, GroupId, Refusal, Report, Step};
+use slotcask_groups::{Group, GroupId, Refusal, Report, Standing, Step};
 use slotcask_raft::Cluster;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// An operator's request to compare the owners of all hash slots, and to let restored groups serve again.
@@ -13,7 +14,7 @@ pub struct Recovery {
     pub members: Vec<String>,
     /// The groups that will not return.
     pub lost: Vec<GroupId>,
-    /// Hash slots without an owner get one.
+    /// The operator accepts the findings.
     pub assigns: bool,
 }
 
@@ -33,14 +34,34 @@ fn interrupted(group: &Group) -> impl FnOnce(Failure) -> RecoveryError + use<> {
     move |failure| RecoveryError(format!("the group {id}: {failure}. Run the command again"))
 }
 
+/// Fails if a group was restored beside a cluster that still serves as that group.
+async fn expect_no_twin(link: &Link, reports: &[Report]) -> Result<(), Refusal> {
+    let mut seen = BTreeSet::from_iter(reports.iter().map(|report| report.own.cluster));
+    for report in reports {
+        for group in report.known.iter().flat_map(|known| &known.groups) {
+            if reports.iter().all(|it| it.own.id != group.id) || !seen.insert(group.cluster) {
+                continue;
+            }
+            let found = link.other(&addresses(group), Step::Look { digest: None }).await;
+            let serves =
+                |own: &Group| own.cluster == group.cluster && own.standing != Standing::Restored;
+            if found.is_ok_and(|it| it.is_some_and(|it| serves(&it.own))) {
+                return Err(Refusal::Twins(group.id));
+            }
+        }
+    }
+    Ok(())
+}
+
 impl Recovery {
-    /// Returns the plan, and whether all groups have it. They do not if it loses rows, and [`Recovery::assigns`] is not set.
+    /// Returns the plan, and whether all groups have it. They do not if it has findings, and [`Recovery::assigns`] is not set.
     ///
     /// # Errors
     /// If a group does not answer, or the groups do not belong together.
     pub async fn run(self, cluster: Arc<Cluster>) -> Result<(Plan, bool), RecoveryError> {
         let link = Link(cluster);
         let mut reports = self.gather(&link).await?;
+        expect_no_twin(&link, &reports).await?;
         let generation = recovery::generation(&reports, link.0.time_ms());
         for held in &mut reports {
             let hold = Step::Hold { cluster: held.own.cluster, generation };
@@ -48,7 +69,7 @@ impl Recovery {
             *held = *answer.map_err(interrupted(&held.own))?;
         }
         let plan = recovery::plan(&reports, &self.lost, generation)?;
-        if plan.loses_rows() && !self.assigns {
+        if !plan.findings.is_empty() && !self.assigns {
             return Ok((plan, false));
         }
         for Report { own, .. } in &reports {
@@ -80,8 +101,7 @@ impl Recovery {
             let (id, answer) = (group.id, report(link.other(&addresses(&group), look()).await));
             // A new, empty group at these addresses has the id of the first one.
             let is_it = |it: &Report| {
-                it.own.id == id
-                    && !(it.can_join() && it.own.standing == slotcask_groups::Standing::Serving)
+                it.own.id == id && !(it.can_join() && it.own.standing == Standing::Serving)
             };
             let reason = match answer {
                 Ok(found) if is_it(&found) => {

@@ -92,29 +92,36 @@ async fn work(server: Arc<Server>, link: Link) {
     }
 }
 
-/// Asks one member of a group after another for its report. Stops a new group that has taken its place.
+/// Asks one member of a group after another for its report. Helps a group that has lost track of this one.
 async fn look(link: &Link, state: &State, group: &Group) -> Result<Box<Report>, String> {
     let look = || Step::Look { digest: Some(state.digest()) };
-    let (mut reasons, mut newcomer) = (Vec::new(), None);
+    let own = async || link::report(link.own(look(), Vec::new()).await);
+    let (mut reasons, mut single) = (Vec::new(), None);
     for address in link::addresses(group) {
-        match link::report(link.other(std::slice::from_ref(&address), look()).await) {
-            Ok(it) if (it.origin, it.own.id) == (state.origin, group.id) => return Ok(it),
+        let at = std::slice::from_ref(&address);
+        match link::report(link.other(at, look()).await) {
+            Ok(it) if (it.origin, it.own.id) == (state.origin, group.id) => {
+                if it.silent.contains(&state.id)
+                    && let Ok(report) = own().await
+                {
+                    drop(link.other(at, Step::Hear { report }).await);
+                }
+                return Ok(it);
+            }
             Ok(it) => {
                 reasons.push(format!("{address}: it belongs to another group"));
-                if it.origin == 0 && it.own.standing == Standing::Serving {
-                    newcomer = Some(it.own);
-                }
+                single = single.or((it.origin == 0).then_some(it.own));
             }
             Err(failure) => reasons.push(failure.to_string()),
         }
     }
-    if let Some(newcomer) = newcomer
-        && let Ok(report) = link::report(link.own(look(), Vec::new()).await)
+    if let Some(single) = single
+        && let Ok(report) = own().await
         && report.own.standing != Standing::Restored
     {
-        let claim = Step::Claim { cluster: newcomer.cluster, id: group.id, report };
-        if link.other(&link::addresses(&newcomer), claim).await.is_ok() {
-            tracing::error!(group = %group.id, "a group has started without its files: restore it, or run `slotcask group recover`");
+        let claim = Step::Claim { cluster: single.cluster, id: group.id, report };
+        if link.other(&link::addresses(&single), claim).await.is_ok() {
+            tracing::error!(group = %group.id, "a group has started without its files, or with very old ones: restore it, or run `slotcask group recover`");
         }
     }
     Err(reasons.join("; "))
