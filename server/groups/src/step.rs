@@ -80,7 +80,7 @@ impl State {
         let mut next = self.clone();
         let outcome = next.change(step, cx)?;
         let version = self.version.wrapping_add(1);
-        Ok((outcome, (next != *self).then(|| Self { version, ..next })))
+        Ok((outcome, (next != *self).then_some(Self { version, ..next })))
     }
 
     fn change(&mut self, step: &Step, cx: &Context) -> Result<Outcome, Refusal> {

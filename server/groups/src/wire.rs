@@ -79,7 +79,7 @@ fn decode_after<T: Wire>(start: [u8; 2], bytes: &[u8]) -> Result<T, Reason> {
     let mut reader = Reader::new(bytes);
     let (supported, found) = (u16::from_le_bytes(start), reader.u16()?);
     if found != supported {
-        return Err(Reason::Version { supported: supported.into(), found: found.into() });
+        return Err(Reason::Version { supported, found });
     }
     let value = T::read(&mut reader)?;
     reader.finish().map(|()| value)

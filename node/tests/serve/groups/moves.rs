@@ -17,10 +17,11 @@ const READS: [&str; 9] = [
 ];
 
 fn fill(client: &mut Client) {
+    let many = |item: fn(u32) -> String| Vec::from_iter((1..=3000).map(item)).join(" ");
     for line in [
         "SET {a}string text EX 10000",
-        "EVAL for~i=1,3000~do~redis.call('zadd',KEYS[1],i,'member'..i)~end 1 {a}zset",
-        "EVAL for~i=1,3000~do~redis.call('rpush',KEYS[1],'item-of-a-list'..i)~end 1 {a}list",
+        &format!("ZADD {{a}}zset {}", many(|at| format!("{at} member{at}"))),
+        &format!("RPUSH {{a}}list {}", many(|at| format!("item-of-a-list{at}"))),
         "HSET {a}hash lasting 1 brief 2",
         "HEXPIRE {a}hash 10000 FIELDS 1 brief",
         "XADD {a}stream 1-1 field value",

@@ -20,6 +20,9 @@ const KEY_REST: usize = 80;
 /// Number of words in [`Changes::touched`], which so takes 4 MiB.
 const WORDS: usize = 1 << 19;
 
+/// The keys of some rows.
+type Rows = BTreeSet<(Table, Vec<u8>)>;
+
 /// A put or a removal.
 type Change = (Table, Arc<[u8]>, Option<Arc<[u8]>>);
 
@@ -30,7 +33,7 @@ pub struct Changes {
     keys: Slot,
     pub sieve: Sieve,
     /// The rows that the target does not have as they are.
-    changed: BTreeSet<(Table, Vec<u8>)>,
+    changed: Rows,
     /// The owner rows that were deleted.
     ended: Vec<Vec<u8>>,
     size: usize,
@@ -83,7 +86,7 @@ impl Changes {
     }
 
     /// Takes the changed rows, and the deleted owner rows.
-    pub fn take(&mut self) -> (BTreeSet<(Table, Vec<u8>)>, Vec<Vec<u8>>) {
+    pub fn take(&mut self) -> (Rows, Vec<Vec<u8>>) {
         self.size = 0;
         (std::mem::take(&mut self.changed), std::mem::take(&mut self.ended))
     }
