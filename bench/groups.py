@@ -9,7 +9,7 @@ The first group gets KEYS keys (5,000,000) with 100 random bytes each; a group h
 | pause | from the source's log line for `frozen` to the target's for `taken` |
 | longest write | of that client, with its redirection, within half a second of the pause |
 | longest write at any time | also while the move and the purge compete with it for processors and the disk |
-| memory | the highest resident size of the source's leader, above that before the rebalance |
+| memory | the highest resident size of the source's leader, above that before the rebalance; then with the purge |
 | disk | the blocks of that member's store, once they have not shrunk for 30 seconds |
 """
 
@@ -91,7 +91,7 @@ def measure(stack: ExitStack, binary: str, directory: Path, count: int = 5_000_0
         memory.append(resident_mb(source))
         time.sleep(0.02)
     rebalance.result()
-    moved = time.monotonic() - began
+    moved, moving = time.monotonic() - began, max(memory) - memory[0]
 
     def is_purged() -> bool:
         memory.append(resident_mb(source))
@@ -111,7 +111,7 @@ def measure(stack: ExitStack, binary: str, directory: Path, count: int = 5_000_0
     print(f"pauses: {', '.join(f'{1000 * (end - start):.0f} ms' for start, end in pauses)}")
     longest = max(took for _, took in writes)
     print(f"longest write: {1000 * max(near):.0f} ms; at any time: {1000 * longest:.0f} ms of {len(writes)}")
-    print(f"memory: {max(memory) - memory[0]:.0f} MB above {memory[0]:.0f} MB")
+    print(f"memory: {moving:.0f} MB above {memory[0]:.0f} MB; with the purge {max(memory) - memory[0]:.0f} MB")
     others = [round(disk_mb(group.leader())) for group in groups[1:]]
     print(f"disk: {disk:.0f} MB before, {sizes[-1]:.0f} MB after; the others {others}")
 

@@ -58,8 +58,12 @@ pub fn unknown_node(word: &[u8]) -> CommandError {
 
 /// `CLUSTER` and one of its subcommands. In a cluster, `operations` has taken those that change the groups.
 pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
+    let refused = REFUSED.split(' ').find(|word| is(arguments.get(1), word));
+    if refused.is_none() {
+        subcommands::check("CLUSTER", SUBCOMMANDS, arguments)?;
+    }
     expect_hash_slots(context)?;
-    if let Some(word) = REFUSED.split(' ').find(|word| is(arguments.get(1), word)) {
+    if let Some(word) = refused {
         let advice = match word {
             "failover" => "`slotcask switchover` changes the leader of a group",
             "replicate" => "`slotcask cluster add` adds a member to a group",

@@ -162,18 +162,22 @@ impl Topology {
         };
         let served = count(&|it| matches!(it.standing, Standing::Serving | Standing::Held));
         let is_down = |it: &Group| it.id == self.state.id && it.standing == Standing::Restored;
-        let (map, mut text) = (&self.state.known.map, String::new());
-        crate::fields!(text,
-            "cluster_state": if self.groups.iter().any(is_down) { "fail" } else { "ok" },
-            "cluster_slots_assigned": hash_slot::COUNT,
-            "cluster_slots_ok": served,
-            "cluster_slots_pfail": 0,
-            "cluster_slots_fail": usize::from(hash_slot::COUNT) - served,
-            "cluster_known_nodes": self.groups.iter().map(|it| it.nodes.len()).sum::<usize>(),
-            "cluster_size": self.groups.iter().filter(|it| !self.hash_slots(it).is_empty()).count(),
-            "cluster_current_epoch": map.epoch(),
-            "cluster_my_epoch": map.epoch_of(self.state.id),
-        );
+        let (map, all) = (&self.state.known.map, usize::from(hash_slot::COUNT));
+        let owners = self.groups.iter().filter(|it| !self.hash_slots(it).is_empty());
+        let state = if self.groups.iter().any(is_down) { "fail" } else { "ok" };
+        let mut text = format!("cluster_state:{state}\r\n");
+        for (name, number) in [
+            ("slots_assigned", all as u64),
+            ("slots_ok", served as u64),
+            ("slots_pfail", 0),
+            ("slots_fail", (all - served) as u64),
+            ("known_nodes", self.groups.iter().map(|it| it.nodes.len() as u64).sum()),
+            ("size", owners.count() as u64),
+            ("current_epoch", map.epoch()),
+            ("my_epoch", map.epoch_of(self.state.id)),
+        ] {
+            text += &format!("cluster_{name}:{number}\r\n");
+        }
         replies.text(&text);
     }
 }

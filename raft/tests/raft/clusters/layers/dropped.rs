@@ -26,6 +26,10 @@ fn a_request_runs_at_most_once_and_holds_up_no_other() {
             settled(|| RUNTIME.block_on(member.run("next"))).unwrap();
             assert!(trio.values(&name).iter().all(|it| (u64::from(is_done)..=1).contains(it)));
         });
+        each_moment("raft/src/cluster/neighbours.rs run_at", pool, |moment| {
+            let address = trio.member((at + 1) % 3).status().address;
+            assert!(!again(moment, || member.run_at(&address, "passed".into())).is_empty());
+        });
         each_moment("raft/src/cluster/mod.rs run_read", pool, |moment| {
             assert!(!again(moment, || member.run_read("read")).is_empty());
         });
