@@ -3,6 +3,7 @@
 
 use crate::common::{Client, Place, Server, encode};
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 struct Cold {
     server: Server,
@@ -83,7 +84,10 @@ fn a_scan_reads_the_keys_about_once() {
     cold.client.ask("HSET hash a b");
     cold.restart();
     for (options, expected) in [("COUNT 10", LEN + 1), ("COUNT 1000", LEN + 1), ("TYPE hash", 1)] {
+        let began = Instant::now();
         let (found, reads, bytes) = cold.count(|cold| cold.scan(options));
+        // A server also reads the kernel's figures, about 40 times a second.
+        let reads = reads.saturating_sub(40 * began.elapsed().as_secs());
         println!("SCAN {options}: {reads} reads, {bytes} bytes");
         assert_eq!((found.len(), BTreeSet::from_iter(&found).len()), (expected, expected));
         assert!(reads < 1000 && bytes < 2 * 152 * LEN as u64, "{options}: {reads}, {bytes}");
