@@ -41,13 +41,19 @@ fn has_ended(actor: &mut Actor) -> bool {
     actor.2.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
 }
 
-/// Returns whether a group that has not left awaits a recovery, or another group awaits a lost one.
+/// Returns whether a group that has not left awaits a recovery, or knows a group that is lost or restored.
 fn needs_recovery(world: &World) -> bool {
     let mut sites = world.sites.iter().filter(|it| !it.is_lost && !it.store.state.is_removed());
     sites.any(|site| {
         let is_lost = |id| world.site_of(id).is_some_and(|at| world.sites[at].is_lost);
         site.store.state.standing(site.cluster) != Standing::Serving
-            || site.store.state.known.groups.iter().any(|group| is_lost(group.id))
+            || site
+                .store
+                .state
+                .known
+                .groups
+                .iter()
+                .any(|it| is_lost(it.id) || it.standing == Standing::Restored)
     })
 }
 
@@ -119,7 +125,10 @@ fn heal(world: &Shared, has_restores: bool) {
     if world.sites.iter().all(|site| site.is_lost || site.store.state.is_removed()) {
         return;
     }
-    assert!(world.check() && !needs_recovery(&world), "no owner for good");
+    let sites = Vec::from_iter(
+        world.sites.iter().map(|it| (it.cluster, it.is_lost, it.store.state.clone())),
+    );
+    assert!(world.check() && !needs_recovery(&world), "no owner for good: {sites:?}");
     for site in world.sites.iter().filter(|it| !it.is_lost && !it.store.state.is_removed()) {
         let (state, owned) = (&site.store.state, site.store.state.owned());
         assert!(state.outgoing.is_none() && state.incoming.is_none(), "an endless move: {state:?}");
