@@ -9,13 +9,14 @@ import sys
 import tempfile
 import threading
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 import staged
 from browser import LOST, TAG, new_tab
 from harness import processes, resp
+from harness.groups import join, move, start_group
 from harness.ports import reserve_port
 from harness.servers import Group, Server, wait_for
 from playwright.sync_api import expect
@@ -155,6 +156,24 @@ def failover(root: Path) -> None:
             expect(tab.find("#problems")).to_have_count(0)
 
 
+def groups(root: Path) -> None:
+    """One group's page lists both groups with their hash slots, and shows the loss of the other."""
+    with ExitStack() as stack:
+        first, second = (start_group(stack, BINARY, root / name, 1, *with_page()) for name in ("first", "second"))
+        join(BINARY, [first, second])
+        move(first, second, 0, 383)
+        with new_tab(url(first.leader()), SCREENSHOTS) as tab:
+            tab.open()
+            rows = tab.find("#groups tbody tr")
+            expect(rows).to_contain_text(["16,000", "384"])
+            expect(rows.first).to_contain_text("this group")
+            tab.look("groups")
+            second.leader().kill()
+            expect(rows.last).to_contain_text("unreachable")
+            expect(tab.find("#problems")).to_contain_text("Next step")
+            tab.look("lost-group")
+
+
 def made_up(root: Path) -> None:
     with Server(BINARY, root / "server", *with_page()) as server:
         staged.check(url(server), SCREENSHOTS)
@@ -162,7 +181,7 @@ def made_up(root: Path) -> None:
 
 def main() -> None:
     processes.exit_on_signals()
-    scenarios = {it.__name__: it for it in [single, followers, failover, made_up]}
+    scenarios = {it.__name__: it for it in [single, followers, failover, groups, made_up]}
     for name in sys.argv[3:] or scenarios:
         with tempfile.TemporaryDirectory() as root:
             scenarios[name](Path(root))
