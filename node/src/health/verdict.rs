@@ -5,6 +5,7 @@ use super::report::{Facts, Group, GroupState, Problem, Report, Role, Server, Vit
 use crate::status::{Archive, seconds};
 use crate::text::{count, display_size};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 const LAG_SECONDS: f64 = slotcask::Follower::LAG_MAX.as_secs_f64();
 /// A store that answers nothing for this time hangs.
@@ -161,6 +162,14 @@ impl Found<'_> {
                 let next = "compare `ACL LIST`, and send each `ACL SETUSER` to all groups";
                 self.add(Degraded, "group_users", what, next);
             }
+        }
+        let up = groups.iter().flat_map(|group| &group.members).filter(|member| member.up);
+        let mut seen = BTreeSet::new();
+        if let Some(address) = up.filter_map(|it| it.clients.as_ref()).find(|it| !seen.insert(*it))
+        {
+            let what = format!("two members send clients to {address}");
+            let next = "give each member its own --listen or --redis-cluster-announce";
+            self.add(Failing, "group_address", what, next);
         }
     }
 

@@ -283,6 +283,10 @@ fn parse_host_port(text: &str) -> Result<String, String> {
 
 /// As [`parse_host_port`], for an address that stands between spaces in the answers to clients.
 fn parse_announced(text: &str) -> Result<String, String> {
+    let is_any = text.parse().is_ok_and(|it: std::net::SocketAddr| it.ip().is_unspecified());
+    if is_any || text.contains(['/', '@']) {
+        return Err("the host and port at which clients reach this server, such as db1:6379".into());
+    }
     parse_word(&parse_host_port(text)?)
 }
 

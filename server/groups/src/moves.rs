@@ -111,6 +111,7 @@ impl State {
             _ if self.outgoing.is_some() => return Err(Refusal::Busy),
             _ if !foreign.is_empty() => return Err(Refusal::NotOwned(foreign)),
             _ if target == self.id => return Err(Refusal::SameGroup),
+            _ if overlap(&self.strays, hash_slots) => return Err(Refusal::Purging),
             None => return Err(Refusal::UnknownGroup(target)),
             Some(group) if group.standing != Standing::Serving => {
                 return Err(Refusal::Unavailable(target));

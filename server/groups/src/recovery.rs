@@ -194,7 +194,10 @@ impl State {
             return Ok(());
         }
         (self.origin, self.cluster, self.is_held) = (origin, Some(cx.cluster), false);
-        (self.known, self.incoming) = (known.clone(), None);
+        // A part of a copy can have heads without their parts, so it is deleted even if this group gets its hash slots.
+        self.incoming.take_if(|it| it.is_complete);
+        self.drop_incoming();
+        self.known = known.clone();
         let id = self.id;
         self.known.groups.retain(|group| group.id != id);
         if let Some(outgoing) = self.outgoing.take() {

@@ -45,9 +45,11 @@ pub enum Refusal {
     Decided,
     #[error("the chunk {found} has come instead of {expected}")]
     Chunk { expected: u64, found: u64 },
-    #[error("the clocks of the two groups differ by {0} ms: synchronize them")]
+    #[error(
+        "the clocks of the two groups differ by {0} ms: synchronize them. If one was ahead, wait as long, because the time of a group never goes back"
+    )]
     Clocks(u64),
-    #[error("the target still deletes its earlier rows of these hash slots")]
+    #[error("the group still deletes its earlier rows of these hash slots")]
     Purging,
     #[error("the time of the target has not reached that of the source")]
     Early,

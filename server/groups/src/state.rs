@@ -30,7 +30,7 @@ pub struct State {
     pub outgoing: Option<Outgoing>,
     /// The running move to this group.
     pub incoming: Option<Incoming>,
-    /// Hash slots of other groups whose rows must be deleted here.
+    /// Hash slots whose rows must be deleted here. Only a recovery makes this group the owner of one.
     pub strays: HashSlots,
     /// Changes with `strays`, so that a late purge deletes nothing.
     pub strays_version: u64,
@@ -54,7 +54,7 @@ pub enum Use {
 pub enum Access {
     /// It may run.
     Here,
-    /// It must wait for the end of a move.
+    /// It must wait for the end of a move, or of a purge.
     Wait,
     /// It belongs to this group.
     Moved(GroupId),
@@ -124,6 +124,7 @@ impl State {
         }
         let outgoing = self.outgoing.as_ref().filter(|it| it.hash_slots.contains(hash_slot));
         match (outgoing.map(|it| it.stage), wanted) {
+            _ if self.strays.contains(hash_slot) => Access::Wait,
             (Some(Stage::Frozen), Use::Write) if !mutants::active("no_freeze") => Access::Wait,
             (Some(Stage::Closing | Stage::Frozen), Use::Pop) => Access::Wait,
             _ => Access::Here,
@@ -144,6 +145,6 @@ impl State {
 
     /// Marks the rows of all hash slots that this group does not own for deletion.
     pub(crate) fn disown_other_rows(&mut self) {
-        self.set_strays(self.known.map.select(|owner| owner.group != self.id));
+        self.set_strays(self.strays.union(&self.known.map.select(|owner| owner.group != self.id)));
     }
 }

@@ -133,8 +133,25 @@ fn no_write_and_no_job_is_lost_while_a_hash_slot_goes_back_and_forth() {
     });
 }
 
+#[test]
+fn commands_on_a_member_alone_wait_for_an_arriving_hash_slot() {
+    let groups = Groups::new(2);
+    for (turn, (line, answer)) in
+        [("SPUBLISH a text", ":0"), ("GET a", "nil")].into_iter().enumerate()
+    {
+        let (from, mut client) = (turn % 2, groups.client(1 - turn % 2));
+        assert_eq!(client.ask("READONLY"), "OK");
+        groups.begin_move(from, 1 - from, (A, A));
+        let first = wait_for("the move", || {
+            Some(client.ask(line)).filter(|it| *it != groups.moved(A, from))
+        });
+        assert_eq!(first, answer);
+        groups.await_move(from, "success");
+    }
+}
+
 /// Begins a move that cannot end, because a client does not read the answer to its pop. Returns that client.
-fn stall(groups: &Groups) -> Client {
+pub(super) fn stall(groups: &Groups) -> Client {
     let (mut client, mut slow) = (groups.client(0), groups.client(0));
     assert_eq!(client.ask("SETRANGE {a}long 15000000 end"), ":15000003");
     assert_eq!([client.ask("RPUSH {a}jobs 1 2"), client.ask("SET {a}key 1")], [":2", "OK"]);

@@ -1,7 +1,8 @@
 //! One server or cluster as the owner of all hash slots.
 
 use super::Groups;
-use crate::common::{Client, Place, Server, serve};
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, run, serve};
 
 const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot";
 
@@ -81,11 +82,27 @@ fn a_cluster_owns_all_hash_slots() {
 }
 
 #[test]
+fn a_write_ends_the_stale_reads_of_its_connection() {
+    let mut trio = Trio::unstarted();
+    trio.options = vec!["--redis-cluster".to_owned()];
+    trio.start_all();
+    let mut client = trio.client((trio.leader(0) + 1) % 3);
+    assert_eq!(client.ask("READONLY"), "OK");
+    for turn in 1..=200 {
+        assert_eq!(client.ask("INCR key"), format!(":{turn}"));
+        assert_eq!(client.ask("GET key"), format!("'{turn}'"));
+    }
+}
+
+#[test]
 fn clients_get_the_announced_address() {
     let place = Place::new();
     let options = ["--redis-cluster", "--redis-cluster-announce", "db.example:7000"];
     let slots = Server::start(&place.db(), &options).client().ask("CLUSTER SLOTS");
     assert!(slots.starts_with("[[:0 :16383 ['db.example' :7000 "), "{slots}");
+    for wrong in ["0.0.0.0:7000", "[::]:7000", "redis://db.example:7000"] {
+        run(&["serve", &place.db(), "--redis-cluster", "--redis-cluster-announce", wrong], 2);
+    }
 }
 
 #[test]

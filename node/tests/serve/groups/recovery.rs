@@ -5,6 +5,8 @@ use crate::addresses::free_address;
 use crate::common::{Server, json, run, slotcask};
 use serde_json::{Value, json};
 
+const MAPS: [&str; 3] = ["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"];
+
 impl Groups {
     /// Copies the store of a group.
     fn back_up(&mut self, at: usize) {
@@ -50,7 +52,7 @@ fn a_restored_group_revives_no_hash_slot() {
         groups.shift(0, 1, (A, A));
         assert_eq!(groups.ask(1, "SET a new"), "OK");
         groups.restore(0);
-        for line in ["GET a", "SET b 1", "KEYS *", "FLUSHALL"] {
+        for line in ["GET a", "SET b 1", "KEYS *", "FLUSHALL"].iter().chain(&MAPS) {
             assert!(
                 groups.ask(0, line).starts_with("-CLUSTERDOWN the group was restored"),
                 "{line}"
@@ -126,7 +128,9 @@ fn a_group_that_starts_without_its_files_stops_serving() {
         groups.stop(emptied);
         groups.servers[emptied] = groups.start(emptied, &groups.dir("empty"));
         groups.await_problems(emptied, &["group_restored"]);
-        assert!(groups.ask(emptied, &kept).starts_with("-CLUSTERDOWN"));
+        for line in MAPS.iter().chain([&&*kept]) {
+            assert!(groups.ask(emptied, line).starts_with("-CLUSTERDOWN"), "{line}");
+        }
         let findings = groups.recover(other, &[], 1);
         assert_eq!([&findings[0]["last"], &findings[0]["hash_slots"]], [&id, hash_slots]);
         assert_eq!(groups.recover(other, &["--assign"], 0), findings);
@@ -161,4 +165,38 @@ fn a_restored_group_does_not_replace_a_running_one() {
     let output = slotcask(&recover).output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("two clusters answer"), "{output:?}");
     assert_eq!(groups.ask(0, "GET a"), "'1'");
+}
+
+#[test]
+fn a_restored_group_does_not_displace_a_silent_one() {
+    let mut groups = Groups::new(2);
+    groups.shift(0, 1, (A, A));
+    groups.back_up(1);
+    groups.stop(1);
+    groups.await_problems(0, &["group_unreachable"]);
+    groups.restore_elsewhere();
+    // Once the copy has seen both changes of the first group, it has had a whole turn to report itself.
+    for (change, codes) in
+        [("SETUSER", &["group_restored", "group_users"][..]), ("DELUSER", &["group_restored"])]
+    {
+        groups.ask(0, &format!("ACL {change} other"));
+        groups.await_problems(2, codes);
+    }
+    groups.servers[1] = groups.start(1, &groups.dir(1));
+    assert_eq!(groups.ask(1, "SET a new"), "OK");
+    let output = slotcask(&["group", "recover", &groups.address(2)]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("two clusters answer"), "{output:?}");
+    groups.await_answer(0, "GET a", &groups.moved(A, 1));
+    assert_eq!(groups.ask(1, "GET a"), "'new'");
+}
+
+#[test]
+fn an_unfinished_copy_is_not_served_after_the_loss_of_its_source() {
+    let mut groups = Groups::new(2);
+    let (lost, _slow) = (groups.id(0), super::moves::stall(&groups));
+    groups.servers[0].signal("KILL");
+    groups.servers[0].ended();
+    assert_eq!(groups.recover(1, &["--without", &lost, "--assign"], 0)[0]["has_keys"], false);
+    assert_eq!([groups.ask(1, "GET {a}key"), groups.ask(1, "SET a 1")], ["nil", "OK"]);
+    assert_eq!(groups.ask(1, "KEYS *"), "['a']");
 }

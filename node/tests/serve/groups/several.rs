@@ -77,6 +77,17 @@ fn health_shows_all_groups_their_users_and_their_silence() {
 }
 
 #[test]
+fn health_reports_groups_that_announce_one_address() {
+    let mut groups = Groups::new(2);
+    groups.stop(1);
+    let (member, taken) = (&groups.members[1], &groups.address(0));
+    let options = ["--redis-cluster", "--redis-cluster-announce", taken, "--cluster", member];
+    let (mut command, secret) = (serve(&groups.dir(1), &options), groups.place.path("secret"));
+    groups.servers[1] = Server::of(command.arg("--cluster-secret-file").arg(secret));
+    groups.await_problems(0, &["group_address"]);
+}
+
+#[test]
 fn only_an_empty_group_can_be_added() {
     let groups = Groups::apart(2);
     assert_eq!([groups.ask(0, "SET a 1"), groups.ask(1, "SET a 2")], ["OK", "OK"]);

@@ -2,7 +2,8 @@
 
 use slotcask_groups::recovery::{self, Fault, Finding};
 use slotcask_groups::{
-    Context, GroupId, HashSlots, Outcome, Refusal, Report, Stage, State, Step, hash_slot,
+    Access, Context, GroupId, HashSlots, Outcome, Refusal, Report, Stage, State, Step, Use,
+    hash_slot,
 };
 
 struct Site(State, Context);
@@ -82,6 +83,29 @@ fn the_target_waits_for_the_time_of_the_source() {
     second.1.now_ms = 10_500;
     assert_eq!(second.run(take), Ok(Outcome::Done));
     assert_eq!(second.0.owned(), ten());
+}
+
+#[test]
+fn a_recovered_owner_first_deletes_an_unfinished_copy() {
+    let (first, mut second) = pair();
+    let id = first.0.outgoing.as_ref().unwrap().id;
+    second.run(Step::Begin { id, hash_slots: ten(), now_ms: first.1.now_ms }).unwrap();
+    second.run(Step::Chunk { id, number: 0, is_last: false }).unwrap();
+    // A second recovery must not forget the purge.
+    for generation in [98, 99] {
+        second.run(Step::Hold { cluster: 11, generation }).unwrap();
+        let recovery::Plan { origin, known, .. } =
+            recovery::plan(&[*second.report()], &[first.0.id], generation).unwrap();
+        second.run(Step::Resume { cluster: 11, generation, origin, known }).unwrap();
+        assert_eq!(
+            [9, 10].map(|it| second.0.access(11, it, Use::Read)),
+            [Access::Wait, Access::Here]
+        );
+    }
+    let onwards = Step::Move { target: first.0.id, hash_slots: ten() };
+    assert_eq!(second.run(onwards), Err(Refusal::Purging));
+    second.run(Step::Purge { version: second.0.strays_version, is_last: true }).unwrap();
+    assert_eq!(second.0.access(11, 9, Use::Write), Access::Here);
 }
 
 #[test]

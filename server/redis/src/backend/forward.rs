@@ -68,6 +68,8 @@ pub struct Asked {
     changes_users: bool,
     /// This member has waited for the latest users, for the command at the front of the input.
     pub has_caught_up: bool,
+    /// The command at the front of the input runs on this member, and has waited for its hash slot.
+    was_held: bool,
     /// The database that the collected transaction selects last.
     selects: Option<u8>,
     /// Where the collected commands run.
@@ -216,6 +218,19 @@ pub fn take(
                     server.host.defer(admin, arguments, !session.wants_answers());
                 return if session.asked.deferred.is_some() { Taken::Yes } else { Taken::No };
             }
+            _ if !is_queued && server.keyspace.has_hash_slots() => {
+                if !std::mem::take(&mut session.asked.was_held)
+                    && let Some(is_held) = groups::gate::held(server, command, arguments)
+                {
+                    session.asked.was_held = true;
+                    session.asked.deferred = Some(Box::pin(async move {
+                        let mut held_at = None;
+                        while is_held() && pause_held(&mut held_at).await {}
+                        Vec::new()
+                    }));
+                    return Taken::Later;
+                }
+            }
             _ => {}
         }
         return Taken::No;
@@ -349,6 +364,15 @@ async fn attempt(
     }))
 }
 
+/// Pauses before the next attempt of a command whose hash slot is moving. Returns false if it has waited long enough.
+async fn pause_held(since: &mut Option<Instant>) -> bool {
+    let waited = since.get_or_insert_with(Instant::now).elapsed();
+    if waited < HELD_MAX {
+        tokio::time::sleep((waited / 8).clamp(HELD_PAUSES[0], HELD_PAUSES[1])).await;
+    }
+    waited < HELD_MAX
+}
+
 /// Runs a request where its route says. Without a route, its commands are refused. If `settles` is set, first waits until the
 /// called waiters have been served.
 async fn ask(
@@ -393,14 +417,10 @@ async fn ask(
             // The leader also answers the reads that this member cannot.
             _ => cluster.run_read(request.clone()).await.map(|it| Answer::decode(&it)),
         };
-        if !matches!(answer, Ok(Ok(Answer { is_held: true, .. }))) {
+        let is_held = matches!(answer, Ok(Ok(Answer { is_held: true, .. })));
+        if !(is_held && pause_held(&mut held_at).await) {
             break answer;
         }
-        let waited = held_at.get_or_insert_with(Instant::now).elapsed();
-        if waited >= HELD_MAX {
-            break answer;
-        }
-        tokio::time::sleep((waited / 8).clamp(HELD_PAUSES[0], HELD_PAUSES[1])).await;
     };
     let answer = answer.map_err(|error| match error {
         Error::Stopped => Error::NotLeader { leader: None },
@@ -479,6 +499,8 @@ impl Asked {
                 let kind = std::mem::take(&mut self.kind);
                 let head = Head { resp3, db: self.db, user: self.user, kind };
                 let route = Some(self.route).filter(|_| !self.is_lost);
+                // Some cluster clients send `READONLY` to all nodes, and expect that a former leader redirects their writes.
+                self.is_local &= !(self.route == Route::Batch && server.keyspace.has_hash_slots());
                 let called_at = self.called_at.take_if(|_| !self.only_pushes);
                 let settles = called_at.is_some_and(|at| at.elapsed() < HOLD_MAX);
                 let how = (route, settles, self.writer);

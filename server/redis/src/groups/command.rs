@@ -2,10 +2,11 @@
 
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done};
+use crate::groups::gate;
 use crate::groups::topology::{Topology, fields, name};
 use crate::lanes::may_block;
 use crate::words::{integer, is, text};
-use slotcask_groups::{Ending, HashSlots, MoveId, Stage, hash_slot};
+use slotcask_groups::{Ending, HashSlots, MoveId, Stage, Standing, hash_slot};
 use slotcask_resp::{Arguments, Replies};
 
 /// Subcommands of `CLUSTER`.
@@ -85,6 +86,12 @@ pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         return Ok(());
     };
     let (server, state) = (context.server, context.view.ownership()?);
+    // Clients take the first map that they get. After an error, they ask a node of another group.
+    if matches!(word, "NODES" | "SLOTS" | "SHARDS")
+        && state.standing(server.keyspace.ownership.cluster) == Standing::Restored
+    {
+        return Err(gate::down(context));
+    }
     let (topology, replies) = (Topology::new(server, state, context.client), &mut *context.replies);
     match word {
         "KEYSLOT" => replies.count(hash_slot::of(arguments.get(2)).into()),

@@ -6,9 +6,12 @@
 use crate::commands::command::{Special, counted};
 use crate::commands::{Command, CommandError, Context, Done, databases, find, sort};
 use crate::groups::topology::endpoint;
+use crate::keyspace::Keyspace;
+use crate::server::Server;
 use crate::words::is;
 use slotcask_groups::{Access, Refusal, Stage, Standing, State, Use, hash_slot};
 use slotcask_resp::Arguments;
+use std::sync::Arc;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
 
@@ -47,6 +50,21 @@ pub fn admit_all<'a>(
         }
     }
     hash_slot.map_or(Ok(()), |hash_slot| admit_hash_slot(context, hash_slot, Use::Read))
+}
+
+/// Returns a test of whether a read or a shard channel on this member must still wait for its hash slot, if it must now.
+pub fn held(
+    server: &Arc<Server>,
+    command: &Command,
+    arguments: Arguments<'_>,
+) -> Option<impl Fn() -> bool + use<>> {
+    let hash_slot = common(None, command, arguments).ok()??;
+    let is_held = move |keyspace: &Keyspace| {
+        keyspace.ownership.access(&keyspace.recent_ownership(), hash_slot, Use::Read)
+            == Access::Wait
+    };
+    let server = is_held(&server.keyspace).then(|| Arc::clone(server))?;
+    Some(move || is_held(&server.keyspace))
 }
 
 /// Returns the hash slot of a call's keys, which must be `found` if that is set.
@@ -134,7 +152,8 @@ fn admit_keyless(context: &mut Context<'_>, command: &Command) -> Done {
     }
 }
 
-fn down(context: &Context<'_>) -> CommandError {
+/// The error of a restored group.
+pub(super) fn down(context: &Context<'_>) -> CommandError {
     CommandError::Text(match context.server.cluster {
         Some(_) => format!("CLUSTERDOWN {}", Refusal::Restored),
         None => "CLUSTERDOWN the store is a copy of one group: start it with --cluster, and run `slotcask group recover`. To read the copy alone, leave out --redis-cluster".to_owned(),

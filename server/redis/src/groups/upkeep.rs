@@ -95,14 +95,18 @@ async fn work(server: Arc<Server>, link: Link) {
 /// Asks one member of a group after another for its report. Helps a group that has lost track of this one.
 async fn look(link: &Link, state: &State, group: &Group) -> Result<Box<Report>, String> {
     let look = || Step::Look { digest: Some(state.digest()) };
-    let own = async || link::report(link.own(look(), Vec::new()).await);
+    // A restored copy must not displace its original, which may only be silent. A recovery compares the two.
+    let own = async || {
+        let report = link::report(link.own(look(), Vec::new()).await);
+        report.ok().filter(|it| it.own.standing != Standing::Restored)
+    };
     let (mut reasons, mut single) = (Vec::new(), None);
     for address in link::addresses(group) {
         let at = std::slice::from_ref(&address);
         match link::report(link.other(at, look()).await) {
             Ok(it) if (it.origin, it.own.id) == (state.origin, group.id) => {
                 if it.silent.contains(&state.id)
-                    && let Ok(report) = own().await
+                    && let Some(report) = own().await
                 {
                     drop(link.other(at, Step::Hear { report }).await);
                 }
@@ -116,8 +120,7 @@ async fn look(link: &Link, state: &State, group: &Group) -> Result<Box<Report>, 
         }
     }
     if let Some(single) = single
-        && let Ok(report) = own().await
-        && report.own.standing != Standing::Restored
+        && let Some(report) = own().await
     {
         let claim = Step::Claim { cluster: single.cluster, id: group.id, report };
         if link.other(&link::addresses(&single), claim).await.is_ok() {
