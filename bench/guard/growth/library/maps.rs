@@ -168,7 +168,8 @@ fn unordered(meter: &mut Meter<'_>, store: &Store, scale: &Scale) -> Outcome<()>
         done(big.contains("big")).and(found(big.expiry("big")))
     })?;
     meter.rounds("unordered: get of a big value", &mut |_| found(big.get("big")))?;
-    let value = vec![2; scale.of(Axis::Value) as usize];
+    // Two values must fit into a segment. Otherwise each round would start one, and write the manifest.
+    let value = vec![2; scale.of(Axis::Value) as usize / 2];
     meter.rounds("unordered: put of a big value", &mut |_| {
         done(big.put("big", &value).and_then(|()| store.sync()))
     })

@@ -140,7 +140,9 @@ pub fn fill(address: SocketAddr, scale: &Scale) -> Outcome<()> {
     client.fill("DEL", "dead#", dead)?;
     client.each("SET expired# value PX 1", dead)?;
     client.fill("HSET hash", "f# value", rows)?;
-    client.fill("SADD set", "m#", rows)?;
+    // A command that reads over 1,024 parts starts again on a thread, where a read costs more. Intersections of both
+    // sizes must do so.
+    client.fill("SADD set", "m#", 2 * rows)?;
     client.fill("RPUSH list", "element#", rows)?;
     client.fill("ZADD zset", "# m#", rows)?;
     client.fill("GEOADD geo", "1.# 2.# m#", rows)?;
