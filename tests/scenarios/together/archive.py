@@ -58,7 +58,7 @@ class Archive:
         soon("a new base", lambda: self.cluster.verb("backup", self.cluster.leader().address, self.path))
 
     def check_retention(self) -> None:
-        """Retention retires objects at once, but deletes them a day later. So the members restart with clocks 25 hours ahead."""
+        """Retention retires objects at once, but deletes them a day later. So the members restart until their clocks are 25 hours ahead."""
         cluster, lines = self.cluster, self.cluster.verb("archive", "list", self.path, *KEY)["lines"]
         bases = sorted(seconds_of(base["time"]) for line in lines for base in line["bases"])
         now = time.time()
@@ -77,12 +77,14 @@ class Archive:
         old = [file for file in files if file.stat().st_mtime < oldest - 30]
         check(old, "the run was too short for retention")
         before = self.size()
-        for member in cluster.members:
-            member.stop()
-        for member in cluster.members:
-            member.start(f"LD_PRELOAD={faketime()}", "FAKETIME=+25h", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1")
-        cluster.await_members()
-        self.await_time(now + 25 * 3600)
+        # A single pause counts for at most a quarter of the day, because it may be the step of a wrong clock.
+        for minutes in (25 * 15 * quarter for quarter in range(1, 5)):
+            for member in cluster.members:
+                member.stop()
+            for member in cluster.members:
+                member.start(f"LD_PRELOAD={faketime()}", f"FAKETIME=+{minutes}m", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1")
+            cluster.await_members()
+            self.await_time(now + minutes * 60)
         soon("retention to delete the retired objects", lambda: not any(file.exists() for file in old))
         say(f"archive: {before / MIB:.1f} MiB; a day later, retention leaves {self.size() / MIB:.1f} MiB for the last {now - oldest:.0f} s")
 
