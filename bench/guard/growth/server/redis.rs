@@ -141,7 +141,7 @@ pub fn fill(address: SocketAddr, scale: &Scale) -> Outcome<()> {
     client.each("SET expired# value PX 1", dead)?;
     client.fill("HSET hash", "f# value", rows)?;
     // A command that reads over 1,024 parts starts again on a thread, where a read costs more. Intersections of both
-    // sizes must do so.
+    // sizes must run there.
     client.fill("SADD set", "m#", 2 * rows)?;
     client.fill("RPUSH list", "element#", rows)?;
     client.fill("ZADD zset", "# m#", rows)?;
