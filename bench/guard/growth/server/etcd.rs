@@ -48,9 +48,9 @@ impl Client {
         }
     }
 
-    fn put_many(&mut self, prefix: &str, count: u64) -> Outcome<()> {
+    fn put_many(&mut self, prefix: &str, count: u64, value: &str) -> Outcome<()> {
         let puts = (0..count)
-            .map(|it| format!("{{'request_put':{{'key':<{prefix}/{it:06}>,'value':<value>}}}}"));
+            .map(|it| format!("{{'request_put':{{'key':<{prefix}/{it:06}>,'value':<{value}>}}}}"));
         let puts: Vec<String> = puts.collect();
         puts.chunks(100).try_for_each(|some| {
             self.post("kv/txn", &format!("{{'success':[{}]}}", some.join(","))).map(drop)
@@ -69,10 +69,13 @@ impl Client {
 
 pub fn fill(address: SocketAddr, scale: &Scale) -> Outcome<()> {
     let mut client = Client::connect(address)?;
-    client.put_many("other", scale.of(Axis::OtherRows))?;
-    client.put_many("own", scale.of(Axis::Rows))?;
-    client.put_many("dead", scale.of(Axis::Dead))?;
-    client.post("kv/deleterange", "{'key':<dead/>,'range_end':<dead0>}").map(drop)
+    client.put_many("other", scale.of(Axis::OtherRows), "value")?;
+    client.put_many("own", scale.of(Axis::Rows), "value")?;
+    client.put_many("dead", scale.of(Axis::Dead), "value")?;
+    client.post("kv/deleterange", "{'key':<dead/>,'range_end':<dead0>}")?;
+    // Records within one block take a read each, and those across two blocks share one. These ten never fit into one
+    // block, so their place in the file does not decide the count.
+    client.put_many("ten", 10, &"v".repeat(500))
 }
 
 /// Returns connections that watch other keys.
@@ -99,7 +102,7 @@ pub fn measure(meter: &mut Meter<'_>, address: SocketAddr) -> Outcome<()> {
                 "{'compare':[{'key':<new>,'target':'VERSION','version':0}],'success':[{'request_put':{'key':<new>}}],'failure':[{'request_delete_range':{'key':<new>}}]}",
             )],
         ),
-        ("range of 10", &[("kv/range", "{'key':<own/000100>,'range_end':<own/000110>}")]),
+        ("range of 10", &[("kv/range", "{'key':<ten/>,'range_end':<ten0>}")]),
         (
             "lease",
             &[
