@@ -181,7 +181,7 @@ impl Connection {
         self.ask(&[b"SELECT", database.to_string().as_bytes()])?;
         let mut cursor = b"0".to_vec();
         loop {
-            self.queue(&[b"SCAN", &cursor[..], b"COUNT", PAGE_LEN]);
+            self.queue(&[&b"SCAN"[..], &cursor[..], b"COUNT", PAGE_LEN]);
             self.flush()?;
             let (next, keys) = self.receive_page("SCAN")?;
             each(self, &keys)?;

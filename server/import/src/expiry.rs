@@ -102,7 +102,7 @@ fn of_fields(target: &mut Connection, keys: &[&[u8]]) -> Result<(), Error> {
                     && let Some(time) = fields::original(time)
                 {
                     target.queue(&[
-                        b"HPEXPIREAT",
+                        &b"HPEXPIREAT"[..],
                         key,
                         time.to_string().as_bytes(),
                         b"FIELDS",

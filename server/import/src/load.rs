@@ -293,7 +293,7 @@ impl Value<'_> {
             false => &[expiry, &[b"RENAMENX", unfinished, name], &[b"DEL", unfinished]],
         };
         if self.has_anchor {
-            self.target.write_for(name, &[b"HDEL", unfinished, unfinished])?;
+            self.target.write_for(name, &[&b"HDEL"[..], unfinished, unfinished])?;
         }
         // The key must not get its name unless every piece was accepted, and the temporary name must not outlast its day.
         self.target.wait()?;
