@@ -68,12 +68,17 @@ class Line:
         return next(others, PEERS.get(self.against, self.against))
 
     @property
+    def is_level(self) -> bool:
+        """The rounds disagree about the better side. One disturbed round must not hide a large difference."""
+        return self.level and 0.5 < self.ratio["of_medians"] < 2
+
+    @property
     def colour(self) -> str:
-        return LEVEL if self.level else AHEAD if self.ratio["of_medians"] > 1 else BEHIND
+        return LEVEL if self.is_level else AHEAD if self.ratio["of_medians"] > 1 else BEHIND
 
     @property
     def verdict(self) -> str:
-        return "level" if self.level else short(self.ratio["of_medians"])
+        return "level" if self.is_level else short(self.ratio["of_medians"])
 
 
 def score(lines: list[Line]) -> str:
