@@ -2,6 +2,9 @@
 
 use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run, wait_for};
+use crate::relays::Link;
+use std::thread::sleep;
+use std::time::Duration;
 
 fn blocked(server: &Server) -> usize {
     let info = server.client().ask("INFO clients");
@@ -229,6 +232,29 @@ fn waiters_keep_their_order_and_their_timeout_when_the_leader_is_killed() {
         assert_eq!(answer(waiter), format!("['l' '{at}']"));
     }
     assert_eq!(answer(&mut timed), "nil");
+}
+
+/// A dying leader closes its connections one by one, so two requests in a row may be lost.
+#[test]
+fn a_waiter_of_an_empty_list_outlasts_lost_requests() {
+    let trio = Trio::relayed();
+    let (leader, relays) = (trio.leader(0), trio.relays.as_ref().unwrap());
+    let member = (leader + 1) % 3;
+    let set = |link| relays.set(link, |from, to| (from, to) == (member, leader));
+    let mut waiter = block(&trio.servers[member], "BLPOP l 0");
+    // The waiter renews its place after a second.
+    set(Link::Cut);
+    sleep(Duration::from_millis(1500));
+    // A request takes two steps, so one of the resets comes before its answer.
+    let step = Duration::from_millis(50);
+    for steps in 3..12 {
+        relays.reset(member);
+        set(Link::Slow(step));
+        sleep(step * steps);
+    }
+    relays.heal();
+    assert_eq!(trio.client(leader).ask("RPUSH l a"), ":1");
+    assert_eq!(answer(&mut waiter), "['l' 'a']");
 }
 
 #[test]

@@ -211,7 +211,9 @@ impl Blocked {
     /// Begins the pause after an attempt that has taken nothing. `is_local` is set if it ran on this server's own store.
     pub fn pause(&mut self, server: &Arc<Server>, waiting: Waiting, is_local: bool) {
         let Waiting { since_us, is_behind, wait } = waiting;
-        let (is_first, mut is_due) = (!self.is_waiting(), wait.is_none());
+        // A lost renewal has seen no item. A real attempt could be lost too, and would then end the wait.
+        let is_lost = self.is_dry && !is_local && since_us == 0 && wait.is_none();
+        let (is_first, mut is_due) = (!self.is_waiting(), wait.is_none() && !is_lost);
         if let Some(Wait { keys, timeout, again, .. }) = wait.filter(|_| is_first) {
             self.ticket.since_us = self.waiters.arrivals.fetch_add(1, Ordering::Relaxed);
             self.interest.keys = keys;
@@ -222,7 +224,7 @@ impl Blocked {
             self.led = Some((Arc::clone(cluster), since_us));
         }
         if self.interest.class != Class::Reader {
-            if !is_due {
+            if !is_due && !is_lost {
                 self.waiters.is_led.store(since_us > 0, Ordering::Relaxed);
             }
         } else if is_local && (server.cluster.is_some() || !server.is_writable) {

@@ -5,7 +5,6 @@
 
 use crate::effects::notice::{Notice, Ticket};
 use crate::effects::without_repeated_wakes;
-use crate::settings::DATABASES;
 use crate::waiters::queues::{Class, Interest, Queues, TURN};
 use crate::waiters::wire::Asking;
 use std::collections::BTreeSet;
@@ -25,6 +24,10 @@ pub struct Led {
     term: Option<u64>,
     /// Until this time, members register their waiters again, and no blocking command takes an item.
     opens_at: Option<Instant>,
+    /// The running attempt began before that time.
+    is_early: bool,
+    /// The keys whose items an early attempt had to leave. Their waiters get a call afterwards.
+    put_off: BTreeSet<(u8, Vec<u8>)>,
     swept_at: Option<Instant>,
 }
 
@@ -32,23 +35,24 @@ impl Led {
     /// Empties the queues, unless they belong to `term`.
     pub fn enter(&mut self, term: Option<u64>) {
         if self.term != term {
-            *self = Self { term, opens_at: Some(Instant::now() + TURN), ..Self::default() };
+            let opens_at = Some(Instant::now() + TURN);
+            *self = Self { term, opens_at, is_early: true, ..Self::default() };
         }
     }
 
     /// As [`Queues::is_turn`].
     pub fn is_turn(&self, key: (u8, &[u8]), class: &Class, ticket: Option<Ticket>) -> bool {
-        self.opens_at.is_none() && self.queues.is_turn(key, class, ticket)
+        !self.is_early && self.queues.is_turn(key, class, ticket)
     }
 
     /// Number of waiters in a queue; 0 while the members still register them.
     pub fn count(&self, key: (u8, &[u8]), class: &Class) -> usize {
-        self.queues.tickets(key, class).filter(|_| self.opens_at.is_none()).map_or(0, BTreeSet::len)
+        self.queues.tickets(key, class).filter(|_| !self.is_early).map_or(0, BTreeSet::len)
     }
 
     /// As [`Queues::is_offered`].
     pub fn is_offered(&self, key: (u8, &[u8]), class: &Class) -> bool {
-        self.opens_at.is_some() || self.queues.is_offered(key, class)
+        self.is_early || self.queues.is_offered(key, class)
     }
 
     /// Notes that an attempt begins. Returns the waiter's ticket, if it has one.
@@ -59,15 +63,20 @@ impl Led {
             self.queues.leave(stale, Instant::now());
         }
         self.queues.begin(ticket);
+        self.is_early = self.opens_at.is_some();
         (ticket.since_us > 0).then_some(ticket)
     }
 
-    /// Notes that an attempt has taken nothing. Returns the waiter's ticket.
+    /// Notes that an attempt has taken nothing. `is_behind` is set if it has left an item. Returns the waiter's ticket.
     pub fn stay(
         &mut self,
         Asking { mut ticket, next_s, .. }: Asking,
         interest: &Interest,
+        is_behind: bool,
     ) -> Ticket {
+        if is_behind && self.is_early {
+            self.put_off.extend(interest.keys.iter().map(|key| (interest.db, key.clone())));
+        }
         if ticket.since_us == 0 {
             let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
             let last_us = self.queues.last().map_or(0, |last| last.since_us);
@@ -106,8 +115,11 @@ impl Led {
 
     /// Ends the turns that have passed, and appends the notices for members.
     pub fn look(&mut self, now: Instant, notices: &mut Vec<u8>) {
-        if self.opens_at.take_if(|at| *at <= now).is_some() {
-            (0..DATABASES).for_each(|db| _ = self.queues.wake((db, None), |_| true, now));
+        self.opens_at.take_if(|at| *at <= now);
+        if self.opens_at.is_none() {
+            for (db, key) in std::mem::take(&mut self.put_off) {
+                self.queues.wake((db, Some(&key)), |_| true, now);
+            }
         }
         // All waiters of a silent member go at once. Otherwise each would delay the others by a turn.
         let silent: BTreeSet<u64> = self.queues.overdue(now).iter().map(|it| it.member).collect();
@@ -118,5 +130,26 @@ impl Led {
         }
         silent.into_iter().for_each(|member| Notice::AskAgain(member).add_to(notices));
         self.take_calls(notices);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_leader_calls_only_the_waiters_that_had_to_leave_an_item() {
+        let (mut led, mut tickets) = (Led::default(), Vec::new());
+        led.enter(Some(1));
+        for (client, key, is_behind) in [(1, "empty", false), (2, "full", true)] {
+            let ticket = Ticket { since_us: 0, member: 1, client };
+            let asking = Asking { ticket, ..Asking::default() };
+            let interest = Interest { db: 0, keys: vec![key.into()], class: Class::List };
+            led.begin(asking);
+            tickets.push(led.stay(asking, &interest, is_behind));
+        }
+        let mut notices = Vec::new();
+        led.look(Instant::now() + TURN, &mut notices);
+        assert_eq!(Notice::all_in(&notices).collect::<Vec<_>>(), [Notice::Call(tickets[1])]);
     }
 }

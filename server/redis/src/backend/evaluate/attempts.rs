@@ -66,7 +66,7 @@ impl Batch<'_> {
         waiting.since_us = asking.ticket.since_us;
         if let Some(wait) = waiting.wait.as_ref().filter(|_| attempt.class != Class::Reader) {
             let interest = Interest { db: self.db, keys: wait.keys.clone(), class: attempt.class };
-            let ticket = led.lock().stay(asking, &interest);
+            let ticket = led.lock().stay(asking, &interest, waiting.is_behind);
             waiting.since_us = ticket.since_us;
             self.waiter = (!asking.is_dry).then_some(ticket);
         }
