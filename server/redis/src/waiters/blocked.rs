@@ -23,6 +23,8 @@ const RETRY_IN_CLUSTER: Duration = Duration::from_secs(1);
 const RETRY_ALONE: Duration = Duration::from_secs(5);
 /// The interval grows by this time for each waiter, so all waiters together make at most 100 such attempts a second.
 const RETRY_PER_WAITER: Duration = Duration::from_millis(10);
+/// Pause before a lost renewal is repeated. A new leader waits only briefly for renewals.
+const RETRY_LOST: Duration = Duration::from_millis(20);
 
 /// A timeout is put off by up to this time while a key has an item that other waiters may leave.
 const BEHIND_MAX: Duration = Duration::from_secs(2);
@@ -214,6 +216,7 @@ impl Blocked {
         // A lost renewal has seen no item. A real attempt could be lost too, and would then end the wait.
         let is_lost = self.is_dry && !is_local && since_us == 0 && wait.is_none();
         let (is_first, mut is_due) = (!self.is_waiting(), wait.is_none() && !is_lost);
+        let is_behind = if is_lost { self.is_behind } else { is_behind };
         if let Some(Wait { keys, timeout, again, .. }) = wait.filter(|_| is_first) {
             self.ticket.since_us = self.waiters.arrivals.fetch_add(1, Ordering::Relaxed);
             self.interest.keys = keys;
@@ -246,7 +249,7 @@ impl Blocked {
         });
         self.client.is_waiting.store(true, Ordering::Relaxed);
         let least = if server.cluster.is_some() { RETRY_IN_CLUSTER } else { RETRY_ALONE };
-        let mut until = now + self.retry_after(least);
+        let mut until = now + if is_lost { RETRY_LOST } else { self.retry_after(least) };
         if let Some(deadline) = self.deadline {
             let is_put_off = is_behind && now < deadline + BEHIND_MAX;
             self.is_over = now >= deadline && !is_put_off;
