@@ -137,7 +137,7 @@ pub fn resident_limit() -> Option<u64> {
 pub(crate) struct Resident {
     /// The lowest limit in bytes.
     pub limit: u64,
-    /// Bytes that are free or in the page cache, if the system tells.
+    /// Bytes that are free or in the kernel's caches, if the system tells.
     pub available: Option<u64>,
 }
 
@@ -148,8 +148,8 @@ struct GroupFiles {
     /// The field of `memory.stat` with the lowest limit of all ancestors.
     inherited: Option<&'static str>,
     usage: &'static str,
-    /// The fields of `memory.stat` that count the page cache.
-    page_cache: [&'static str; 2],
+    /// The fields of `memory.stat` that count caches which the kernel frees on demand: of pages, names and inodes.
+    caches: &'static [&'static str],
 }
 
 const VERSION_1: GroupFiles = GroupFiles {
@@ -157,7 +157,7 @@ const VERSION_1: GroupFiles = GroupFiles {
     limits: &["memory.limit_in_bytes"],
     inherited: Some("hierarchical_memory_limit "),
     usage: "memory.usage_in_bytes",
-    page_cache: ["total_active_file ", "total_inactive_file "],
+    caches: &["total_active_file ", "total_inactive_file "],
 };
 
 const VERSION_2: GroupFiles = GroupFiles {
@@ -165,7 +165,7 @@ const VERSION_2: GroupFiles = GroupFiles {
     limits: &["memory.max", "memory.high"],
     inherited: None,
     usage: "memory.current",
-    page_cache: ["active_file ", "inactive_file "],
+    caches: &["active_file ", "inactive_file ", "slab_reclaimable "],
 };
 
 impl Resident {
@@ -199,9 +199,8 @@ impl Resident {
                 let Some(limit) = limit.filter(|it| physical.is_none_or(|all| *it < all)) else {
                     continue;
                 };
-                let page_cache: u64 = files.page_cache.iter().filter_map(field).sum();
-                let free =
-                    number(files.usage).map(|used| (limit + page_cache).saturating_sub(used));
+                let caches: u64 = files.caches.iter().filter_map(field).sum();
+                let free = number(files.usage).map(|used| (limit + caches).saturating_sub(used));
                 lowest = lowest.into_iter().chain([limit]).min();
                 available = available.into_iter().chain(free).min();
             }
@@ -274,6 +273,20 @@ mod tests {
             Resident::read(None, read).map(|resident| resident.limit)
         };
         assert_eq!(limits.map(group_limit), [Some(300), Some(200), None, None]);
+    }
+
+    #[test]
+    fn the_caches_of_the_kernel_count_as_available() {
+        let read = |path: &Path| {
+            match path.file_name()?.to_str()? {
+            "cgroup" => Some("0::/\n".to_owned()),
+            "memory.max" => Some("2000\n".to_owned()),
+            "memory.current" => Some("1900\n".to_owned()),
+            "memory.stat" => Some("anon 100\nactive_file 200\ninactive_file 300\nslab_reclaimable 1250\nslab_unreclaimable 50\n".to_owned()),
+            _ => None,
+        }
+        };
+        assert_eq!(Resident::read(None, read).unwrap().available, Some(1850));
     }
 
     /// The size bounds the addresses that a fixed table reserves.
