@@ -50,6 +50,8 @@ struct State {
     has_grown: bool,
     /// Some warm blocks have got their memory in advance.
     is_stocked: bool,
+    /// The mappings ask for no huge pages until the pool grows again, so that cold blocks stay without memory.
+    is_shrunken: bool,
 }
 
 /// The first byte of a block.
@@ -129,6 +131,13 @@ impl BlockPool {
     pub fn trim(&self) {
         let mut state = self.state.lock();
         let rests = !std::mem::take(&mut state.has_grown);
+        if rests
+            && self.huge_pages
+            && !state.cold.is_empty()
+            && !std::mem::replace(&mut state.is_shrunken, true)
+        {
+            state.mappings.iter().for_each(Pages::advise_small);
+        }
         let stocked = if state.is_stocked { STOCK_MAX } else { 0 };
         if state.warm.len() > WARM_MIN + stocked + state.used / 8 || rests && state.is_stocked {
             self.give_back(state);
@@ -159,6 +168,9 @@ impl State {
 
     /// Takes a block whose memory was returned, or else a new one.
     fn without_memory(&mut self, huge_pages: bool) -> Start {
+        if std::mem::take(&mut self.is_shrunken) {
+            self.mappings.iter().for_each(Pages::advise_huge);
+        }
         if let Some(start) = self.cold.pop() {
             return start;
         }
@@ -276,6 +288,21 @@ impl fmt::Debug for Block {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shrunken_pool_asks_for_no_huge_pages_until_it_grows() {
+        let pool = Arc::new(BlockPool::new(true));
+        let mut blocks: Vec<Block> = (0..4 * WARM_MIN).map(|_| pool.take()).collect();
+        let wants_huge_pages = |block: &Block| crate::pages::wants_huge_pages(block.start.0);
+        // This system has no huge pages.
+        if !wants_huge_pages(&blocks[0]) {
+            return;
+        }
+        blocks.truncate(1);
+        (0..2).for_each(|_| pool.trim());
+        assert!(!wants_huge_pages(&blocks[0]));
+        assert!(wants_huge_pages(&pool.take()) && wants_huge_pages(&blocks[0]));
+    }
 
     #[test]
     fn blocks_keep_their_bytes_while_neighbours_are_given_back() {

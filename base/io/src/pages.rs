@@ -107,6 +107,11 @@ impl Pages {
         self.advise(0..self.len.next_multiple_of(STEP), Advice::HugePages);
     }
 
+    /// Keeps released parts of huge pages free. The kernel would otherwise fill them again, to make those pages whole.
+    pub(crate) fn advise_small(&self) {
+        self.advise(0..self.len.next_multiple_of(STEP), Advice::SmallPages);
+    }
+
     /// Collapses the huge pages that a range of bytes touches. Takes a few hundred
     /// microseconds per huge page.
     fn collapse(&self, range: Range<usize>) {
@@ -202,7 +207,10 @@ impl PageBuf {
 
     /// Drops the buffer, and returns its memory even if neighbours still use the mapping.
     pub fn release(self) {
-        if matches!(&self.owner, Owner::Mapping(pages) if Arc::strong_count(pages) > 1) {
+        if let Owner::Mapping(pages) = &self.owner
+            && Arc::strong_count(pages) > 1
+        {
+            pages.advise_small();
             // SAFETY: the bytes lie in a private anonymous mapping, and `self` was the only way to reach them.
             unsafe { discard(self.start, self.len) };
         }
@@ -235,6 +243,19 @@ impl fmt::Debug for PageBuf {
     }
 }
 
+/// Returns whether the kernel lists the mapping with this byte as one that asks for huge pages.
+#[cfg(test)]
+pub(crate) fn wants_huge_pages(byte: NonNull<u8>) -> bool {
+    let has_byte = |line: &str| {
+        let (from, to) = line.split(' ').next()?.split_once('-')?;
+        let [from, to] = [from, to].map(|it| usize::from_str_radix(it, 16).ok());
+        Some((from?..to?).contains(&byte.addr().get()))
+    };
+    let maps = system::kernel_text("/proc/self/smaps").unwrap_or_default();
+    let mut fields = maps.lines().skip_while(|line| has_byte(line) != Some(true));
+    fields.find(|line| line.starts_with("VmFlags:")).is_some_and(|flags| flags.contains(" hg"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -252,6 +273,19 @@ mod tests {
         assert!(buf[..3 << 20].iter().enumerate().all(wanted));
         assert!(buf[4 << 20] == 9 && buf[3 << 20..4 << 20].iter().all(|byte| *byte == 0));
         assert!(PageBuf::neighbours(usize::MAX - 7, 1).is_none());
+    }
+
+    #[test]
+    fn the_kernel_does_not_fill_a_released_buffer_again() {
+        let mut buffers = PageBuf::neighbours(1 << 20, 2).unwrap();
+        buffers[0].use_huge_pages(0);
+        let start = buffers[0].start;
+        // This system has no huge pages.
+        if !wants_huge_pages(start) {
+            return;
+        }
+        buffers.remove(1).release();
+        assert!(!wants_huge_pages(start));
     }
 
     #[test]

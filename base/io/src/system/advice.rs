@@ -5,6 +5,8 @@
 pub enum Advice {
     /// Use huge pages for the untouched part.
     HugePages,
+    /// Make no further huge pages. Those that exist stay.
+    SmallPages,
     /// Move the touched part to huge pages.
     Collapse,
     /// Allocate the pages now.

@@ -21,6 +21,7 @@ pub const MAP_AT_FREE_ADDRESS: libc::c_int = libc::MAP_FIXED_NOREPLACE;
 pub unsafe fn advise(start: *mut u8, len: usize, advice: Advice) -> bool {
     let advice = match advice {
         Advice::HugePages => libc::MADV_HUGEPAGE,
+        Advice::SmallPages => libc::MADV_NOHUGEPAGE,
         Advice::Collapse => libc::MADV_COLLAPSE,
         Advice::Populate => libc::MADV_POPULATE_WRITE,
         Advice::Release => libc::MADV_DONTNEED,
