@@ -16,6 +16,7 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -205,10 +206,9 @@ impl Ring {
 
     /// Starts a driver on such a runtime. Each thread that runs it must call [`Ring::adopt`].
     pub fn on(runtime: &Handle) -> io::Result<Arc<Self>> {
-        let uring = IoUring::builder().setup_coop_taskrun().setup_submit_all().build(ENTRIES)?;
-        // A sandbox may allow the setup, and refuse the call that submits.
-        // SAFETY: the call submits nothing, and has no further arguments.
-        unsafe { uring.submitter().enter::<()>(0, 0, EnterFlags::GETEVENTS.bits(), None) }?;
+        let mut uring =
+            IoUring::builder().setup_coop_taskrun().setup_submit_all().build(ENTRIES)?;
+        try_out(&mut uring)?;
         // The driver must not end while the kernel uses buffers, so its state is never freed.
         let ring: &Arc<Self> = Box::leak(Box::default());
         // A spent budget would hide the events of sockets.
@@ -287,6 +287,26 @@ impl Ring {
         entries.clear();
         Ok(())
     }
+}
+
+/// Sends and receives on a pair of sockets. A sandbox may allow the setup, and refuse to submit or to run an operation.
+fn try_out(uring: &mut IoUring) -> io::Result<()> {
+    let (socket, mut peer) = UnixStream::pair()?;
+    peer.write_all(b"?")?;
+    let (socket, flags) = (types::Fd(socket.as_raw_fd()), RecvFlags::DONTWAIT.bits() as i32);
+    let send = opcode::Send::new(socket, b"!".as_ptr(), 1).flags(flags);
+    let receive = opcode::Recv::new(socket, Box::leak(Box::new(0_u8)), 1).flags(flags);
+    // SAFETY: both entries point to a byte that is never freed, and to which nothing else refers.
+    unsafe { uring.submission().push_multiple(&[send.build(), receive.build()]) }
+        .expect("the queue is empty");
+    while uring.completion().len() < 2 {
+        match uring.submit_and_wait(2) {
+            Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
+            _ => {}
+        }
+    }
+    let code = uring.completion().map(|done| done.result()).min().filter(|code| *code < 0);
+    code.map_or(Ok(()), |code| Err(io::Error::from_raw_os_error(-code)))
 }
 
 /// Lets the woken tasks run first. Unlike `yield_now`, it does not make the runtime look for ready sockets.
@@ -455,5 +475,31 @@ impl Drop for RingStream {
         let mut state = self.ring.0.lock();
         state.slot(self.at).is_dropped = true;
         state.set_due(self.at);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use io_uring::register::Restriction;
+
+    /// Returns the trial's result on a ring that allows only these operations; `None` if the system has no io_uring.
+    fn tried_with(allowed: &[u8]) -> Option<io::Result<()>> {
+        let mut uring = IoUring::builder().setup_r_disabled().setup_submit_all().build(4).ok()?;
+        let mut rules = Vec::from_iter(allowed.iter().map(|code| Restriction::sqe_op(*code)));
+        uring.submitter().register_restrictions(&mut rules).ok()?;
+        uring.submitter().register_enable_rings().ok()?;
+        Some(try_out(&mut uring))
+    }
+
+    #[test]
+    fn a_ring_that_refuses_one_operation_is_not_used() {
+        let needed = [opcode::Send::CODE, opcode::Recv::CODE];
+        let Some(with_both) = tried_with(&needed) else { return };
+        with_both.unwrap();
+        for only in needed {
+            let refusal = tried_with(&[only]).unwrap().unwrap_err();
+            assert_eq!(refusal.kind(), ErrorKind::PermissionDenied);
+        }
     }
 }

@@ -266,7 +266,12 @@ impl Ring {
             }
             open -= self.reap(open, results);
         }
-        Ok(())
+        // A sandbox may refuse this operation on rings, and still allow `pwrite`.
+        let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+        match errors.any(|error| error.raw_os_error() == Some(libc::EACCES)) {
+            true => Err(io::Error::from_raw_os_error(libc::EACCES)),
+            false => Ok(()),
+        }
     }
 
     /// Submits the queue and waits for `want` completions. Returns early if the call is interrupted
@@ -342,6 +347,21 @@ fn is_passing(error: &io::Error) -> bool {
 mod tests {
     use super::*;
     use std::os::fd::AsFd;
+
+    /// After the failure of a ring, its caller writes without one.
+    #[test]
+    fn a_ring_that_may_not_write_fails_as_a_whole() {
+        // The kernel may forbid io_uring.
+        let Ok(mut ring) = Ring::new() else { return };
+        *ring.ring = IoUring::builder().setup_r_disabled().build(DEPTH).unwrap();
+        let mut rules = [io_uring::register::Restriction::sqe_op(opcode::Read::CODE)];
+        ring.ring.submitter().register_restrictions(&mut rules).unwrap();
+        ring.ring.submitter().register_enable_rings().unwrap();
+        let (file, writes) =
+            (tempfile::tempfile().unwrap(), [0, 3].map(|offset| Write { offset, data: b"row" }));
+        let failure = ring.write_each(file.as_fd(), &writes, &mut Vec::new()).unwrap_err();
+        assert_eq!(failure.kind(), io::ErrorKind::PermissionDenied);
+    }
 
     #[test]
     fn rings_of_ended_threads_are_closed() {
