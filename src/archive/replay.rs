@@ -15,7 +15,6 @@ use slotcask_format::record::take_apart;
 use slotcask_format::schema::Ddl;
 use slotcask_format::{Reason, StoreId};
 use std::collections::BTreeMap;
-use std::sync::mpsc::sync_channel;
 
 /// Tasks that may wait for all threads together.
 const QUEUED: usize = 32;
@@ -118,7 +117,7 @@ impl<'a> Copy<'a> {
         std::thread::scope(|scope| {
             let (mut senders, mut threads) = (Vec::new(), Vec::new());
             for _ in 0..count {
-                let (sender, tasks) = sync_channel(QUEUED / count);
+                let (sender, tasks) = crossbeam::channel::bounded(QUEUED / count);
                 let work = move || {
                     tasks
                         .into_iter()

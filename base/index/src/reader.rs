@@ -30,13 +30,13 @@ use crate::prefetch;
 use crate::slot::{Probe, Slot, SlotMeta};
 use crate::space::{Space, Spaces};
 use crate::sync::{AtomicU32, AtomicU64, Backoff, Ordering};
+use crossbeam::utils::CachePadded;
 use slotcask_format::slot::SlotLayout;
 use std::mem::MaybeUninit;
 use zerocopy::FromBytes;
 
 /// Counters that every insert updates. They have their own cache lines, so that they do not slow
 /// down lookups.
-#[repr(align(128))]
 pub(crate) struct Counters {
     pub(crate) len: AtomicU64,
     pub(crate) slot_count: AtomicU32,
@@ -48,12 +48,11 @@ pub(crate) struct Counters {
 }
 
 /// The number of buckets. Changes with each split.
-#[repr(align(128))]
-pub(crate) struct BucketCount(AtomicU64);
+pub(crate) struct BucketCount(CachePadded<AtomicU64>);
 
 impl BucketCount {
     fn new(bucket_count: u32) -> Self {
-        Self(AtomicU64::new(Extent::new(bucket_count).word()))
+        Self(CachePadded::new(AtomicU64::new(Extent::new(bucket_count).word())))
     }
 
     #[inline(always)]
@@ -80,7 +79,7 @@ pub struct SlotReader {
     pub(crate) geometry: Geometry,
     layout: SlotLayout,
     pub(crate) bucket_count: BucketCount,
-    pub(crate) counters: Counters,
+    pub(crate) counters: CachePadded<Counters>,
 }
 
 #[cfg(not(loom))]
@@ -96,13 +95,13 @@ impl SlotReader {
             geometry,
             layout,
             bucket_count: BucketCount::new(BUCKETS_MIN),
-            counters: Counters {
+            counters: CachePadded::new(Counters {
                 len: AtomicU64::new(0),
                 slot_count: AtomicU32::new(0),
                 slots_touched: AtomicU32::new(0),
                 overflow_touched: AtomicU32::new(0),
                 buckets_touched: AtomicU32::new(BUCKETS_MIN),
-            },
+            }),
         }
     }
 

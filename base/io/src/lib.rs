@@ -52,7 +52,7 @@ pub use side_by_side::side_by_side;
 #[cfg(feature = "sim")]
 pub use sim::{SimDisk, SimOptions, sim_env};
 pub use system::{give_back, return_large_blocks};
-pub use threads::{BiasedLock, Handle, ReadGuard, WriteGuard};
+pub use threads::{BiasedLock, Handle, ReadGuard, ReaderLine, WriteGuard};
 pub use words::{STEP_WORDS, Words};
 
 use std::sync::Arc;

@@ -5,10 +5,12 @@
 
 mod bias;
 mod handle;
+mod line;
 mod lock;
 mod seats;
 
 pub use handle::Handle;
+pub use line::ReaderLine;
 pub use lock::{BiasedLock, ReadGuard, WriteGuard};
 
 /// The primitives of [`bias`]. Its model in `tests/loom.rs` replaces this module.

@@ -12,8 +12,9 @@ use crate::location::Location;
 use crate::observer::Observer;
 use crate::ordered::{Ordered, OrderedState};
 use crate::stripe::{Room, Stripe, pieces_for, pieces_grown};
-use parking_lot::RwLock;
-use slotcask_io::{NoMemory, Words};
+use crossbeam::utils::CachePadded;
+use parking_lot::{RwLock, RwLockReadGuard};
+use slotcask_io::{NoMemory, ReaderLine, Words};
 use slotcask_ordered::Row;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -28,7 +29,9 @@ pub struct Keydir {
     words: Words,
     len: AtomicU64,
     ordered: Option<Box<OrderedState>>,
-    changes: Changes,
+    changes: CachePadded<Changes>,
+    /// One line serves all stripes, because there is one writer at a time.
+    line: CachePadded<ReaderLine>,
     /// Set for tables that serve as caches.
     limited: OnceLock<Box<Limited>>,
     observer: RwLock<Option<Arc<dyn Observer>>>,
@@ -47,7 +50,6 @@ const GROUP: usize = STRIPES / GROUPS;
 /// Counters that every write updates. They have their own cache line, because readers constantly
 /// access the other fields.
 #[derive(Default)]
-#[repr(align(64))]
 struct Changes {
     count: AtomicU64,
     /// Size of the live records.
@@ -91,10 +93,10 @@ impl Keydir {
         let stripes = [const { OnceLock::new() }; GROUPS];
         let ordered = ordered.map(|(seed, cache)| Box::new(OrderedState::new(cache, seed)));
         let words = Words::new(huge_pages);
-        let (len, changes) = (AtomicU64::new(0), Changes::default());
+        let (len, changes) = (AtomicU64::new(0), CachePadded::default());
         let limited = OnceLock::new();
-        let (observer, is_observed) = Default::default();
-        Self { stripes, words, len, ordered, changes, limited, observer, is_observed }
+        let (observer, is_observed, line) = Default::default();
+        Self { stripes, words, len, ordered, changes, line, limited, observer, is_observed }
     }
 
     /// Replaces the observer.
@@ -168,6 +170,11 @@ impl Keydir {
         &self.stripes[at / GROUP].get_or_init(group)[at % GROUP].0
     }
 
+    #[inline(always)]
+    fn read<'a>(&self, stripe: &'a RwLock<Stripe>) -> RwLockReadGuard<'a, Stripe> {
+        stripe.try_read().unwrap_or_else(|| self.line.wait(|| stripe.try_read(), || stripe.read()))
+    }
+
     fn all(&self) -> impl Iterator<Item = &RwLock<Stripe>> {
         self.stripes.iter().filter_map(OnceLock::get).flatten().map(|stripe| &stripe.0)
     }
@@ -181,14 +188,14 @@ impl Keydir {
     #[must_use]
     #[inline]
     pub fn get(&self, hash: KeyHash) -> Option<Location> {
-        self.found(hash.stripe)?.read().get(&self.room(hash.stripe), hash.stored)
+        self.read(self.found(hash.stripe)?).get(&self.room(hash.stripe), hash.stored)
     }
 
     /// Prefetches the memory for [`Keydir::get`].
     #[inline]
     pub fn prefetch(&self, hash: KeyHash) {
         if let Some(stripe) = self.found(hash.stripe) {
-            stripe.read().prefetch(&self.room(hash.stripe), hash.stored);
+            self.read(stripe).prefetch(&self.room(hash.stripe), hash.stored);
         }
     }
 
@@ -338,7 +345,7 @@ impl Keydir {
     /// under the lock of the stripe.
     pub fn visit_from(&self, from: KeyHash, mut f: impl FnMut(KeyHash, Location) -> bool) {
         let (Some(found), room) = (self.found(from.stripe), self.room(from.stripe)) else { return };
-        let stripe = found.read();
+        let stripe = self.read(found);
         let mut places = stripe.places_from(&room, from.stored).filter(|it| it.0 >= from.stored);
         places.all(|(stored, at)| f(KeyHash { stored, ..from }, at));
     }

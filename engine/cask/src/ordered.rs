@@ -19,6 +19,7 @@ use crate::hash::KeyHash;
 use crate::keydir::Keydir;
 use crate::location::Location;
 use crate::record::CachedRecord;
+use crossbeam::utils::CachePadded;
 use slotcask_format::mutants;
 use slotcask_io::NoMemory;
 use slotcask_ordered::{
@@ -45,13 +46,12 @@ pub(crate) struct OrderedState {
     stale: AtomicU64,
     /// If true, even rows without an expiry time may be stale. If false, only rows with an expiry time may be stale.
     any_is_stale: AtomicBool,
-    changes: Changes,
+    changes: CachePadded<Changes>,
 }
 
 /// Change counters. They have their own cache line, because gets constantly access the other
 /// fields.
 #[derive(Debug)]
-#[repr(align(64))]
 struct Changes {
     count: AtomicU64,
     /// The count at the last change of each group. Allocated with the first change.
@@ -68,7 +68,7 @@ impl Changes {
 
 impl OrderedState {
     pub(crate) fn new(cache: &Cache, hash_seed: u64) -> Self {
-        let changes = Changes { count: 0.into(), last: OnceLock::new() };
+        let changes = CachePadded::new(Changes { count: 0.into(), last: OnceLock::new() });
         let (pages, stale, any_is_stale) = (cache.new_pages(), 0.into(), false.into());
         Self { pages, hash_seed, stale, any_is_stale, changes }
     }

@@ -1,15 +1,12 @@
 //! Runs one read or write at a time on another thread, while the caller works on the previous one.
 
-use parking_lot::Mutex;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use crossbeam::channel::{Receiver, Sender, unbounded};
 
 type Work<T> = Box<dyn FnOnce() -> T + Send>;
-/// The lock only makes the receiver `Sync`.
-type Channels<T> = (Sender<Work<T>>, Mutex<Receiver<T>>);
 
 /// A thread that starts with its first work, and ends when this is dropped.
 pub(crate) struct Errand<T> {
-    thread: Option<Channels<T>>,
+    thread: Option<(Sender<Work<T>>, Receiver<T>)>,
     is_away: bool,
     done: Option<T>,
 }
@@ -26,10 +23,10 @@ impl<T: Send + 'static> Errand<T> {
         work: impl FnOnce() -> T + Send + 'static,
     ) {
         if self.thread.is_none() && may_start_thread {
-            let ((sender, works), (results, receiver)) = (channel::<Work<T>>(), channel());
+            let ((sender, works), (results, receiver)) = (unbounded::<Work<T>>(), unbounded());
             let serve = move || works.into_iter().try_for_each(|work| results.send(work()).ok());
             let started = std::thread::Builder::new().name("slotcask-io".to_owned()).spawn(serve);
-            self.thread = started.ok().map(|_| (sender, Mutex::new(receiver)));
+            self.thread = started.ok().map(|_| (sender, receiver));
         }
         match &self.thread {
             Some((sender, _)) => {
@@ -42,9 +39,9 @@ impl<T: Send + 'static> Errand<T> {
 
     /// Waits for the result of the last work; `None` if there is none.
     pub(crate) fn finish(&mut self) -> Option<T> {
-        match &mut self.thread {
+        match &self.thread {
             Some((_, results)) if std::mem::take(&mut self.is_away) => {
-                Some(results.get_mut().recv().expect("the thread ends only if its work panics"))
+                Some(results.recv().expect("the thread ends only if its work panics"))
             }
             _ => self.done.take(),
         }

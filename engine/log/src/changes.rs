@@ -5,9 +5,8 @@
 
 use crate::sync::{AtomicU64, Ordering, fence};
 
-/// The changes of one shard. It has its own cache line, which readers only load.
+/// The changes of one shard. Readers only load them.
 #[derive(Debug)]
-#[repr(align(64))]
 pub struct Changes {
     /// Counts the beginnings and the ends of changes.
     turns: AtomicU64,

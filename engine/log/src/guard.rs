@@ -49,7 +49,7 @@ impl<S> Guard<'_, S> {
     /// The changes of the state.
     #[inline]
     #[must_use]
-    pub const fn changes(&self) -> &Changes {
+    pub fn changes(&self) -> &Changes {
         &self.log.changes
     }
 

@@ -13,6 +13,7 @@ use crate::open_flush::{OpenFlush, Place};
 use crate::reader::{Holds, Hooks, Recent, SequenceMap};
 use crate::segments::{Maintenance, Prepared};
 use crate::stream::Stream;
+use crossbeam::utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use slotcask_format::checksum::Seed;
 use slotcask_format::manifest::{DataFileState, ManifestState};
@@ -42,7 +43,7 @@ pub struct ShardLog<S> {
     pub(crate) config: LogConfig,
     pub(crate) record_seed: Seed,
     pub(crate) locked: Mutex<Locked<S>>,
-    pub(crate) changes: Changes,
+    pub(crate) changes: CachePadded<Changes>,
     pub(crate) commit: Commit,
     pub(crate) chain: Mutex<Chain>,
     pub(crate) written: Mutex<Written>,
@@ -221,7 +222,7 @@ impl<S> ShardLog<S> {
     /// The changes of the state, for readers without the lock.
     #[inline]
     #[must_use]
-    pub const fn changes(&self) -> &Changes {
+    pub fn changes(&self) -> &Changes {
         &self.changes
     }
 

@@ -1,11 +1,11 @@
 //! Lets a reader without a lock notice that it may have seen the middle of a batch.
 
+use crossbeam::utils::CachePadded;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 /// A counter that is odd while a shard applies a batch. It has a cache line of its own, so other writes do not slow readers.
 #[derive(Debug, Default)]
-#[repr(align(64))]
-pub struct BatchMark(AtomicU64);
+pub struct BatchMark(CachePadded<AtomicU64>);
 
 impl BatchMark {
     /// Begins or ends a batch. The caller holds the shard lock.

@@ -15,6 +15,7 @@ use crate::state::ShardState;
 use crate::timer::Timer;
 use crate::versions::Snapshots;
 use crate::wakeup::Wakeup;
+use crossbeam::utils::CachePadded;
 use parking_lot::{Mutex, RwLock};
 use slotcask_format::history::History;
 use slotcask_format::manifest::DataFileState;
@@ -79,7 +80,7 @@ pub struct Shard {
     /// The spills and merges of large tables.
     pub large: LargeWork,
     /// The puts that wait for the holder of the shard lock.
-    pub(crate) posts: Posts,
+    pub(crate) posts: CachePadded<Posts>,
     /// Changes with each batch of several records.
     pub batch_mark: BatchMark,
     /// Remaining pause time that writers owe for the last flush-sized amount of a nearly full log, in

@@ -199,7 +199,6 @@ impl Shard {
     /// Runs one round of upkeep. The shard's thread calls this each time it wakes. `idle` is true
     /// if the flush interval has passed since the last idle round.
     pub fn round(&self, idle: bool) -> Result<bool> {
-        self.bell.rung.store(false, Ordering::Relaxed);
         if let Some(client) = self.shelf.cache.client().filter(|_| idle && self.number == 0) {
             client.tend();
         }

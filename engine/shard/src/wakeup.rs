@@ -1,46 +1,49 @@
 //! Wakes a thread of a shard.
 
-use parking_lot::{Condvar, Mutex};
+use crossbeam::sync::{Parker, Unparker};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-/// Wakes one thread.
-#[derive(Debug, Default)]
+/// Wakes one thread. That thread sees all work that was added before the call.
+#[derive(Debug)]
 pub struct Wakeup {
-    pub state: Mutex<BellState>,
-    pub wake: Condvar,
-    /// Set when the thread was woken and has not run yet. Further calls then return at once.
-    pub rung: AtomicBool,
+    /// Only the thread that sleeps takes this lock.
+    parker: Mutex<Parker>,
+    unparker: Unparker,
+    is_stopped: AtomicBool,
 }
 
-#[derive(Debug, Default)]
-pub struct BellState {
-    pub rung: bool,
-    pub stop: bool,
+impl Default for Wakeup {
+    fn default() -> Self {
+        let parker = Parker::new();
+        let unparker = parker.unparker().clone();
+        Self { parker: Mutex::new(parker), unparker, is_stopped: AtomicBool::new(false) }
+    }
 }
 
 impl Wakeup {
-    /// Wakes the thread. Cheap if it was woken already.
+    /// Wakes the thread. Cheap if it is awake.
     pub fn ring(&self) {
-        if self.rung.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        self.state.lock().rung = true;
-        self.wake.notify_one();
+        self.unparker.unpark();
     }
 
     /// Tells the thread to end.
     pub fn stop(&self) {
-        self.state.lock().stop = true;
-        self.wake.notify_one();
+        self.is_stopped.store(true, Ordering::Release);
+        self.ring();
     }
 
-    /// Sleeps until the next call of [`Wakeup::ring`]. Returns false if the thread must end.
-    pub(crate) fn wait(&self) -> bool {
-        let mut state = self.state.lock();
-        self.wake.wait_while(&mut state, |state| !state.rung && !state.stop);
-        state.rung = false;
-        // Reads the flag too, so that this thread sees the work of a caller that found it set.
-        self.rung.swap(false, Ordering::AcqRel);
-        !state.stop
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Acquire)
+    }
+
+    /// Sleeps until the next call of [`Wakeup::ring`], or the timeout. Returns false if the thread must end.
+    pub(crate) fn wait(&self, timeout: Option<Duration>) -> bool {
+        match timeout {
+            Some(timeout) => self.parker.lock().park_timeout(timeout),
+            None => self.parker.lock().park(),
+        }
+        !self.is_stopped()
     }
 }

@@ -241,8 +241,7 @@ impl Watches {
         let before = std::mem::replace(&mut *self.serving.lock(), State::Closed);
         let State::Serving(serving) = before else { return };
         let shared = serving.shared;
-        shared.bell.state.lock().stop = true;
-        shared.bell.wake.notify_one();
+        shared.bell.stop();
         let wakers = {
             let mut hub = shared.hub.lock();
             hub.close(&CancelReason::StoreClosed);
@@ -290,22 +289,11 @@ impl Shared {
                 let hub = self.hub.lock();
                 hub.next_due().map(|due| due.saturating_sub(hub.now()))
             };
-            {
-                let mut state = self.bell.state.lock();
-                if !state.rung && !state.stop {
-                    match due {
-                        Some(due) => drop(self.bell.wake.wait_for(&mut state, due)),
-                        None => self.bell.wake.wait(&mut state),
-                    }
-                }
-                state.rung = false;
-                if state.stop {
-                    return;
-                }
+            if !self.bell.wait(due) {
+                return;
             }
-            self.bell.rung.store(false, Ordering::SeqCst);
             while self.advance() {
-                if self.bell.state.lock().stop {
+                if self.bell.is_stopped() {
                     return;
                 }
             }

@@ -14,6 +14,9 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+/// A failure that lasts is logged again after this time.
+const REPORT_EVERY: Duration = Duration::from_secs(60);
+
 /// The running thread of a shard. [`Worker::stop`] ends it.
 #[derive(Debug)]
 pub struct Worker {
@@ -96,7 +99,7 @@ fn allow(
         let shard = weak.upgrade().ok_or(std::io::ErrorKind::NotFound)?;
         let name = format!("slotcask-{name}{}", shard.number);
         spawn(shard, name, batch, move |shard| {
-            while helper(shard).bell.wait() {
+            while helper(shard).bell.wait(None) {
                 job(shard);
             }
         })
@@ -117,22 +120,15 @@ impl Drop for Watched {
 fn run(shard: &Shard) {
     let interval = shard.options.flush_interval;
     let mut idle_at = shard.env.clock.monotonic() + interval;
+    let mut report_at = Duration::ZERO;
     loop {
-        {
-            let mut state = shard.bell.state.lock();
-            // A rate-limited merge may continue earlier.
-            let merge_at = match shard.merge_at_us.load(Ordering::Relaxed) {
-                0 => idle_at,
-                at_us => idle_at.min(Duration::from_micros(at_us)),
-            };
-            let left = merge_at.saturating_sub(shard.env.clock.monotonic());
-            if !state.rung && !state.stop && !left.is_zero() {
-                shard.bell.wake.wait_for(&mut state, left);
-            }
-            state.rung = false;
-            if state.stop {
-                return;
-            }
+        // A rate-limited merge may continue earlier.
+        let wake_at = match shard.merge_at_us.load(Ordering::Relaxed) {
+            0 => idle_at,
+            at_us => idle_at.min(Duration::from_micros(at_us)),
+        };
+        if !shard.bell.wait(Some(wake_at.saturating_sub(shard.env.clock.monotonic()))) {
+            return;
         }
         let now = shard.env.clock.monotonic();
         let idle = now >= idle_at;
@@ -145,8 +141,12 @@ fn run(shard: &Shard) {
         });
         if let Err(error) = round {
             // Writers get the error from the shard itself, so it only needs to be reported here.
-            tracing::warn!(shard = shard.number, %error, "upkeep of a shard failed");
-            *shard.failure.lock() = Some((shard.env.clock.monotonic(), error.to_string()));
+            let (now, text) = (shard.env.clock.monotonic(), error.to_string());
+            let last = shard.failure.lock().replace((now, text.clone()));
+            if now >= report_at || last.is_none_or(|(_, last)| last != text) {
+                tracing::warn!(shard = shard.number, %error, "upkeep of a shard failed");
+                report_at = now + REPORT_EVERY;
+            }
         }
     }
 }

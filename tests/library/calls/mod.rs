@@ -1,11 +1,13 @@
 //! The calls of the library: tables, maps, batches, transactions, expiry, leases, snapshots, watches and locks.
 
 mod batches;
+mod busy_readers;
 mod calls_after_close;
 mod catalogue;
 mod catalogue_readers;
 mod conditional;
 mod crowded_shard;
+mod design_packages;
 mod error_page;
 mod example_programs;
 #[cfg(feature = "replication")]

@@ -1,5 +1,6 @@
 //! `Store::health` names each fault while it lasts.
 
+use crate::alone::alone;
 use crate::common::{ROOT, b, table, tiny, world};
 use crate::layers::until;
 use slotcask::{Store, Verdict};
@@ -65,6 +66,30 @@ fn a_clock_that_was_set_and_failing_upkeep_are_problems_until_they_end() {
     until("its end", || {
         clock.advance(Duration::from_secs(10));
         store.health().is_healthy()
+    });
+}
+
+#[test]
+fn a_lasting_failure_of_upkeep_is_logged_once_a_minute() {
+    alone(|| {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).init();
+        let lines = || {
+            std::fs::read_to_string(log.path()).unwrap().matches("upkeep of a shard failed").count()
+        };
+        let ((env, disk), clock) = (world(1), Arc::new(SimClock::default()));
+        let options = tiny(1).background(true).flush_interval(Duration::from_millis(1));
+        let store = options.open_in(Env { clock: clock.clone(), ..env }, ROOT).unwrap();
+        let table = table(&store, "t");
+        disk.inject(Fault::forever(OpFilter::Kind(OpKind::Write), 0, FaultError::Eio));
+        table.put(b(1), b(1)).unwrap_err();
+        let began = clock.monotonic();
+        until("three lines", || {
+            clock.advance(Duration::from_secs(2));
+            lines() >= 3
+        });
+        // The first line may have another text than the later ones.
+        assert!(clock.monotonic() - began >= Duration::from_secs(60));
     });
 }
 

@@ -1,6 +1,7 @@
 //! A read-write lock for data that many threads read, and few write.
 
 use super::bias::Bias;
+use super::line::ReaderLine;
 use super::seats;
 use parking_lot::RawRwLock;
 use parking_lot::lock_api::RawRwLock as _;
@@ -22,6 +23,7 @@ const READS_PER_SEAT: usize = 2;
 pub struct BiasedLock<T> {
     raw: RawRwLock,
     bias: Bias,
+    line: ReaderLine,
     value: UnsafeCell<T>,
 }
 
@@ -47,7 +49,8 @@ pub struct WriteGuard<'a, T> {
 impl<T> BiasedLock<T> {
     /// Creates an unlocked lock.
     pub fn new(value: T) -> Self {
-        Self { raw: RawRwLock::INIT, bias: Bias::default(), value: UnsafeCell::new(value) }
+        let (bias, line) = Default::default();
+        Self { raw: RawRwLock::INIT, bias, line, value: UnsafeCell::new(value) }
     }
 
     /// Waits until no thread writes, and returns shared access.
@@ -55,7 +58,7 @@ impl<T> BiasedLock<T> {
     pub fn read(&self) -> ReadGuard<'_, T> {
         let slot = self.bias.enter(seats::own_slots);
         if slot.is_none() {
-            lock_shared(&self.raw, &self.bias);
+            lock_shared(&self.raw, &self.line, &self.bias);
         }
         ReadGuard { lock: self, slot, on_its_thread: PhantomData }
     }
@@ -90,9 +93,11 @@ impl<T> BiasedLock<T> {
 }
 
 #[inline]
-fn lock_shared(raw: &RawRwLock, bias: &Bias) {
+fn lock_shared(raw: &RawRwLock, line: &ReaderLine, bias: &Bias) {
     seats::number();
-    raw.lock_shared();
+    if !raw.try_lock_shared() {
+        line.wait(|| raw.try_lock_shared().then_some(()), || raw.lock_shared());
+    }
     bias.note_read((READS_MIN + READS_PER_SEAT * seats::used()) as u16);
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Threads that find no free seat share one. That makes them slower, but not wrong.
 
+use crossbeam::utils::CachePadded;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -9,15 +10,16 @@ const SEATS: usize = 512;
 /// Number of locks that the threads of a seat can read at once without taking them.
 const SLOTS: usize = 7;
 
-/// Processors fetch cache lines in pairs, so a seat takes two.
-#[repr(C, align(128))]
 struct Seat {
     slots: [AtomicUsize; SLOTS],
     is_taken: AtomicBool,
 }
 
-static ALL: [Seat; SEATS] = [const {
-    Seat { slots: [const { AtomicUsize::new(0) }; SLOTS], is_taken: AtomicBool::new(false) }
+static ALL: [CachePadded<Seat>; SEATS] = [const {
+    CachePadded::new(Seat {
+        slots: [const { AtomicUsize::new(0) }; SLOTS],
+        is_taken: AtomicBool::new(false),
+    })
 }; SEATS];
 /// Number of seats that threads have ever used.
 static USED: AtomicUsize = AtomicUsize::new(0);
@@ -25,8 +27,10 @@ static USED: AtomicUsize = AtomicUsize::new(0);
 static GUESTS: AtomicUsize = AtomicUsize::new(0);
 
 /// Stands in for the seat of a thread that has none yet. It has no free slot, so that thread takes the lock.
-static FULL: Seat =
-    Seat { slots: [const { AtomicUsize::new(1) }; SLOTS], is_taken: AtomicBool::new(true) };
+static FULL: CachePadded<Seat> = CachePadded::new(Seat {
+    slots: [const { AtomicUsize::new(1) }; SLOTS],
+    is_taken: AtomicBool::new(true),
+});
 
 /// Frees a seat when its thread ends.
 struct Taken(Cell<Option<&'static Seat>>);
@@ -40,7 +44,7 @@ impl Drop for Taken {
 thread_local! {
     /// These two have no destructor, so they are cheap to read, and the destructors of other thread-locals can read them.
     static NUMBER: Cell<usize> = const { Cell::new(SEATS) };
-    static SEAT: Cell<&'static Seat> = const { Cell::new(&FULL) };
+    static SEAT: Cell<&'static CachePadded<Seat>> = const { Cell::new(&FULL) };
     static TAKEN: Taken = const { Taken(Cell::new(None)) };
 }
 
@@ -56,7 +60,7 @@ pub(super) fn number() -> usize {
 #[cold]
 #[inline(never)]
 fn take() -> usize {
-    let is_won = |seat: &Seat| {
+    let is_won = |seat: &CachePadded<Seat>| {
         !seat.is_taken.load(Ordering::Relaxed) && !seat.is_taken.swap(true, Ordering::Relaxed)
     };
     let own = TAKEN.try_with(|taken| {

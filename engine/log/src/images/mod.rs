@@ -29,6 +29,7 @@ pub(crate) use image::Image;
 
 use crate::files::place;
 use buffers::Buffers;
+use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
 use slotcask_format::flush::FlushHeader;
 use slotcask_format::mutants;
@@ -98,7 +99,7 @@ impl Pinned {
 
 /// All images of a shard.
 pub struct Images {
-    list: AlignedList,
+    list: CachePadded<BiasedLock<List>>,
     /// Location of the first image.
     first: AtomicU64,
     /// Written flushes that are waiting for [`Images::settle`], each with its number of cacheable
@@ -114,11 +115,6 @@ pub struct Images {
     policy: OnceLock<Box<dyn ImagePolicy>>,
     buffers: Buffers,
 }
-
-/// The image list on its own cache line.
-#[derive(Default)]
-#[repr(align(64))]
-struct AlignedList(BiasedLock<List>);
 
 /// All images, sorted by location.
 #[derive(Default)]
@@ -139,7 +135,7 @@ struct Kept {
 impl Images {
     pub(crate) fn new(buffer_size: usize) -> Self {
         Self {
-            list: AlignedList::default(),
+            list: CachePadded::default(),
             first: AtomicU64::new(u64::MAX),
             written: Mutex::default(),
             gone: Mutex::default(),
@@ -219,7 +215,7 @@ impl Images {
         if place < self.first.load(Ordering::Relaxed) {
             return None;
         }
-        let list = self.list.0.read();
+        let list = self.list.read();
         let number = list.places.partition_point(|first| *first <= place);
         Some(f(list.images.get(number.checked_sub(1)?)?))
     }
@@ -233,7 +229,7 @@ impl Images {
     /// Returns whether any part of this byte range of a file is in memory.
     #[must_use]
     pub fn holds_some_of(&self, generation: u64, bytes: Range<u64>) -> bool {
-        let list = self.list.0.read();
+        let list = self.list.read();
         let next = list.places.partition_point(|first| *first < place(generation, bytes.end));
         let last = next.checked_sub(1).and_then(|last| list.images.get(last));
         last.is_some_and(|image| {
@@ -403,7 +399,7 @@ impl Images {
     }
 
     fn change(&self, change: impl FnOnce(&mut List)) {
-        let mut list = self.list.0.write();
+        let mut list = self.list.write();
         change(&mut list);
         self.first.store(list.places.first().copied().unwrap_or(u64::MAX), Ordering::Relaxed);
     }

@@ -337,7 +337,7 @@ impl Opening {
             env: self.env.clone(),
             ident: self.ident.clone(),
             config: self.config.clone(),
-            changes: Changes::new(end.last_sequence),
+            changes: Changes::new(end.last_sequence).into(),
             commit: Commit::new(begin),
             chain: Mutex::new(Chain {
                 previous,

@@ -85,7 +85,6 @@ struct Post {
 
 /// The posts of a shard.
 #[derive(Debug, Default)]
-#[repr(align(128))]
 pub struct Posts {
     /// Number of leading posts that have ever been used.
     used: AtomicUsize,

@@ -1,5 +1,6 @@
 //! Histogram that many threads record into without a lock or an allocation.
 
+use crossbeam::utils::CachePadded;
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -30,11 +31,10 @@ const STRIPES: usize = 8;
 /// Counts of durations by bucket, and their sum.
 #[derive(Debug, Default)]
 pub struct Histogram {
-    stripes: [Stripe; STRIPES],
+    stripes: [CachePadded<Stripe>; STRIPES],
 }
 
 #[derive(Debug, Default)]
-#[repr(align(128))]
 struct Stripe {
     /// The last bucket has no upper bound.
     counts: [AtomicU64; BOUNDS.len() + 1],
@@ -68,7 +68,7 @@ impl Histogram {
 
     /// Appends the samples in the text format of Prometheus; `labels` is empty or ends with a comma.
     pub fn render(&self, name: &str, labels: &str, text: &mut String) {
-        let sum = |of: &dyn Fn(&Stripe) -> u64| self.stripes.iter().map(of).sum::<u64>();
+        let sum = |of: &dyn Fn(&Stripe) -> u64| self.stripes.iter().map(|it| of(it)).sum::<u64>();
         let mut count = 0;
         let bounds = BOUNDS.iter().map(|(_, label)| *label).chain(["+Inf"]);
         for (bucket, bound) in bounds.enumerate() {

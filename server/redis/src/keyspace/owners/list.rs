@@ -15,7 +15,8 @@ use crate::keyspace::tables::{Slot, Slots};
 use crate::keyspace::timers::Timers;
 use crate::settings::DATABASES;
 use crate::types::value::Value;
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use crossbeam::channel::{self, Receiver};
+use parking_lot::{Mutex, MutexGuard};
 use slotcask::CaskTable;
 use slotcask::observe::{ByHash, KeyHash, Observer};
 use slotcask_collections::{Kind, Summary};
@@ -277,10 +278,20 @@ struct State {
     list: Option<List>,
     /// Ids whose parts are being written, and whose head is still missing.
     building: BTreeSet<u64>,
-    requests: Vec<Request>,
     /// The sweeper sleeps, and new work must wake it.
     is_idle: bool,
     is_stopped: bool,
+}
+
+/// Requests for the sweeper. `None` only wakes it.
+#[derive(Debug)]
+struct Inbox(channel::Sender<Option<Request>>, Receiver<Option<Request>>);
+
+impl Default for Inbox {
+    fn default() -> Self {
+        let (sender, receiver) = channel::unbounded();
+        Self(sender, receiver)
+    }
 }
 
 /// The state that the store, the writers and the sweeper share.
@@ -289,7 +300,7 @@ pub struct Owners {
     /// The same observers keep the schedule of expiring fields.
     pub timers: Timers,
     state: Mutex<State>,
-    bell: Condvar,
+    inbox: Inbox,
     /// A copy of [`List::garbage`].
     garbage: AtomicU64,
     /// Held while garbage is weighed, before `state`.
@@ -308,7 +319,7 @@ impl Owners {
         self.garbage.store(list.garbage, Ordering::Relaxed);
         if state.is_idle && list.has_work() {
             state.is_idle = false;
-            self.bell.notify_one();
+            _ = self.inbox.0.send(None);
         }
         Some(result)
     }
@@ -410,10 +421,9 @@ impl Owners {
 
     /// Wakes the sweeper. A sweeper that has stopped drops the request.
     pub fn ask(&self, request: Request) {
-        let mut state = self.state.lock();
+        let state = self.state.lock();
         if !state.is_stopped {
-            state.requests.push(request);
-            self.bell.notify_one();
+            _ = self.inbox.0.send(Some(request));
         }
     }
 
@@ -424,9 +434,9 @@ impl Owners {
 
     /// Makes the sweeper end.
     pub fn stop(&self) {
-        let mut state = self.state.lock();
-        (state.is_stopped, state.requests) = (true, Vec::new());
-        self.bell.notify_one();
+        self.state.lock().is_stopped = true;
+        self.inbox.1.try_iter().for_each(drop);
+        _ = self.inbox.0.send(None);
     }
 
     /// Returns whether the sweeper must end.
@@ -439,12 +449,14 @@ impl Owners {
     pub fn wait(&self, pause: Duration, is_idle: bool) -> Option<Vec<Request>> {
         let mut state = self.state.lock();
         let has_work = is_idle && state.list.as_ref().is_some_and(List::has_work);
-        if !has_work && !state.is_stopped && state.requests.is_empty() {
+        let mut first = None;
+        if !has_work && !state.is_stopped {
             state.is_idle = is_idle;
-            self.bell.wait_for(&mut state, pause);
+            first = MutexGuard::unlocked(&mut state, || self.inbox.1.recv_timeout(pause).ok());
             state.is_idle = false;
         }
-        (!state.is_stopped).then(|| std::mem::take(&mut state.requests))
+        (!state.is_stopped)
+            .then(|| first.into_iter().chain(self.inbox.1.try_iter()).flatten().collect())
     }
 }
 
