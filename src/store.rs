@@ -437,6 +437,16 @@ impl Store {
         Ok(if self.inner.read_only { self.inner.found.clone() } else { running.collect() })
     }
 
+    /// The figures of [`Store::quick_stats`] that need no wait for a disk that hangs. The others are 0.
+    #[doc(hidden)]
+    pub fn stats_in_memory(&self) -> Result<Vec<ShardStats>> {
+        forward!(self.inner, copy => copy.stats_in_memory());
+        refuse_in_update()?;
+        self.inner.check_open()?;
+        let running = self.inner.shards.iter().map(|shard| shard.stats_in_memory());
+        Ok(if self.inner.read_only { self.inner.found.clone() } else { running.collect() })
+    }
+
     /// Flushes, takes a checkpoint, marks the store as cleanly closed and unlocks its directory. Later calls return
     /// [`Error::Closed`]; pending tickets complete. Dropping the last handle does the same, but can only log an error.
     /// A concurrent second call waits for the first. The files of the log and of cask tables stay open until the last

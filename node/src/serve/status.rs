@@ -105,7 +105,7 @@ fn sent(leader: &Leader) -> Option<Progress> {
 }
 
 fn replicas(store: &Store, leader: &Leader) -> Vec<Replica> {
-    let ends = store.quick_stats().unwrap_or_default();
+    let ends = store.stats_in_memory().unwrap_or_default();
     let ends: Vec<u64> = ends.iter().map(|shard| shard.durable_sequence).collect();
     let mut replicas: BTreeMap<FollowerId, Replica> = BTreeMap::new();
     for progress in leader.followers().into_iter().filter(|progress| progress.connected) {
@@ -136,10 +136,10 @@ fn replicas(store: &Store, leader: &Leader) -> Vec<Replica> {
 fn of_follower(follower: &Follower) -> Result<Status, Error> {
     let now = follower.status();
     let store = follower.store();
-    let stats = match store.as_ref().map(Store::stats) {
+    let stats = match store.as_ref().map(Store::stats_in_memory) {
         // The copy is being replaced.
         None | Some(Err(Error::Closed)) => Vec::new(),
-        Some(stats) => stats?.shards,
+        Some(stats) => stats?,
     };
     let durable = |at: usize| stats.get(at).map_or(0, |shard| shard.durable_sequence);
     let poisoned = |at: usize| stats.get(at).and_then(|shard| shard.poisoned.clone());

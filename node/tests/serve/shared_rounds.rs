@@ -215,6 +215,7 @@ fn a_log_that_must_grow_on_a_hanging_disk_stops_no_loop() {
             }
         });
         assert_eq!(reader.ask("PING"), "PONG");
+        assert!(reader.ask("INFO").contains("expired_keys:0"));
         release.send(()).expect("the disk still hangs");
         let answers = writers.map(|mut writer| writer.text());
         assert!(answers.iter().all(|it| it == "OK" || it == ":1"), "{answers:?}");

@@ -21,6 +21,8 @@ pub enum Lane {
     Reads,
     /// Commands that take locks of the store.
     Statistics,
+    /// `INFO` and `ROLE`, which must pass the commands that wait for a disk that hangs.
+    Reports,
     /// Scripts that are slow or read the disk.
     Scripts,
     /// Commands that wait for the end of `CLIENT PAUSE`. They hold no thread while they wait.
@@ -30,7 +32,7 @@ pub enum Lane {
 }
 
 /// Number of threads by lane, in the order of [`Lane`].
-const THREADS: [usize; 7] = [32, 4, 64, 8, 16, 32, 2];
+const THREADS: [usize; 8] = [32, 4, 64, 8, 4, 16, 32, 2];
 
 thread_local! {
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };

@@ -214,7 +214,7 @@ impl Server {
 
     /// Numbers of values that have expired, and of evicted ones, since the store was opened.
     pub(crate) fn removed(&self) -> [u64; 2] {
-        let shards = self.keyspace.store().quick_stats().unwrap_or_default();
+        let shards = self.keyspace.store().stats_in_memory().unwrap_or_default();
         let sum = |count: fn(&ShardStats) -> u64| shards.iter().map(count).sum();
         // In a cluster, expired values are removed by the leader's entries, and counted there.
         let by_entries = self.cluster.as_ref().map(|cluster| cluster.status());

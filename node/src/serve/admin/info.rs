@@ -1,5 +1,6 @@
 //! The sections of `INFO` about the process and its backups.
 
+use crate::health::STUCK_SECONDS;
 use crate::serve::process::{Memory, ProcessorTime};
 use crate::serve::serving::Serving;
 use crate::text::display_size;
@@ -38,6 +39,12 @@ pub fn persistence(server: &Serving, text: &mut String) {
     let last = server.backups.status();
     let running = last.as_ref().is_some_and(|backup| backup.running);
     let failed = last.as_ref().is_some_and(|backup| backup.error.is_some());
+    // The monitor's last sample stands in for the locks that a disk can hold up.
+    let vitals = server.monitor.upgrade().map(|monitor| monitor.vitals()).unwrap_or_default();
+    let shards = server.store.stats_in_memory();
+    let takes_writes = shards.is_ok_and(|shards| shards.iter().all(|it| it.poisoned.is_none()))
+        && vitals.stuck_seconds < STUCK_SECONDS
+        && vitals.problems.iter().all(|problem| problem.code != "disk_full");
     // The store is open before the first connection, and each write is synced before its answer.
     fields!(text,
         "loading": 0,
@@ -45,7 +52,7 @@ pub fn persistence(server: &Serving, text: &mut String) {
         "aof_enabled": 1,
         "aof_rewrite_in_progress": 0,
         "aof_rewrite_scheduled": 0,
-        "aof_last_write_status": if server.failure().is_some() { "err" } else { "ok" },
+        "aof_last_write_status": if takes_writes { "ok" } else { "err" },
         "rdb_bgsave_in_progress": u8::from(running),
         "rdb_last_save_time": server.backups.last_or_start(),
         "rdb_last_bgsave_status": if failed { "err" } else { "ok" },

@@ -175,7 +175,7 @@ fn follower(status: &Status, text: &mut String) {
 
 /// Returns the sum of the durable sequences of all shards. Like in Redis, 0 if the store cannot be followed.
 fn offset(store: &Store, can_be_followed: bool) -> u64 {
-    let shards = store.quick_stats().ok().filter(|_| can_be_followed);
+    let shards = store.stats_in_memory().ok().filter(|_| can_be_followed);
     shards.map_or(0, |shards| shards.iter().map(|shard| shard.durable_sequence).sum())
 }
 

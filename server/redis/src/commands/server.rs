@@ -40,9 +40,9 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
     "time" 1 PLAIN NONE time, "Returns the server's time as seconds since 1970 and microseconds",
         special: Special::Time;
     "info" -1 SLOW NONE info::info, "Returns information and statistics about the server",
-        special: Special::Info, lane: Some(Lane::Statistics), categories: Categories::DANGEROUS;
+        special: Special::Info, lane: Some(Lane::Reports), categories: Categories::DANGEROUS;
     "role" 1 OWN NONE by_host, "Returns the replication role: master or replica",
-        special: Special::Host(Admin::Role), lane: Some(Lane::Statistics), categories: Categories::ADMIN;
+        special: Special::Host(Admin::Role), lane: Some(Lane::Reports), categories: Categories::ADMIN;
     "waitaof" 4 NEVER NONE by_host, "Waits until earlier writes are on the disks of this server and its followers",
         special: Special::Host(Admin::Wait), categories: Categories::CONNECTION;
     "replicaof" 3 ADMIN NONE by_host, "Follows a leader; REPLICAOF NO ONE promotes this server",

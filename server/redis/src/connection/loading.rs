@@ -50,7 +50,7 @@ impl Drop for Loading {
 
 /// Returns whether a command may wait for locks of the store.
 pub fn may_block(command: Option<&Command>) -> bool {
-    command.is_some_and(|command| command.lane == Some(Lane::Statistics))
+    command.is_some_and(|command| matches!(command.lane, Some(Lane::Statistics | Lane::Reports)))
 }
 
 /// Returns whether the server answers a command without a store. Of `CLIENT`, it answers only some subcommands.
