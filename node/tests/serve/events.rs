@@ -11,7 +11,7 @@ const SCRIPT: &[(&str, &[&str])] = &[
     ("SET s 2 KEEPTTL", &["0:s set"]),
     ("APPEND s x", &["0:s append"]),
     ("PERSIST s", &["0:s persist"]),
-    ("MSETEX 2 a 1 b 2 EX 100", &["0:a set", "0:a expire", "0:b set", "0:b expire"]),
+    ("MSETEX 2 a 1 b 2 EX 100", &["0:a expire", "0:a set", "0:b expire", "0:b set"]),
     ("SET a 3 IFEQ 2", &[]),
     ("DELEX a IFEQ 1", &["0:a del"]),
     ("DELIFEQ b 2", &["0:b del"]),
@@ -84,6 +84,22 @@ fn events_have_the_names_of_redis_on_any_number_of_shards() {
             let answer = server.client().ask(&format!("SLOTCASK.WATCH {table}"));
             assert!(answer.contains("belongs to the server"), "{answer}");
         }
+    }
+}
+
+#[test]
+fn a_new_key_is_announced_before_its_other_events() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut subscriber = subscribe(&server, "KAn");
+    for (command, names) in [
+        ("SET a 1 NX EX 100", ["new", "set", "expire"]),
+        ("SETEX b 100 1", ["new", "set", "expire"]),
+        ("MSETEX 1 c 1 EX 100", ["new", "expire", "set"]),
+    ] {
+        server.client().ask(command);
+        let key = command.split(' ').find(|word| word.starts_with(char::is_lowercase)).unwrap();
+        names.iter().for_each(|name| expect(&mut subscriber, &format!("0:{key} {name}")));
     }
 }
 

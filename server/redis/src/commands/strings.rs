@@ -222,17 +222,27 @@ fn put_last(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done
 
 /// Writes a string, and records the keyspace events.
 fn put(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done {
+    put_with_events(view, (key, value, until), [(b'$', "set"), (b'g', "expire")])
+}
+
+/// As [`put`], with the order of the events for a key that expires.
+fn put_with_events(
+    view: &mut View<'_>,
+    (key, value, until): (&[u8], &[u8], Until),
+    events: [(u8, &'static str); 2],
+) -> Done {
     if matches!(until, Until::At(at) if at <= view.now_ms()?) {
         return view.expire(key, until);
     }
-    view.notify(b'$', "set", key);
-    if until != Until::Forever {
-        view.notify(b'g', "expire", key);
-    }
+    let mut events = events.into_iter().filter(|it| it.1 == "set" || until != Until::Forever);
+    // The write adds the event `new` before the last one.
+    events.next().inspect(|(class, name)| view.notify(*class, name, key));
     match value.len() > VALUE_LEN_MAX {
-        true => view.put_any(key, value, until),
-        false => view.put(key, value, until),
+        true => view.put_any(key, value, until)?,
+        false => view.put(key, value, until)?,
     }
+    events.for_each(|(class, name)| view.notify(class, name, key));
+    Ok(())
 }
 
 /// As [`put`], but keeps the expiry time.
@@ -321,10 +331,12 @@ fn msetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             may = may && view.exists(key)? == expected;
         }
     }
+    let (until, events) =
+        (options.until.unwrap_or(Until::Forever), [(b'g', "expire"), (b'$', "set")]);
     for (key, value) in pairs.filter(|_| may) {
         match options.keep {
             true => replace(view, key, value)?,
-            false => put(view, key, value, options.until.unwrap_or(Until::Forever))?,
+            false => put_with_events(view, (key, value, until), events)?,
         }
     }
     context.replies.count(may.into());
