@@ -201,6 +201,7 @@ fn a_save_keeps_a_copy_of_the_lines_that_it_drops() {
         client.ok("ACL SAVE");
         assert_eq!(std::fs::read_to_string(place.path("users.old")).unwrap(), text);
     }
+    assert_eq!(std::fs::read_to_string(place.path("users.old.1")).unwrap(), "user a +gte");
     assert!(!std::fs::read_to_string(&file).unwrap().contains("user a"));
 }
 

@@ -325,6 +325,7 @@ fn protect_old(users: &Users, path: &Path, text: &[u8]) -> Done {
     if !old.is_ok_and(|old| old.keys().all(|name| users.find(name.as_bytes()).is_some())) {
         let mut copy = file::resolve(path).map_err(failed)?.into_os_string();
         copy.push(".old");
+        file::set_aside(Path::new(&copy)).map_err(failed)?;
         file::write(Path::new(&copy), &old_text).map_err(failed)?;
         tracing::warn!(?copy, "ACL SAVE drops lines of --acl-file, and has kept a copy");
     }

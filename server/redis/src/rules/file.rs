@@ -58,6 +58,17 @@ pub fn write(path: &Path, text: &[u8]) -> io::Result<()> {
     File::open(dir.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 
+/// Renames the file, if it exists, to its name with the first free suffix `.1`, `.2` and so on.
+pub fn set_aside(path: &Path) -> io::Result<()> {
+    let named = |number: u64| {
+        let mut name = path.as_os_str().to_owned();
+        name.push(format!(".{number}"));
+        PathBuf::from(name)
+    };
+    let free = (1..).map(named).find(|name| !name.exists());
+    free.filter(|_| path.exists()).map_or(Ok(()), |free| fs::rename(path, free))
+}
+
 /// Parses the users of a file. `default` is always among them. An error quotes no rule, which might be a password.
 pub fn parse(text: &[u8], parsing: Parsing) -> Result<BTreeMap<String, User>, String> {
     let mut users = parse_lines(text, parsing)?;
