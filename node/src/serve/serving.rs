@@ -167,6 +167,10 @@ impl Serving {
 
     /// Checks timeouts, the disk and the role until the sender of `stop` is dropped.
     pub fn upkeep(&self, server: &Server, stop: &Receiver<()>) {
+        // Dates of expiry are judged by the store's time, which one start with a fast clock has moved for good.
+        for problem in self.store.health().problems.iter().filter(|it| it.code == "clock") {
+            tracing::warn!("{}: {}", problem.what, problem.next);
+        }
         let mut full = None;
         loop {
             server.look();

@@ -37,6 +37,17 @@ fn start_and_end_are_logged() {
 }
 
 #[test]
+fn a_store_that_is_an_hour_ahead_of_the_clock_is_logged() {
+    let (place, warning) = (Place::new(), "behind the store's time");
+    assert!(!log_of(&place, &[], |server| server.signal("TERM")).contains(warning));
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    let mark = slotcask_format::file_name::clock_mark(now_ms + 3_600_000, now_ms);
+    place.file(&format!("db/{mark}"), "");
+    let log = log_of(&place, &[], |server| server.signal("TERM"));
+    assert!(log.contains(warning) && log.contains("--reset-time"), "{log}");
+}
+
+#[test]
 fn only_lines_for_journald_have_no_time() {
     let place = Place::new();
     for is_journal in [true, false] {
