@@ -257,6 +257,13 @@ impl ServeArgs {
         let plain = self.listen.filter(|plain| tls.is_none() || !is_local(*plain));
         plain.or(self.tls_listen).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 0)))
     }
+
+    /// The port for cluster clients with TLS, if the others get the plain one. Behind a NAT, only the announced one is known.
+    pub fn second_port(&self) -> Option<u16> {
+        let reported = Some(self.address_for_others()).filter(|it| Some(*it) == self.listen)?;
+        let tls = self.tls_listen.filter(|_| self.redis_cluster_announce.is_none())?;
+        (tls.ip().is_loopback() == reported.ip().is_loopback()).then_some(tls.port())
+    }
 }
 
 /// Parses the word `none`, or an address as [`parse_address`] does.

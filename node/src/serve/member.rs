@@ -13,7 +13,7 @@ use slotcask_etcd::EtcdExtension;
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_raft::cluster::{Cluster, ClusterOptions, ClusterStatus};
 use slotcask_raft::{Error, RaftLogConfig};
-use slotcask_redis::{Evaluator, Server};
+use slotcask_redis::{Evaluator, Server, TLS_PORT};
 use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -188,6 +188,9 @@ impl Member {
         }
         if let Some(address) = &args.redis_cluster_announce {
             options = options.label(groups::ANNOUNCED, address);
+        }
+        if let Some(port) = args.second_port() {
+            options = options.label(TLS_PORT, port.to_string());
         }
         let start = Instant::now();
         let etcd = EtcdExtension::new();

@@ -111,6 +111,10 @@ impl Host for Serving {
         groups::nodes(self)
     }
 
+    fn offset(&self, member: Option<u64>) -> u64 {
+        groups::offset(self, member).unwrap_or(0)
+    }
+
     fn watch(&self, table: &str) -> Result<Watch, Box<dyn std::error::Error>> {
         if let Some(owner) = reserved::owner(table).filter(|_| table != self.table) {
             return Err(format!(

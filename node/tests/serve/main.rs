@@ -15,6 +15,7 @@ mod circles;
 mod client_modes;
 mod cluster_clients;
 mod cluster_histories;
+mod cluster_maps;
 mod cluster_ports;
 mod cluster_reads;
 mod clusters;

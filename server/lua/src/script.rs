@@ -44,6 +44,10 @@ pub struct Script {
     pub is_read_only: bool,
     /// The first line has the flag `allow-oom`. `None` if the script has no `#!` line.
     pub allows_oom: Option<bool>,
+    /// The first line has the flag `no-cluster`.
+    pub refuses_hash_slots: bool,
+    /// The first line has the flag `allow-cross-slot-keys`, or the script has no `#!` line.
+    pub may_cross_slots: bool,
 }
 
 impl Script {
@@ -52,8 +56,14 @@ impl Script {
     /// # Errors
     /// If the line is invalid, in the words of Redis.
     pub fn new(text: &[u8]) -> Result<Self, String> {
-        let mut script =
-            Self { sha: Sha::of(text), text: text.to_vec(), is_read_only: false, allows_oom: None };
+        let mut script = Self {
+            sha: Sha::of(text),
+            text: text.to_vec(),
+            is_read_only: false,
+            allows_oom: None,
+            refuses_hash_slots: false,
+            may_cross_slots: true,
+        };
         if !text.starts_with(b"#!") {
             return Ok(script);
         }
@@ -67,7 +77,7 @@ impl Script {
                 return Err(format!("Unexpected engine in script shebang: {engine}"));
             }
         }
-        script.allows_oom = Some(false);
+        (script.allows_oom, script.may_cross_slots) = (Some(false), false);
         for word in words {
             let flags = word.strip_prefix("flags=");
             let flags = flags.ok_or_else(|| format!("Unknown lua shebang option: {word}"))?;
@@ -75,8 +85,10 @@ impl Script {
                 match flag {
                     "no-writes" => script.is_read_only = true,
                     "allow-oom" => script.allows_oom = Some(true),
-                    // These flags lift limits that this server does not have.
-                    "allow-stale" | "no-cluster" | "allow-cross-slot-keys" => {}
+                    "no-cluster" => script.refuses_hash_slots = true,
+                    "allow-cross-slot-keys" => script.may_cross_slots = true,
+                    // This flag lifts a limit that this server does not have.
+                    "allow-stale" => {}
                     flag => return Err(format!("Unexpected flag in script shebang: {flag}")),
                 }
             }

@@ -83,6 +83,11 @@ pub trait Host: Debug + Send + Sync {
         (vec![Node { is_up: true, ..Node::default() }], 0)
     }
 
+    /// The replication offset of this server, or of another member of its cluster; 0 if it is unknown.
+    fn offset(&self, _member: Option<u64>) -> u64 {
+        0
+    }
+
     /// Prepares a watch of a table of the store.
     ///
     /// # Errors

@@ -57,6 +57,7 @@ mod words;
 pub use acl::{Guest, UserOptions, Users};
 pub use backend::evaluate::Evaluator;
 pub use backend::replicas::{Count, Replicas, Wait};
+pub use backend::tls_ports::TLS_PORT;
 pub use commands::session::selects_resp3;
 pub use commands::table::names;
 pub use commands::{Context, Done, Session};

@@ -3,7 +3,9 @@
 use crate::acl::initial::Storing;
 use crate::backend::durable::Syncer;
 use crate::backend::format::Answer;
+use crate::backend::lease::Lease;
 use crate::backend::replicas::Replicas;
+use crate::backend::tls_ports;
 use crate::commands;
 use crate::connection::clients::Clients;
 use crate::connection::stage::Stage;
@@ -24,7 +26,9 @@ use crate::stats::counters::Counters;
 use crate::sweeper;
 use parking_lot::Mutex;
 use slotcask::{CaskTable, ShardStats};
+use slotcask_groups::GroupId;
 use slotcask_raft::Cluster;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, OnceLock};
@@ -66,6 +70,9 @@ pub struct Server {
     pub(crate) host: Arc<dyn Host>,
     pub(crate) is_writable: bool,
     pub(crate) cluster: Option<Arc<Cluster>>,
+    pub(crate) lease: Lease,
+    /// The groups of all nodes that this server has listed to clients. The state keeps no nodes of a removed group.
+    pub(crate) listed_nodes: Mutex<BTreeMap<u64, GroupId>>,
     /// Syncs accepted writes.
     pub(crate) syncer: Arc<Syncer>,
     pub(crate) rounds: Rounds,
@@ -80,8 +87,8 @@ pub struct Server {
     /// Writes may have to wait for room in the log once the count of received bytes reaches this value.
     backpressure_from: AtomicU64,
     sweeper: Mutex<Option<JoinHandle<()>>>,
-    /// The tasks of a member: for receipts, and for its group.
-    tasks: OnceLock<[AbortHandle; 2]>,
+    /// The tasks of a member: for receipts, for its group, and for TLS ports.
+    tasks: OnceLock<[AbortHandle; 3]>,
 }
 
 impl Server {
@@ -123,6 +130,8 @@ impl Server {
             host,
             is_writable,
             cluster,
+            lease: Lease::default(),
+            listed_nodes: Mutex::default(),
             replicas,
             listener: Listener::new(runtime),
             users_table: OnceLock::new(),
@@ -146,7 +155,8 @@ impl Server {
         if let Some(cluster) = server.cluster.clone() {
             let upkeep = groups::upkeep::run(Arc::downgrade(&server), Arc::clone(&cluster));
             let receipts = receipts::run(Arc::downgrade(&server), cluster, clients.waiters.clone());
-            let tasks = [runtime.spawn(receipts), runtime.spawn(upkeep)];
+            let ports = tls_ports::share(Arc::downgrade(&server));
+            let tasks = [runtime.spawn(receipts), runtime.spawn(upkeep), runtime.spawn(ports)];
             server.tasks.get_or_init(|| tasks.map(|task| task.abort_handle()));
         }
         Ok(server)

@@ -1,6 +1,8 @@
 //! The process as a node of a Redis Cluster: its addresses for clients, and the recovery of groups.
 
+use crate::health::report::Vitals;
 use crate::serve::admin::cluster_info::{CLIENTS, address_of};
+use crate::serve::admin::role_info;
 use crate::serve::role::Role;
 use crate::serve::serving::Serving;
 use crate::serve::status::clients_of_leader;
@@ -39,21 +41,41 @@ pub fn nodes(serving: &Serving) -> (Vec<Node>, usize) {
     (addresses.map(node).collect(), usize::from(leader.is_some()))
 }
 
-/// Without a leader, a member that answers comes first.
+/// Answers [`Host::offset`](slotcask_redis::Host::offset). That of another member is as old as its last vitals.
+pub fn offset(serving: &Serving, other: Option<u64>) -> Option<u64> {
+    match (&serving.member, other) {
+        (None, None) => role_info::of_role(&serving.role).offset,
+        (Some(member), None) => member.position().offset,
+        (member, Some(id)) => {
+            vitals(member.as_ref()?.status()?.members.iter().find(|it| it.id == id)?)?.applied
+        }
+    }
+}
+
+fn vitals(member: &MemberStatus) -> Option<Vitals> {
+    serde_json::from_str(member.report.as_deref()?).ok()
+}
+
+/// Without a leader, another member comes first: this one may be cut off, and any member takes any command.
 fn of_members(status: &ClusterStatus) -> (Vec<Node>, usize) {
     let node = |member: &MemberStatus| {
         let announced = member.labels.get(ANNOUNCED).and_then(|address| split(address));
         let (host, port) = announced.or_else(|| address_of(member, CLIENTS)).unwrap_or_default();
+        // A member answers the others long before it has a copy for clients.
+        let serves = [Some(status.id), status.leader].contains(&Some(member.id))
+            || vitals(member).is_some_and(|vitals| vitals.starting.is_none());
         Node {
             id: member.id,
             address: member.address.clone(),
             host,
             port,
-            is_up: member.is_reachable,
+            is_up: member.is_reachable && serves,
         }
     };
     let mut nodes = Vec::from_iter(status.members.iter().map(node));
-    nodes.sort_by_key(|node| (Some(node.id) != status.leader, !node.is_up, node.id));
+    nodes.sort_by_key(|node| {
+        (Some(node.id) != status.leader, node.id == status.id, !node.is_up, node.id)
+    });
     let own = nodes.iter().position(|node| node.id == status.id).unwrap_or(nodes.len());
     (nodes, own)
 }

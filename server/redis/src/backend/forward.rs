@@ -82,8 +82,10 @@ pub struct Asked {
     writer: Option<u64>,
     /// Keys of `WATCH`.
     watched: Watched,
-    /// After `READONLY`: reads run on the client's member.
+    /// After `READONLY`: reads may run on the client's member alone.
     is_local: bool,
+    /// A cluster client that needs TLS ports in redirections.
+    wants_tls: bool,
     /// The time of the last answer whose commands have called waiters, until a request has waited for these.
     called_at: Option<Instant>,
     /// All collected commands are [pushes](is_push).
@@ -161,7 +163,8 @@ pub fn take(
         _ if command.is_write()
             || changes_users
             || matches!(command.special, Special::Eval | Special::Script)
-            || command.flags.contains(Flags::READONLY) && !session.asked.is_local =>
+            || command.flags.contains(Flags::READONLY)
+                && !(session.asked.is_local && server.may_read_alone(command)) =>
         {
             let size: usize = arguments.from(0).map(<[u8]>::len).sum();
             (size <= COMMAND_MAX).then_some(Kind::Each)
@@ -242,6 +245,7 @@ pub fn take(
     session.asked.only_pushes =
         (!is_busy || session.asked.only_pushes) && is_push(arguments.get(0));
     session.asked.writer = session.tracking.as_ref().and_then(|mode| mode.token());
+    session.asked.wants_tls = client.has_tls && server.keyspace.has_hash_slots();
     let (asked, mut queue) = (&mut session.asked, None);
     let mut uses_others = session.db != 0;
     if let Kind::Exec(watched) = &mut kind {
@@ -377,7 +381,7 @@ async fn pause_held(since: &mut Option<Instant>) -> bool {
 /// called waiters have been served.
 async fn ask(
     server: Arc<Server>,
-    (route, settles, writer): (Option<Route>, bool, Option<u64>),
+    (route, settles, writer, wants_tls): (Option<Route>, bool, Option<u64>, bool),
     head: Head,
     request: Bytes,
     mut ends: Vec<usize>,
@@ -447,7 +451,10 @@ async fn ask(
             if route == Some(Route::Batch) && server.keyspace.tracking.is_on() {
                 server.listener.wait_for_writes(&server).await;
             }
-            replied.bytes = answer.replies;
+            replied.bytes = match wants_tls {
+                true => server.clients.tls_ports.redirect_all(answer.replies),
+                false => answer.replies,
+            };
             replied.watched = (head.kind == Kind::Watch).then_some(answer.watched);
             let done = answer.done.max(1);
             if head.kind == Kind::Each && done < ends.len() {
@@ -503,7 +510,7 @@ impl Asked {
                 self.is_local &= !(self.route == Route::Batch && server.keyspace.has_hash_slots());
                 let called_at = self.called_at.take_if(|_| !self.only_pushes);
                 let settles = called_at.is_some_and(|at| at.elapsed() < HOLD_MAX);
-                let how = (route, settles, self.writer);
+                let how = (route, settles, self.writer, self.wants_tls);
                 let asking = Box::pin(ask(Arc::clone(server), how, head, request.into(), ends));
                 let is_default = self.user == 0;
                 match self.changes_users.then(|| Arc::clone(server)) {

@@ -1,5 +1,6 @@
 //! `CONFIG`: the settings of the server under their names in Redis.
 
+use crate::backend::lease::LEASE_MS;
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{CommandError, Context, Done, acl, encodings};
@@ -56,6 +57,8 @@ fn settings(context: &Context<'_>) -> Vec<(&'static str, String)> {
     let dir = server.keyspace.store().path();
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     settings.extend([
+        ("cluster-enabled", if server.keyspace.has_hash_slots() { "yes" } else { "no" }.to_owned()),
+        ("cluster-node-timeout", LEASE_MS.to_string()),
         ("dir", dir.display().to_string()),
         (TIMEOUT, clients.patience().idle.as_millis().div_ceil(1000).to_string()),
         (MAXMEMORY, clients.maxmemory.size().to_string()),

@@ -280,12 +280,12 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     let (begin, began) = (context.replies.len(), context.tally.began());
     let mark = context.view.mark();
     let command = table::find(arguments.get(0));
-    let mut checked = gate::admit(context.client, command, arguments)
-        .and_then(|command| check_role(context, command).map(|()| command));
+    let mut checked = gate::admit(context.client, command, arguments);
     if let (Ok(command), true) = (&checked, context.server.keyspace.has_hash_slots()) {
         let command = *command;
         checked = groups::gate::admit(context, command, arguments).map(|()| command);
     }
+    checked = checked.and_then(|command| check_role(context, command).map(|()| command));
     if let Err(error) = &mut checked {
         gate::report((&context.server.clients, context.client, context.session), error);
     }
@@ -452,6 +452,13 @@ fn check(
             command.name
         )));
     }
+    if context.server.keyspace.has_hash_slots() {
+        match groups::gate::admit(context, command, arguments) {
+            // The move may have ended before `EXEC`.
+            Err(CommandError::Held) if transaction::queues(context.session, command) => {}
+            admitted => admitted?,
+        }
+    }
     if transaction::queues(context.session, command) {
         // A transaction may run twice, and the users do not change with its commit.
         let changes_users = acl::is_change(command, arguments);
@@ -466,13 +473,6 @@ fn check(
         // A leader of an earlier release would run the other commands of the transaction.
         if command.is_write() && command.categories.intersects(NEW_TYPES) {
             context.server.keyspace.expect_extension()?;
-        }
-    }
-    if context.server.keyspace.has_hash_slots() {
-        match groups::gate::admit(context, command, arguments) {
-            // The move may have ended before `EXEC`.
-            Err(CommandError::Held) if transaction::queues(context.session, command) => {}
-            admitted => admitted?,
         }
     }
     if command.flags.contains(Flags::BLOCKING) {

@@ -4,10 +4,12 @@ use crate::commands::command::{Command, Flags, Route, Special, commands};
 use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{self, CommandError, Context, Done, dispatch, gate, monitor, server};
+use crate::groups;
 use crate::lanes::{Lane, may_block};
 use crate::stats::calls::Outcome;
 use bytes::BytesMut;
 use slotcask::Error;
+use slotcask_groups::hash_slot;
 use slotcask_lua::{Guard, Library, Script, Sha, Stop};
 use slotcask_resp::{Arguments, Replies};
 use std::sync::Arc;
@@ -79,6 +81,11 @@ fn run(
     is_read_only: bool,
 ) -> Done {
     let server = context.server;
+    if script.refuses_hash_slots && server.keyspace.has_hash_slots() {
+        return Err(CommandError::text(
+            "ERR Can not run script on cluster, 'no-cluster' flag is set.",
+        ));
+    }
     let (scripts, is_long) = (&server.clients.scripts, context.runs_long_scripts());
     let guard = Guard::new(Instant::now() + if is_long { scripts.time_max } else { MOMENT });
     let _shown = is_long.then(|| scripts.show(&guard));
@@ -113,7 +120,12 @@ fn run(
         }) as _
     });
     interpreter.set_permissions(limited);
+    let has_one_slot = !script.may_cross_slots && server.keyspace.has_hash_slots();
+    let mut slot = keys.first().filter(|_| has_one_slot).map(|key| hash_slot::of(key));
     let outcome = interpreter.run(script, keys, words, &guard, &mut |arguments, resp3| {
+        if has_one_slot {
+            slot = keep_hash_slot(slot, arguments).map_err(|error| failed = Some(error)).ok()?;
+        }
         let answer = call(context, arguments, resp3, (is_read_only, &mut is_full));
         let answer = answer.map_err(|error| failed = Some(error)).ok()?;
         if let Some(text) = answer.strip_prefix(b"-") {
@@ -161,6 +173,17 @@ fn run(
         }
     }
     Ok(())
+}
+
+/// Returns the hash slot of a script's keys after a call. Aborts the script if the call has a key of another one.
+fn keep_hash_slot(
+    slot: Option<u16>,
+    arguments: Arguments<'_>,
+) -> Result<Option<u16>, CommandError> {
+    let command = commands::find(arguments.get(0)).filter(|it| it.takes(arguments.len()));
+    command.map_or(Ok(slot), |it| groups::gate::common(slot, it, arguments)).map_err(|_| {
+        CommandError::ScriptEnded("ERR Script attempted to access keys that do not hash to the same slot. Nothing was written: give the keys one hash tag, or the script the flag allow-cross-slot-keys".to_owned())
+    })
 }
 
 /// Runs a command for a script. A command error is returned as an answer. If the script began above `maxmemory`

@@ -4,6 +4,7 @@
 //! timestamp, and needs no timer.
 
 use crate::acl::{UserOptions, Users};
+use crate::backend::tls_ports::TlsPorts;
 use crate::client::{Client, Ended, Phase};
 use crate::commands::encodings::Encodings;
 use crate::commands::{Session, find, last_command};
@@ -102,6 +103,7 @@ pub struct Clients {
     pub(crate) server_name: String,
     /// The server has `--redis-cluster`.
     pub(crate) has_hash_slots: AtomicBool,
+    pub(crate) tls_ports: TlsPorts,
     /// The setting `tracking-table-max-keys`.
     pub(crate) tracked_keys_max: AtomicUsize,
     /// The `maxmemory` settings: the size limit and the eviction policy.
@@ -148,6 +150,7 @@ impl Clients {
             idle_timeout: settings.patience.idle.into(),
             server_name: "slotcask".to_owned(),
             has_hash_slots: AtomicBool::new(false),
+            tls_ports: TlsPorts::default(),
             tracked_keys_max: KEYS_MAX_DEFAULT.into(),
             maxmemory: MaxMemory::new(settings.maxmemory, settings.maxmemory_policy),
             scripts: Library::new(settings.script_time, settings.script_memory, |name| {
@@ -237,10 +240,10 @@ impl Clients {
         for (kind, channel, text) in effects::without_repeated_wakes(messages) {
             match kind {
                 Some(kind) => drop(self.channels.publish(kind, channel, text)),
-                None => {
-                    has_called |=
-                        Notice::decode(channel, text).is_some_and(|it| self.waiters.hear(it))
-                }
+                None => match Notice::decode(channel, text) {
+                    Some(Notice::TlsPort(plain, port)) => self.tls_ports.note(plain, port),
+                    notice => has_called |= notice.is_some_and(|it| self.waiters.hear(it)),
+                },
             }
         }
         has_called

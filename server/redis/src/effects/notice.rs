@@ -1,4 +1,4 @@
-//! Messages about the clients that wait in blocking commands.
+//! Messages between members, most of them about the clients that wait in blocking commands.
 
 use crate::effects::add_message;
 use crate::settings::DATABASES;
@@ -9,6 +9,7 @@ const CALL: u8 = 0xf0;
 const LEFT: u8 = 0xf1;
 const ASK_AGAIN: u8 = 0xf2;
 const HELD: u8 = 0xf3;
+const TLS_PORT: u8 = 0xf4;
 
 /// The place of a waiter in all its queues. A lower ticket is served first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -21,7 +22,7 @@ pub struct Ticket {
     pub client: u64,
 }
 
-/// A message about waiters. It travels as a wake-up, whose text earlier releases ignore.
+/// A message to other members. It travels as a wake-up, whose text earlier releases ignore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Notice<'a> {
     /// A key, or any key of a database, may have items.
@@ -34,6 +35,8 @@ pub enum Notice<'a> {
     AskAgain(u64),
     /// In the leader's answer: the request has called waiters.
     Held,
+    /// From the leader of another group: the member with this plain address for clients has this TLS port.
+    TlsPort(&'a [u8], u16),
 }
 
 pub fn write_ticket(out: &mut Writer, ticket: Ticket) -> &mut Writer {
@@ -55,6 +58,7 @@ impl<'a> Notice<'a> {
             Self::Left(ticket) => _ = write_ticket(text.u8(LEFT), ticket),
             Self::AskAgain(member) => _ = text.u8(ASK_AGAIN).u64(member),
             Self::Held => _ = text.u8(HELD),
+            Self::TlsPort(plain, port) => (_, channel) = (text.u8(TLS_PORT).u16(port), plain),
         }
         add_message(messages, None, channel, &text.finish());
     }
@@ -70,6 +74,7 @@ impl<'a> Notice<'a> {
             [LEFT, ..] => read_ticket(&mut rest).ok().map(Self::Left),
             [ASK_AGAIN, ..] => rest.u64().ok().map(Self::AskAgain),
             [HELD] => Some(Self::Held),
+            [TLS_PORT, ..] => rest.u16().ok().map(|port| Self::TlsPort(channel, port)),
             _ => None,
         }
     }

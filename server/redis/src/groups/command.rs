@@ -64,6 +64,11 @@ pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         subcommands::check("CLUSTER", SUBCOMMANDS, arguments)?;
     }
     expect_hash_slots(context)?;
+    // `valkey-cli --cluster del-node` sends these to the members of the group that it has just removed.
+    if matches!(refused, Some("replicate" | "reset")) && context.view.ownership()?.is_removed() {
+        context.replies.ok();
+        return Ok(());
+    }
     if let Some(word) = refused {
         let advice = match word {
             "failover" => "`slotcask switchover` changes the leader of a group",
@@ -94,16 +99,16 @@ pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     let (topology, replies) = (Topology::new(server, state, context.client), &mut *context.replies);
     match word {
+        "NODES" | "SLOTS" | "SHARDS" if topology.is_alone() => {
+            return Err(CommandError::text("CLUSTERDOWN this member has reached no other one"));
+        }
         "KEYSLOT" => replies.count(hash_slot::of(arguments.get(2)).into()),
         "MYID" => replies.bulk(name(topology.own).as_bytes()),
         "MYSHARDID" => replies.bulk(name(topology.state.id.0).as_bytes()),
         "INFO" => topology.info(replies),
         "NODES" => topology.nodes(replies),
         "SLOTS" => topology.slots(replies),
-        "SHARDS" => {
-            let has_tls = server.settings.ports[1] == server.settings.address.port();
-            topology.shards(replies, has_tls);
-        }
+        "SHARDS" => topology.shards(replies, server, context.client),
         "REPLICAS" | "SLAVES" => {
             let group = topology.find(arguments.get(2));
             let lines = topology.lines(group.ok_or_else(|| unknown_node(arguments.get(2)))?);

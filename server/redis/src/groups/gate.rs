@@ -35,7 +35,11 @@ pub fn admit(context: &mut Context<'_>, command: &Command, arguments: Arguments<
         true => Use::Write,
         false => Use::Read,
     };
-    admit_hash_slot(context, hash_slot, wanted)
+    admit_hash_slot(context, hash_slot, wanted)?;
+    // An import recognizes a follower by its `READONLY`.
+    let stays =
+        wanted == Use::Read || context.server.is_writable || command.name == "slotcask.extend";
+    if stays { Ok(()) } else { to_leader(context, hash_slot) }
 }
 
 /// Checks the commands of a transaction before the first one runs. All their keys must have one hash slot.
@@ -68,7 +72,7 @@ pub fn held(
 }
 
 /// Returns the hash slot of a call's keys, which must be `found` if that is set.
-fn common(
+pub fn common(
     mut found: Option<u16>,
     command: &Command,
     arguments: Arguments<'_>,
@@ -126,11 +130,27 @@ fn admit_hash_slot(context: &mut Context<'_>, hash_slot: u16, wanted: Use) -> Do
         Access::Moved(owner) => {
             let nodes = state.known.group(owner).into_iter().flat_map(|group| &group.nodes);
             Err(CommandError::Text(match nodes.filter_map(endpoint).next() {
-                Some(endpoint) => format!("MOVED {hash_slot} {endpoint}"),
+                Some(endpoint) => moved(context, hash_slot, &endpoint),
                 None => "CLUSTERDOWN Hash slot not served".to_owned(),
             }))
         }
     }
+}
+
+/// Redirects a write on a follower, because some clients renew their map only after `MOVED`. Without the address of a
+/// leader, the store refuses the write.
+fn to_leader(context: &Context<'_>, hash_slot: u16) -> Done {
+    let (nodes, own) = context.server.host.nodes();
+    let Some(leader) = nodes[..own].first().and_then(endpoint) else { return Ok(()) };
+    // The client gets the error in place of the whole script's answer.
+    let error =
+        if context.session.is_in_script { CommandError::ScriptEnded } else { CommandError::Text };
+    Err(error(moved(context, hash_slot, &leader)))
+}
+
+fn moved(context: &Context<'_>, hash_slot: u16, endpoint: &str) -> String {
+    let error = format!("MOVED {hash_slot} {endpoint}");
+    if context.client.has_tls { context.server.clients.tls_ports.redirect(error) } else { error }
 }
 
 fn admit_keyless(context: &mut Context<'_>, command: &Command) -> Done {

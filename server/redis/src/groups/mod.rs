@@ -55,21 +55,26 @@ impl Server {
 
     /// Sends the messages for channels among `messages` to the members of all other groups.
     pub(crate) fn publish_to_groups(&self, messages: &[u8]) {
-        let Some(cluster) = self.cluster.as_ref().filter(|_| self.keyspace.has_stored_ownership())
-        else {
+        if !self.keyspace.has_stored_ownership() {
             return;
-        };
-        let (mut published, state) = (Vec::new(), self.keyspace.recent_ownership());
+        }
+        let mut published = Vec::new();
         for (kind, channel, text) in effects::messages(messages) {
             if kind == Some(Kind::Channel) {
                 add_message(&mut published, kind, channel, text);
             }
         }
-        if !published.is_empty() {
+        self.tell_groups(published);
+    }
+
+    /// Sends messages to the members of all other groups.
+    pub(crate) fn tell_groups(&self, messages: Vec<u8>) {
+        if let Some(cluster) = self.cluster.as_ref().filter(|_| !messages.is_empty()) {
+            let state = self.keyspace.recent_ownership();
             let members = state.known.groups.iter().flat_map(|group| {
                 group.nodes.iter().map(|node| (group.cluster, node.address.as_str()))
             });
-            cluster.broadcast_to(members, published.into());
+            cluster.broadcast_to(members, messages.into());
         }
     }
 }

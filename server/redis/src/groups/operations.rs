@@ -28,6 +28,10 @@ pub fn defer(server: &Arc<Server>, client: &Client, arguments: Arguments<'_>) ->
     let topology = || Topology::new(server, server.keyspace.recent_ownership(), client);
     let operation = match word {
         "MEET" => meeting(arguments),
+        // valkey-cli sends it to every node, although the first has told all others.
+        "FORGET" if topology().was_removed(server, arguments.get(2)) => {
+            return Some(Box::pin(async { b"+OK\r\n".to_vec() }));
+        }
         "FORGET" => group_of(&topology(), arguments.get(2)).map(Operation::Forget),
         "MIGRATESLOTS" => migration(&topology(), arguments),
         "CANCELSLOTMIGRATIONS" => cancellation(&topology(), arguments),

@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::server::Server;
 use slotcask_groups::{Group, GroupId, HashSlots, Node, Standing, State, hash_slot};
 use slotcask_net::Address;
+use slotcask_raft::cluster::ClusterStatus;
 use slotcask_resp::Replies;
 use std::fmt::Write;
 use std::sync::Arc;
@@ -25,6 +26,8 @@ pub struct Topology {
     groups: Vec<Group>,
     /// The id of this server.
     pub own: u64,
+    /// The Raft cluster of this server's group.
+    status: Option<ClusterStatus>,
 }
 
 impl Topology {
@@ -49,13 +52,40 @@ impl Topology {
         let (id, cluster) = (state.id, server.keyspace.ownership.cluster);
         let group = Group { id, cluster, standing: state.standing(cluster), users: 0, nodes };
         let mut groups = Vec::from_iter([group].into_iter().chain(state.known.groups.clone()));
+        if client.has_tls {
+            server.clients.hear(&server.own_tls_ports());
+        }
+        let tls_port = |node: &Node| server.clients.tls_ports.of(&endpoint(node)?);
         for group in &mut groups {
             group.nodes.retain(|node| node.port != 0);
             let is_silent = group.standing == Standing::Silent;
             group.nodes.iter_mut().for_each(|node| node.is_up &= !is_silent);
+            for node in group.nodes.iter_mut().filter(|_| client.has_tls) {
+                node.port = tls_port(node).unwrap_or(node.port);
+            }
+            server.listed_nodes.lock().extend(group.nodes.iter().map(|node| (node.id, group.id)));
         }
         groups.retain(|group| !group.nodes.is_empty());
-        Self { state, groups, own }
+        Self { state, groups, own, status: server.cluster.as_ref().map(|it| it.status()) }
+    }
+
+    /// Returns whether `group` is this server's, and has no leader that this server can use.
+    fn lacks_leader(&self, group: &Group) -> bool {
+        group.id == self.state.id && self.status.as_ref().is_some_and(|it| !it.reaches_leader())
+    }
+
+    /// Returns whether this member has no leader, and knows no address of another member. Its map would make clients forget
+    /// those.
+    pub fn is_alone(&self) -> bool {
+        self.groups.iter().any(|group| self.lacks_leader(group) && group.nodes.len() == 1)
+    }
+
+    /// Returns whether this server has listed a node of this name, whose group has left since.
+    pub fn was_removed(&self, server: &Server, word: &[u8]) -> bool {
+        let is_it = |(id, group): (&u64, &GroupId)| {
+            self.state.known.removed.contains(group) && word == name(*id).as_bytes()
+        };
+        self.find(word).is_none() && server.listed_nodes.lock().iter().any(is_it)
     }
 
     /// The group with this id, or with a node of this name.
@@ -83,8 +113,12 @@ impl Topology {
             let port = node.address.rsplit_once(':').map_or("0", |(_, port)| port);
             let myself = if node.id == self.own { "myself," } else { "" };
             let (role, master) = if at == 0 { ("master", "-") } else { ("slave", &*master) };
-            let (fail, link) =
-                if node.is_up { ("", "connected") } else { (",fail", "disconnected") };
+            let (fail, link) = match node.is_up {
+                true => ("", "connected"),
+                // It may be this member that is cut off.
+                false if self.lacks_leader(group) => (",fail?", "disconnected"),
+                false => (",fail", "disconnected"),
+            };
             let (name, endpoint) = (name(node.id), endpoint(node).unwrap_or_default());
             let mut line = format!(
                 "{name} {endpoint}@{port} {myself}{role}{fail} {master} 0 0 {epoch} {link}"
@@ -113,7 +147,8 @@ impl Topology {
         ranges.sort_unstable_by_key(|(range, _)| *range);
         replies.array(ranges.len());
         for ((first, last), group) in ranges {
-            let nodes = || group.nodes.iter().enumerate().filter(|(at, it)| *at == 0 || it.is_up);
+            let is_listed = |at, node: &Node| at == 0 || node.is_up || self.lacks_leader(group);
+            let nodes = || group.nodes.iter().enumerate().filter(|(at, it)| is_listed(*at, it));
             replies.array(2 + nodes().count());
             replies.count(first.into());
             replies.count(last.into());
@@ -127,8 +162,10 @@ impl Topology {
         }
     }
 
-    /// `CLUSTER SHARDS`. Each node has one port, which is for TLS if `has_tls` is set.
-    pub fn shards(&self, replies: &mut Replies, has_tls: bool) {
+    /// `CLUSTER SHARDS`. Each node has one port.
+    pub fn shards(&self, replies: &mut Replies, server: &Server, client: &Client) {
+        let has_tls = client.has_tls || server.settings.ports[1] == server.settings.address.port();
+        let members = || self.status.iter().flat_map(|status| &status.members);
         replies.array(self.groups.len());
         for group in &self.groups {
             let hash_slots = self.hash_slots(group);
@@ -142,15 +179,27 @@ impl Topology {
             replies.bulk(b"nodes");
             replies.array(group.nodes.len());
             for (at, node) in group.nodes.iter().enumerate() {
+                let health = match node.is_up {
+                    true => "online",
+                    _ if members().any(|it| it.id == node.id && it.is_reachable) => "loading",
+                    _ if self.lacks_leader(group) => "online",
+                    _ => "fail",
+                };
+                let other = Some(node.id).filter(|id| *id != self.own);
+                let offset = if group.id == self.state.id { server.host.offset(other) } else { 0 };
                 let texts = [
                     ("id", &*name(node.id)),
                     ("ip", &node.host),
                     ("endpoint", &node.host),
                     ("role", if at == 0 { "master" } else { "replica" }),
-                    ("health", if node.is_up { "online" } else { "fail" }),
+                    ("health", health),
                 ];
                 let port = if has_tls { "tls-port" } else { "port" };
-                fields(replies, &texts, &[(port, node.port.into()), ("replication-offset", 0)]);
+                fields(
+                    replies,
+                    &texts,
+                    &[(port, node.port.into()), ("replication-offset", offset)],
+                );
             }
         }
     }
@@ -160,11 +209,13 @@ impl Topology {
         let count = |has: &dyn Fn(&Group) -> bool| -> usize {
             self.groups.iter().filter(|it| has(it)).map(|it| self.hash_slots(it).len()).sum()
         };
-        let served = count(&|it| matches!(it.standing, Standing::Serving | Standing::Held));
+        let serves = |it: &Group| matches!(it.standing, Standing::Serving | Standing::Held);
+        let served = count(&|it| serves(it) && !self.lacks_leader(it));
         let is_down = |it: &Group| it.id == self.state.id && it.standing == Standing::Restored;
         let (map, all) = (&self.state.known.map, usize::from(hash_slot::COUNT));
         let owners = self.groups.iter().filter(|it| !self.hash_slots(it).is_empty());
-        let state = if self.groups.iter().any(is_down) { "fail" } else { "ok" };
+        let fails = self.groups.iter().any(|it| is_down(it) || self.lacks_leader(it));
+        let state = if fails { "fail" } else { "ok" };
         let mut text = format!("cluster_state:{state}\r\n");
         for (name, number) in [
             ("slots_assigned", all as u64),

@@ -133,7 +133,7 @@ impl Waiters {
             Notice::AskAgain(member) if member == self.member => self.renew_all(),
             // The next batch or upkeep delivers the calls that follow from this.
             Notice::Left(ticket) => self.led.lock().queues.leave(ticket, Instant::now()),
-            Notice::Call(_) | Notice::AskAgain(_) | Notice::Held => {}
+            Notice::Call(_) | Notice::AskAgain(_) | Notice::Held | Notice::TlsPort(..) => {}
         }
         false
     }
