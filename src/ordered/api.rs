@@ -148,8 +148,10 @@ macro_rules! ordered {
             /// Returns an iterator that removes and yields the pairs within `bounds` for which `take` returns true,
             /// sorted by key. Otherwise works like `retain`.
             ///
-            /// The iterator removes a few hundred pairs at a time, and yields them once the removal has the requested
-            /// durability. Dropping the iterator early loses the pairs that were removed but not yet yielded.
+            /// Each step removes one pair, so the pairs that were not yielded stay; `take` may have seen a few hundred of
+            /// them. A step waits for the requested durability: for many pairs, pass
+            /// [`Buffered`](crate::Durability::Buffered), and call [`Store::sync`](crate::Store::sync) afterwards. If that
+            /// wait fails, the error follows the pair.
             ///
             /// # Errors
             /// As `retain`.

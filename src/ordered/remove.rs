@@ -217,7 +217,7 @@ struct Removal<T: RemoveMany, F> {
     staged: Vec<Staged>,
     /// Sequence of the last removal whose durability has not been awaited yet, by shard.
     accepted: BTreeMap<usize, u64>,
-    /// The error that ended the last group. The caller gets it after the pairs that the group has removed.
+    /// The error that ended the last group. The caller gets it after the pairs of that group.
     failure: Option<Error>,
 }
 
@@ -229,8 +229,8 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
         Ok(Self { table, range, take, options, gives_values, staged, accepted, failure })
     }
 
-    /// Removes the next group, and leaves the removed pairs in `staged`. Returns false at the end of the range.
-    fn next_group(&mut self) -> bool {
+    /// Reads the next group into `staged`. Returns false at the end of the range.
+    fn stage_group(&mut self) -> bool {
         self.staged.clear();
         let (mut bytes, mut has_more) = (0, true);
         while self.staged.len() < GROUP && bytes < GROUP_BYTES {
@@ -260,13 +260,10 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
                 self.staged.push(Staged { shard, stamp, value_hash, pair, state });
             }
         }
-        if let Err(error) = self.remove_group() {
-            self.failure.get_or_insert(error);
-        }
-        self.staged.retain(|staged| staged.state == State::Removed);
         has_more
     }
 
+    /// Removes the pairs in `staged`. If it succeeds, only those that it has removed remain there.
     fn remove_group(&mut self) -> Result<()> {
         let deadline = self.table.store().deadline(&self.options);
         self.remove_staged(deadline)?;
@@ -275,6 +272,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
                 self.remove_changed(at, deadline)?;
             }
         }
+        self.staged.retain(|staged| staged.state == State::Removed);
         Ok(())
     }
 
@@ -292,7 +290,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Removal<T, F> {
                 let due = staged.iter_mut().filter(|next| next.shard == shard);
                 let mut due: Vec<_> = due.filter(|next| next.state == State::Staged).collect();
                 for run in due.chunks_mut(write::GROUP) {
-                    if remove_run(table, guard, run)? {
+                    if run.len() > 1 && remove_run(table, guard, run)? {
                         last = Some(guard.last_sequence());
                         continue;
                     }
@@ -355,8 +353,9 @@ pub(crate) fn retain<T: RemoveMany>(
         Removal::new(table, range, options, |key: &[u8], value: &[u8]| !keep(key, value))?;
     let mut removed = 0;
     loop {
-        let has_more = removal.next_group();
-        removal.failure.take().map_or(Ok(()), Err)?;
+        let has_more = removal.stage_group();
+        let outcome = removal.remove_group();
+        removal.failure.take().map_or(outcome, Err)?;
         removed += removal.staged.len() as u64;
         if !has_more {
             break;
@@ -366,7 +365,8 @@ pub(crate) fn retain<T: RemoveMany>(
     Ok(removed)
 }
 
-/// Returns an iterator that removes and yields the pairs for which `take` returns true, one group at a time.
+/// Returns an iterator that removes and yields the pairs for which `take` returns true. It reads a group at a
+/// time, but removes a pair only when the caller asks for it.
 pub(crate) fn extract_if<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool>(
     table: &T,
     range: Range<T>,
@@ -376,10 +376,22 @@ pub(crate) fn extract_if<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool>(
     let mut removal = Removal::new(table, range, options, take)?;
     removal.gives_values = true;
     let (mut ready, mut has_more, mut ended) = (VecDeque::new(), true, ErrorFuse::default());
+    let mut unconfirmed = None;
     Ok(std::iter::from_fn(move || {
         let next = loop {
-            if let Some(pair) = ready.pop_front() {
-                break Ok(Some(pair));
+            if let Some(error) = unconfirmed.take() {
+                break Err(error);
+            }
+            if let Some(next) = ready.pop_front() {
+                removal.staged.clear();
+                removal.staged.push(next);
+                if let Err(error) = removal.remove_group() {
+                    break Err(error);
+                }
+                let Some(removed) = removal.staged.pop() else { continue };
+                // The pair has left the table even if the wait fails, so the caller gets it before the error.
+                unconfirmed = removal.finish().err();
+                break Ok(Some(removed.pair));
             }
             if let Some(error) = removal.failure.take() {
                 break Err(error);
@@ -387,11 +399,8 @@ pub(crate) fn extract_if<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool>(
             if !has_more {
                 break Ok(None);
             }
-            has_more = removal.next_group();
-            if let Err(error) = removal.finish() {
-                break Err(error);
-            }
-            ready.extend(removal.staged.drain(..).map(|staged| staged.pair));
+            has_more = removal.stage_group();
+            ready.extend(removal.staged.drain(..));
         };
         ended.item(next)
     }))
