@@ -33,6 +33,8 @@ use std::time::Duration;
 #[derive(Debug, Clone)]
 pub struct Leases {
     pub(crate) store: Store,
+    /// For the holder of a lock in a cache: the lock's key, which may be evicted while its lease lives.
+    pub(crate) evictable: Option<LeasedKey>,
 }
 
 /// A key that is attached to a lease.
@@ -48,7 +50,7 @@ impl Store {
     /// The leases of this store.
     #[must_use]
     pub fn leases(&self) -> Leases {
-        Leases { store: self.clone() }
+        Leases { store: self.clone(), evictable: None }
     }
 }
 

@@ -5,7 +5,7 @@ pub(crate) mod waiting;
 use crate::cask::CaskTable;
 use crate::conditional;
 use crate::either::MapTable;
-use crate::lease::Leases;
+use crate::lease::{LeasedKey, Leases};
 use crate::options::{Durability, WriteOptions};
 use crate::pool::Lane;
 use crate::store::Store;
@@ -149,7 +149,9 @@ impl Lock {
     }
 
     fn leases(&self) -> Leases {
-        Store { inner: self.table.store.clone() }.leases()
+        let key = || LeasedKey { table: self.table.name().to_owned(), key: self.key.clone() };
+        let evictable = self.table.is_cache().then(key);
+        Leases { store: Store { inner: self.table.store.clone() }, evictable }
     }
 }
 
@@ -262,7 +264,10 @@ impl LockLeases for Leases {
     type Error = Error;
 
     fn renew(&self, lease: LeaseId) -> Result<Duration> {
-        self.keep_alive(lease)
+        match &self.evictable {
+            Some(key) if !self.keys(lease)?.contains(key) => Err(Error::NoSuchLease { id: lease }),
+            _ => self.keep_alive(lease),
+        }
     }
 
     fn release(&self, lease: LeaseId) -> Result<()> {

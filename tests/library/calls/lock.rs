@@ -76,3 +76,16 @@ fn many_threads_hold_it_one_after_the_other() {
     drop(held);
     assert_eq!(lock.holder().unwrap(), None);
 }
+
+#[test]
+fn a_holder_learns_that_a_cache_has_evicted_its_lock() {
+    let (store, _disk) = crate::common::store(1, 1);
+    let cache = store.create_cask("cache", &CaskOptions::new().rows_max(4)).unwrap();
+    let lock = Lock::new(&cache, "job", TTL);
+    let first = lock.try_acquire("a").unwrap().unwrap();
+    first.keep_alive().unwrap();
+    (0..200_u8).for_each(|key| cache.put([key], "").unwrap());
+    let second = lock.try_acquire("b").unwrap().expect("the key was evicted");
+    assert!(matches!(first.keep_alive(), Err(Error::NoSuchLease { .. })));
+    second.keep_alive().unwrap();
+}
