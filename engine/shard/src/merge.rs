@@ -311,9 +311,9 @@ impl Shard {
                 if keydir.get(gone.hash) != Some(gone.from) {
                     continue;
                 }
-                // A watch of the table may have begun during the merge. A follower logs only its leader's records.
+                // A watch may resume from an earlier position. A follower logs only its leader's records.
                 let may_log = guard.state_ref().epoch_open && !self.role.follows();
-                if may_log && self.names_expired(gone.table) {
+                if may_log {
                     let row = Row::Cask(gone.table, &keydir, gone.hash);
                     let change = Change::remove(&gone.key, RecordKind::Expire);
                     if guard.write(row, &change).is_ok() {

@@ -159,8 +159,8 @@ impl<S: Source> Hub<S> {
             }
             behind.next = unit.last() + 1;
             behind.place = Place { epoch, sequence: unit.last() };
-            if matches!(changes[0].what, What::Drop) && changes[0].table == watching.table {
-                self.drop_table(id, shard);
+            if let What::Drop(renamed) = &changes[0].what {
+                self.pass_drop(id, unit, renamed);
             }
         }
         Ok(if behind.next >= live { Caught::Up } else { Caught::Behind(behind) })

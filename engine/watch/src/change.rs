@@ -38,7 +38,9 @@ pub(crate) enum What<'a> {
     /// End of the range, exclusive.
     DeleteRange(Option<&'a [u8]>),
     Clear,
-    Drop,
+    Create,
+    /// A drop, or a rename of the tables with these ids.
+    Drop(Vec<u32>),
     Nothing,
 }
 
@@ -50,6 +52,8 @@ pub(crate) struct Filter {
     pub hash: Option<KeyHash>,
     pub puts: bool,
     pub deletes: bool,
+    /// Reports the creation of the table as a clear, because it may replace a table whose rows the receiver has seen.
+    pub creation: bool,
 }
 
 impl<'a> Change<'a> {
@@ -70,8 +74,9 @@ impl<'a> Change<'a> {
                 let ddl = Ddl::decode(record.value)?;
                 table = ddl.table;
                 match ddl.action {
-                    DdlAction::Create(_) => What::Nothing,
-                    DdlAction::Drop | DdlAction::Rename(_) => What::Drop,
+                    DdlAction::Create(_) => What::Create,
+                    DdlAction::Drop => What::Drop(Vec::new()),
+                    DdlAction::Rename(names) => What::Drop(names.iter().map(|it| it.0).collect()),
                     DdlAction::Clear => What::Clear,
                 }
             }
@@ -107,7 +112,8 @@ impl<'a> Change<'a> {
 
     fn is_asked_by(&self, filter: &Filter) -> bool {
         match self.what {
-            What::Nothing | What::Drop => false,
+            What::Nothing | What::Drop(_) => false,
+            What::Create => filter.creation,
             What::Put { .. } => filter.puts,
             _ => filter.deletes,
         }
@@ -157,7 +163,7 @@ impl<'a> Change<'a> {
                 let (start, end) = (self.key(), end.map(Arc::from));
                 EventKind::DeleteRange { range: KeyRange { start, end } }
             }
-            What::Clear => EventKind::Clear,
+            What::Clear | What::Create => EventKind::Clear,
             _ => return Ok(None),
         }))
     }

@@ -282,9 +282,9 @@ impl<S: Source> Hub<S> {
             for id in &ids {
                 self.tell_live(*id, Unit { changes: &changes, ..head }, false)?;
             }
-            if matches!(changes[0].what, What::Drop) {
-                for id in &ids {
-                    self.drop_table(*id, shard);
+            if let What::Drop(renamed) = &changes[0].what {
+                for id in 0..self.watchers.len() as u32 {
+                    self.pass_drop(id, Unit { changes: &changes, ..head }, renamed);
                 }
             }
         }
@@ -332,7 +332,11 @@ impl<S: Source> Hub<S> {
                 hashes.iter().for_each(|hash| routes.of_hash(*hash, &mut found));
                 routes.of_ranges().for_each(found);
             }
-            What::Clear | What::Drop => routes.all().for_each(found),
+            What::Clear | What::Drop(_) => routes.all().for_each(found),
+            What::Create => {
+                let is_told = |id: &u32| self.watching(*id).is_some_and(|it| it.filter.creation);
+                routes.all().filter(is_told).for_each(found);
+            }
         }
     }
 
@@ -356,17 +360,6 @@ impl<S: Source> Hub<S> {
             watching.publish_behind();
         }
         Ok(())
-    }
-
-    /// Handles the drop of a watched table on one shard.
-    pub(crate) fn drop_table(&mut self, id: u32, shard: u8) {
-        let Some(watching) = &mut self.watchers[id as usize] else { return };
-        if watching.is_live(shard) && watching.table != ALL_TABLES {
-            watching.shards_left -= 1;
-            if watching.shards_left == 0 || mutants::active("watch_ends_at_first_drop") {
-                self.end(id, EventKind::Canceled { reason: CancelReason::TableDropped });
-            }
-        }
     }
 
     /// Marks all live watchers of a shard as behind. Called when the log has discarded records that the hub had not
@@ -425,6 +418,9 @@ impl<S: Source> Hub<S> {
             return false;
         }
         let places: Vec<Place> = self.live.iter().map(|live| live.place).collect();
+        if watching.drops.hides_removal(&watching.filter, &places) {
+            return false;
+        }
         let at = Reached::All(Position::new(self.source.ident().store, places));
         let item = Item::notice(at, EventKind::Progress);
         if is_asked {

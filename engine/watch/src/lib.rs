@@ -9,6 +9,7 @@
 
 mod catch_up;
 mod change;
+mod drops;
 mod error;
 mod event;
 mod event_types;

@@ -2,6 +2,7 @@
 
 use crate::catch_up::kept_up_to;
 use crate::change::Filter;
+use crate::drops::Drops;
 use crate::error::WatchError;
 use crate::event::EventKind;
 use crate::hub::Hub;
@@ -111,6 +112,7 @@ impl<S: Source> Hub<S> {
         }
         let id = self.free.pop().unwrap_or(self.watchers.len() as u32);
         let (position, behind) = self.starts(&ask);
+        let drops = Drops::new(&ask, &self.source);
         let bounds = Bounds { events: ask.events_max.max(1), bytes: ask.bytes_max };
         let queue = Arc::new(Queue::new(id, self.mailbox.clone(), bounds));
         queue.offer(Item::notice(Reached::Same, EventKind::Created));
@@ -134,13 +136,19 @@ impl<S: Source> Hub<S> {
         let watcher = Watcher::new(queue.clone(), position, routing, ask.only, subject);
         let watching = Watching {
             table: ask.table,
-            filter: Filter { scope: ask.scope, hash, puts: ask.puts, deletes: ask.deletes },
+            filter: Filter {
+                scope: ask.scope,
+                hash,
+                puts: ask.puts,
+                deletes: ask.deletes,
+                creation: false,
+            },
             only: ask.only,
             previous: ask.previous,
             progress: ask.progress,
             queue,
             behind,
-            shards_left: if ask.only.is_some() { 1 } else { self.live.len() },
+            drops,
             remembered: Remembered::default(),
         };
         watching.publish_behind();

@@ -39,11 +39,11 @@ impl Remembered {
             What::Put { .. } => change.value().ok(),
             What::Delete | What::Expire => None,
             What::Clear if mutants::active("watch_remembers_cleared") => return,
-            What::DeleteRange(_) | What::Expired(_) | What::Clear | What::Drop => {
+            What::DeleteRange(_) | What::Expired(_) | What::Clear | What::Drop(_) => {
                 *self = Self::default();
                 return;
             }
-            What::Nothing => return,
+            What::Create | What::Nothing => return,
         };
         self.size += change.record.key.len() + value.as_ref().map_or(0, |value| value.len());
         if self.size > SIZE_MAX {

@@ -65,8 +65,8 @@ pub fn settle<S: Source>(
                             let is_in = |own: &[u8]| own >= key && end.is_none_or(|end| own < end);
                             pairs.retain(|key, _| !(is_in(key) && is_here(key)));
                         }
-                        What::Clear | What::Drop => pairs.retain(|key, _| !is_here(key)),
-                        What::Put { .. } | What::Nothing => {}
+                        What::Clear | What::Drop(_) => pairs.retain(|key, _| !is_here(key)),
+                        What::Put { .. } | What::Create | What::Nothing => {}
                     }
                 }
             }

@@ -25,8 +25,7 @@ pub(crate) struct Watching<R> {
     pub previous: bool,
     pub filter: Filter,
     pub progress: Option<Duration>,
-    /// Number of shards on which the watcher has not seen a drop of the table.
-    pub shards_left: usize,
+    pub drops: crate::drops::Drops,
     pub remembered: Remembered,
 }
 

@@ -351,9 +351,11 @@ impl Watcher {
             last.more = false;
             self.events.extend(events);
         }
-        self.read = next;
         if is_gone && !self.watch.machine().is_void(index)? {
+            // The position stays before this entry, so that a watch from there does not miss the drop.
             self.end(EventKind::Canceled { reason: "the table was dropped or renamed".to_owned() });
+        } else {
+            self.read = next;
         }
         Ok(())
     }
