@@ -63,6 +63,9 @@ pub trait Backing:
         + Send
         + Sync;
 
+    /// Whether this type stands for large tables.
+    const IS_LARGE: bool = false;
+
     /// Name of the table.
     fn name(&self) -> &str;
 
@@ -81,6 +84,11 @@ pub trait Backing:
 
     /// The value of [`Options::atomic_range_deletes`](crate::Options::atomic_range_deletes).
     fn has_atomic_range_deletes(&self) -> bool {
+        false
+    }
+
+    /// The value of [`Options::strict_migrations`](crate::Options::strict_migrations). Migrations ask their guard.
+    fn has_strict_migrations(&self) -> bool {
         false
     }
 

@@ -40,6 +40,12 @@ pub fn has_atomic_range_deletes(store: &Store) -> bool {
     store.inner.options.atomic_range_deletes
 }
 
+/// The value of [`Options::strict_migrations`].
+#[must_use]
+pub fn has_strict_migrations(store: &Store) -> bool {
+    store.inner.options.strict_migrations
+}
+
 /// Sets the time of a store in milliseconds since 1970. No-op for an earlier time, and for a store with a clock.
 pub fn advance(store: &Store, time_ms: u64) {
     store.inner.timer.advance(time_ms);

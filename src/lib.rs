@@ -199,6 +199,7 @@ mod manual {
     struct Large;
     #[doc = include_str!("../docs/library/LEASES.md")]
     struct Leases;
+    #[cfg(feature = "serde")]
     #[doc = include_str!("../docs/library/MIGRATIONS.md")]
     struct Migrations;
     #[doc = include_str!("../docs/library/QUEUES.md")]

@@ -4,20 +4,27 @@
 //! migration of rows first guards the old map against all writes. That guard holds its cursor.
 
 mod in_place;
+mod merges;
 mod read;
 mod run;
 
 use crate::backing::{Backing, Failure, GuardKind, Outcome, after};
 use crate::either::MapTable;
 use crate::options::WriteOptions;
-use crate::store::{MIGRATIONS, Store};
+use crate::store::{MIGRATIONS, Store, Turn};
 use crate::transact::{Transaction, TransactionBackend};
-use parking_lot::ReentrantMutex;
+use parking_lot::ReentrantMutexGuard;
 use read::Row;
 use run::Run;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{AsKey, AsValue, BackendTable, Key, Map, ReadRows, TransactTable, Value};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// A caller stops waiting for another thread's migration once that has converted no row for this long.
+const STALL_MAX: Duration = Duration::from_secs(600);
 
 /// A map that a migration reads or fills: a [`Map`](crate::Map), a [`LargeMap`](crate::LargeMap) or an
 /// [`IndexedMap`](crate::IndexedMap).
@@ -72,7 +79,7 @@ impl Store {
     /// If `f` returns `Ok`, the migration is complete, also after a rollback.
     pub fn migrate(&self, name: &str, f: impl FnMut(&Transaction) -> Result<()>) -> Result<bool> {
         let turn = self.turn_of(name);
-        let _turn = turn.lock();
+        let _turn = self.take_turn(&turn)?;
         self.check_name_is_free(name, None)?;
         self.migrations()?.once(name, f)
     }
@@ -85,7 +92,8 @@ impl Store {
     /// copied in steps, and `f` may get a row more than once. After an error or a crash, the next call resumes. It starts
     /// over if `new` has another name, or lacks the lowest key that was copied. Change neither map until the migration is
     /// complete: it does not notice other changes. On several shards, or if `old` is unordered, a row may be written twice,
-    /// so `f` must give it the same key each time.
+    /// so `f` must convert it alike each time. If its new key is taken, see
+    /// [`Options::strict_migrations`](crate::Options::strict_migrations).
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -99,7 +107,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// The errors of reads of `old` and of puts to `new`; [`Error::Options`] if both are the same map.
+    /// The errors of reads of `old` and of puts to `new`; [`Error::Options`] if both are the same map, or `name` was used
+    /// for other maps; [`Error::TimedOut`] if another thread's run has converted no row for ten minutes.
     pub fn migrate_rows<O: StoreMap, N: StoreMap>(
         &self,
         name: &str,
@@ -119,11 +128,11 @@ impl Store {
         name: &str,
         old: &O,
         new: &N,
-        f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
+        mut f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
     ) -> std::result::Result<bool, E> {
         // On one shard, each step conflicts with the completion. On several, a late step could overwrite newer rows.
-        let turn = (self.shard_count() > 1).then(|| self.turn_of(name));
-        let _turn = turn.as_ref().map(|turn| turn.lock());
+        let turn = self.turn_of(name);
+        let _turn = (self.shard_count() > 1).then(|| self.take_turn(&turn)).transpose()?;
         let freeze = || {
             self.inner.check_writable("migrate rows")?;
             self.check_name_is_free(name, Some(new.source().name()))?;
@@ -137,19 +146,22 @@ impl Store {
             read::part(old.source(), None, None, 1)?;
             from.freeze(to.shard().unwrap_or(0))
         };
-        self.migrations()?.copy(name, (old, new), freeze, f)
+        self.migrations()?.copy(name, (old, new), freeze, |key, value| {
+            turn.1.fetch_add(1, Relaxed);
+            f(key, value)
+        })
     }
 
     /// Returns whether the migration with this name is complete.
     ///
     /// # Errors
-    /// As [`Map::get`](crate::Map).
+    /// As [`Map::get`](crate::Map); [`Error::TimedOut`] as [`Store::migrate_rows`].
     pub fn is_migrated(&self, name: &str) -> Result<bool> {
         if !self.is_listed(name)? {
             return Ok(false);
         }
         // Another thread may still be making the name durable, or renaming its map.
-        drop(self.turn_of(name).lock());
+        drop(self.take_turn(&self.turn_of(name))?);
         Ok(!self.has_interim(name)? && self.is_listed(name)?)
     }
 
@@ -160,11 +172,25 @@ impl Store {
         }
     }
 
-    /// The lock at which the threads that run one migration take turns.
-    fn turn_of(&self, name: &str) -> Arc<ReentrantMutex<()>> {
+    fn turn_of(&self, name: &str) -> Arc<Turn> {
         let mut turns = self.inner.migrating.lock();
         turns.retain(|_, turn| Arc::strong_count(turn) > 1);
         Arc::clone(turns.entry(name.to_owned()).or_default())
+    }
+
+    /// Waits for the thread that runs a migration, as long as it makes progress.
+    fn take_turn<'a>(&self, (lock, rows): &'a Turn) -> Result<ReentrantMutexGuard<'a, ()>> {
+        let limit = || self.inner.deadline(&WriteOptions::new().timeout(STALL_MAX));
+        let (mut seen, mut deadline) = (rows.load(Relaxed), limit());
+        loop {
+            if let Some(turn) = lock.try_lock_for(Duration::from_millis(100)) {
+                return Ok(turn);
+            }
+            match rows.load(Relaxed) {
+                now if now == seen => self.inner.check_in_time(deadline)?,
+                now => (seen, deadline) = (now, limit()),
+            }
+        }
     }
 
     fn migrations(&self) -> Result<Migrations<MapTable>> {
@@ -227,6 +253,20 @@ impl<R: Backing> Migrations<R> {
         self.copy(name, (old, new), freeze, f)
     }
 
+    /// Returns whether a migration of rows is complete. Refuses its name if it has run between other maps.
+    fn is_complete(&self, name: &str, old: &str, new: &str) -> Outcome<bool, R> {
+        if !self.0.contains(name)? {
+            return Ok(false);
+        }
+        match self.0.get(&maps_key(name))? {
+            Some(maps) if maps != maps_hash(old, new) => Err(refusal(format!(
+                "{name:?} was used for other maps, perhaps misspelt ones, and has not migrated {old:?}; give this migration a new name"
+            )).into()),
+            // Earlier releases did not record the maps.
+            _ => Ok(true),
+        }
+    }
+
     /// Runs a migration of rows. `freeze` guards `old` against writes, and returns the guard.
     fn copy<O, N, E: From<R::Error>>(
         &self,
@@ -243,7 +283,7 @@ impl<R: Backing> Migrations<R> {
         N: Source<R::Backend, Table: Backing<Backend = R::Backend, Error = R::Error>>,
     {
         let (list, old, writer, new) = (&self.0, old.source(), new.rows(), new.source());
-        if list.contains(name)? {
+        if self.is_complete(name, old.name(), new.name())? {
             return Ok(false);
         }
         if old.name() == new.name() {
@@ -251,16 +291,19 @@ impl<R: Backing> Migrations<R> {
             return Err(R::Error::from(refusal(reason.to_owned())).into());
         }
         let mut failure = None;
-        let mut convert = |Row { key, value, life }: &Row| {
-            let row = O::Key::of_bytes(key).and_then(|key| Ok((key, O::Value::of_value(value)?)));
-            let (key, value) = row.map_err(|error| ReadRows::malformed(old, error))?;
+        let mut convert = |Row { key: origin, value, life }: &Row| {
+            let row =
+                O::Key::of_bytes(origin).and_then(|key| Ok((key, O::Value::of_value(value)?)));
+            let named = |error| stopped_by(error, old.name(), origin);
+            let (key, value) = row.map_err(|error| named(ReadRows::malformed(old, error)))?;
             let converted = f(key, value).map_err(|error| {
                 failure = Some(error);
                 // Any error cancels the step; the caller gets that of `f`.
                 Error::Migrated { table: old.name().to_owned() }
             });
             let Some((key, value)) = converted? else { return Ok(None) };
-            let value = AsValue::<N::Value>::to_value(&value).map_err(|it| writer.refused(it))?;
+            let value =
+                AsValue::<N::Value>::to_value(&value).map_err(|it| named(writer.refused(it)))?;
             Ok(Some(Row { key: AsKey::<N::Key>::to_bytes(&key), value, life: *life }))
         };
         let run = |guard| Run { name, list, guard, old, new, writer }.finish(&mut convert);
@@ -275,12 +318,41 @@ impl<R: Backing> Migrations<R> {
         };
         // This commit makes all steps durable.
         list.table().transact(&WriteOptions::new(), |transaction| transaction.get(list, name))?;
+        // Another caller may have completed it between other maps.
+        self.is_complete(name, old.name(), new.name())?;
         Ok(has_completed)
     }
 }
 
 const fn refusal(reason: String) -> Error {
     Error::Options { option: "migration", reason }
+}
+
+/// Adds the key of an old row to an error that this row has caused, or logs the key if the error has no text.
+fn stopped_by<E: Failure>(error: E, old: &str, key: &[u8]) -> E {
+    use Error::{KeyLength, KeyTooLong, Malformed, Options, Unstorable, ValueLength, ValueTooLong};
+    let Some(mut named) = error.of_store().cloned() else { return error };
+    let (row, guard) = (shown(key), GuardKind::Migrated.name_for(old));
+    match &mut named {
+        Malformed { reason, .. } | Unstorable { reason, .. } | Options { reason, .. } => {
+            *reason += &format!(
+                " (row {row} of {old:?}; to change or delete it, first drop the table {guard:?})"
+            );
+        }
+        KeyLength { .. } | KeyTooLong { .. } | ValueLength { .. } | ValueTooLong { .. } => {
+            tracing::warn!(map = old, %row, error = %named, "a row stops a migration");
+        }
+        _ => return error,
+    }
+    named.into()
+}
+
+/// A key as quoted text, or else in hexadecimal. Key types need not implement `Debug`.
+fn shown(key: &[u8]) -> String {
+    match str::from_utf8(key) {
+        Ok(text) if !text.contains(char::is_control) => format!("{text:?}"),
+        _ => key.iter().fold("0x".to_owned(), |text, byte| text + &format!("{byte:02x}")),
+    }
 }
 
 const fn has_lost_table(error: &Error) -> bool {
@@ -293,4 +365,13 @@ const fn has_lost_table(error: &Error) -> bool {
 /// The key in [`MIGRATIONS`] while a migration of rows is unfinished.
 fn begun(name: &str) -> String {
     format!("{name}\0begun")
+}
+
+/// The key in [`MIGRATIONS`] for the [`maps_hash`] of a migration of rows.
+fn maps_key(name: &str) -> String {
+    format!("{name}\0maps")
+}
+
+fn maps_hash(old: &str, new: &str) -> u64 {
+    xxh3_64_with_seed(new.as_bytes(), xxh3_64(old.as_bytes()))
 }

@@ -29,6 +29,7 @@ pub(crate) use chain::{Complete, Feed};
 use epoch::EpochState;
 pub(crate) use gate::{Entry, Passage};
 pub(crate) use handle::StoreHandle;
+pub(crate) use names::MERGED;
 pub use names::MIGRATIONS;
 use names::Names;
 pub(crate) use names::TYPES;
@@ -107,8 +108,8 @@ pub(crate) struct StoreInner {
     pub pool: Pool,
     /// The plans of [`crate::KeyPages`]. A thread that holds this lock takes no lock of a plan.
     pub plans: Mutex<crate::cask::AllPlans>,
-    /// A lock for each running migration, by its name.
-    pub migrating: Mutex<std::collections::BTreeMap<String, Arc<parking_lot::ReentrantMutex<()>>>>,
+    /// The turn of each running migration, by its name.
+    pub migrating: Mutex<std::collections::BTreeMap<String, Arc<Turn>>>,
     pub epoch: Mutex<EpochState>,
     pub leases: Arc<Leases>,
     pub recovery: RecoveryReport,
@@ -232,10 +233,16 @@ impl Store {
     /// # Errors
     /// [`Error::Schema`] for an invalid name; otherwise as [`Store::drop_table`].
     pub fn rename_table(&self, from: &str, to: &str) -> Result<()> {
+        self.rename_keeping(from, to, None)
+    }
+
+    /// As [`Store::rename_table`]. With a name in `kept`, the replaced table takes that name, and is not dropped.
+    pub(crate) fn rename_keeping(&self, from: &str, to: &str, kept: Option<&str>) -> Result<()> {
         self.inner.check_writable("rename a table")?;
         self.check_rename(from, to)?;
         let id = self.keep_types_by_id(from)?;
-        let renamed = self.inner.rename_table((from, id), to);
+        kept.map(|_| self.keep_types_by_id(to)).transpose()?;
+        let renamed = self.inner.rename_table((from, id), to, kept);
         renamed.map_err(|error| error.refusing("renaming a table"))?;
         self.inner.role.forget_dropped();
         self.inner.await_followers()
@@ -636,3 +643,6 @@ impl StoreInner {
         }
     }
 }
+
+/// The lock at which the threads that run one migration take turns, and a count of the rows that they have converted.
+pub(crate) type Turn = (parking_lot::ReentrantMutex<()>, std::sync::atomic::AtomicU64);

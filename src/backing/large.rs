@@ -27,6 +27,8 @@ impl Backing for LargeTable {
     type Snapshot = Snapshot;
     type View = LargeView;
 
+    const IS_LARGE: bool = true;
+
     fn name(&self) -> &str {
         self.name()
     }

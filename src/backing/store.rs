@@ -133,6 +133,10 @@ impl Backing for MapTable {
         self.inner().options.atomic_range_deletes
     }
 
+    fn has_strict_migrations(&self) -> bool {
+        self.inner().options.strict_migrations
+    }
+
     fn random(&self) -> u64 {
         self.inner().random()
     }

@@ -3,23 +3,27 @@
 //! The new map is filled under an interim name, and renamed once the migration is complete.
 
 use super::run::Stored;
-use super::{Own, StoreMap, begun, refusal};
+use super::{Own, StoreMap, begun, maps_hash, maps_key, refusal};
 use crate::backing::{Backing, GuardKind, SOON};
 use crate::either::MapTable;
 use crate::map::Map;
-use crate::store::Store;
+use crate::store::{MERGED, Store};
+use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX, TableKind};
 use slotcask_shard::{Error, Result};
-use slotcask_typed::Value;
+use slotcask_typed::{Key, Value};
 
 /// Prefix of the interim name. The name of the migration follows.
 const INTERIM: &str = "slotcask.migrating/";
+/// Prefix of the name under which an old map stays if its rows were merged. Its name and that of the migration follow.
+const KEPT: &str = "slotcask.kept/";
 
 impl Store {
     /// Replaces the map `map` by one of another kind, place or type, unless a migration with this name has done so. Returns
     /// whether this call has replaced it. Call it at each start, before you open the map.
     ///
     /// `open_old` and `open_new` open a map under the name that they get. The rows are copied as by [`Store::migrate_rows`].
-    /// Then the new map takes the name `map` at once, and **the old rows are dropped**, with their indexes.
+    /// Then the new map takes the name `map` at once, and **the old rows are dropped**, with their indexes. If two rows have
+    /// got one key, the old map stays instead, frozen, as `slotcask.kept/MAP/NAME`.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -63,7 +67,10 @@ impl Store {
         f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
     ) -> std::result::Result<bool, E> {
         let (interim, turn) = ([INTERIM, name].concat(), self.turn_of(name));
-        let _turn = turn.lock();
+        let _turn = self.take_turn(&turn)?;
+        if self.is_listed(name)? {
+            self.migrations()?.is_complete(name, map, &interim)?;
+        }
         let is_frozen = self.target_of(name, map)?.is_some_and(|target| target == interim);
         match self.has_table(&interim)? {
             true if !is_frozen && self.has_table(map)? => self.discard_cancelled(name, &interim)?,
@@ -75,15 +82,59 @@ impl Store {
             _ => {}
         }
         if !self.is_listed(name)? {
-            let (old, new) = (opened(map, open_old)?, opened(&interim, open_new)?);
+            let old = opened(map, open_old)?;
+            self.discard_stale::<N>(name, map)?;
+            let new = opened(&interim, open_new)?;
             self.inner.check_rename(&interim, map)?;
             self.try_migrate_rows(name, &old, &new, f)?;
         }
         let is_due = self.has_table(&interim)?;
         if is_due {
-            self.rename_table(&interim, map)?;
+            self.rename_keeping(&interim, map, self.kept_name(name, map)?.as_deref())?;
         }
         Ok(is_due)
+    }
+
+    /// The name under which `map` must stay, if a migration has merged some of its rows.
+    fn kept_name(&self, name: &str, map: &str) -> Result<Option<String>> {
+        let guard = GuardKind::Migrated.name_for(map);
+        let has_merged = self.has_table(&guard)? && self.open_cask(&guard)?.contains(MERGED)?;
+        let mut kept = format!("{KEPT}{map}/{name}");
+        while GuardKind::Migrated.name_for(&kept).len() > TABLE_NAME_LEN_MAX {
+            kept.pop();
+        }
+        Ok(has_merged.then_some(kept))
+    }
+
+    /// Drops the unfinished copies of `map` that this call cannot resume: those of other migrations, and its own if they do
+    /// not suit `N`. Then records the maps, so that a later migration finds the copies of this one.
+    fn discard_stale<N: StoreMap>(&self, name: &str, map: &str) -> Result<()> {
+        let list = self.migrations()?.0;
+        for interim in self.tables()?.into_iter().map(|table| table.name) {
+            let Some(owner) = interim.strip_prefix(INTERIM) else { continue };
+            let is_stale = match owner == name {
+                true => !self.can_resume::<N>(&interim)?,
+                false => list.get(&maps_key(owner))? == Some(maps_hash(map, &interim)),
+            };
+            if is_stale && !self.is_listed(owner)? {
+                self.discard_cancelled(owner, &interim)?;
+            }
+        }
+        list.put_with(&maps_key(name), &maps_hash(map, &[INTERIM, name].concat()), &SOON)
+    }
+
+    /// Returns whether a run into a map of the type `N` can continue with the rows in `interim`.
+    fn can_resume<N: StoreMap>(&self, interim: &str) -> Result<bool> {
+        let schema = &self.named(interim)?.schema;
+        let lens = Some((schema.key_len as usize, schema.value_len as usize));
+        let has_types = match self.map_types(interim)? {
+            Some(types) => types == (N::Key::type_name(), N::Value::value_name()),
+            None => schema.kind != TableKind::Fixed || lens == N::Key::LEN.zip(N::Value::VALUE_LEN),
+        };
+        // Such a run repeats steps, and would take the second of two equal rows for a repetition.
+        let is_spread = schema.placement == Placement::Hashed && self.shard_count() > 1;
+        let has_kind = (schema.kind == TableKind::Large) == N::Table::IS_LARGE;
+        Ok(has_types && has_kind && !(is_spread && self.inner.options.strict_migrations))
     }
 
     /// The map into which the migration `name` has copied rows since `map` was frozen.
@@ -113,7 +164,7 @@ impl Store {
         )))
     }
 
-    /// Drops the copies of a map that is not frozen, because it may have changed since.
+    /// Drops the copies of a migration. Those of a map that is not frozen must go, because it may have changed since.
     fn discard_cancelled(&self, name: &str, interim: &str) -> Result<()> {
         let list = self.migrations()?.0;
         self.transact_with(&SOON, |transaction| {

@@ -10,7 +10,7 @@
 //! | several shards | shard 0 | the rows of each shard. After a crash, the steps since the last cursor run again |
 
 use super::read::{self, Part, Row};
-use super::{Running, begun, refusal};
+use super::{Running, begun, maps_hash, maps_key, refusal, stopped_by};
 use crate::backing::{Backing, Outcome, SOON, step};
 use crate::cask::CaskTable;
 use crate::options::Expiration;
@@ -38,7 +38,7 @@ struct Cursor {
 pub(super) type Convert<'a, R> = &'a mut dyn FnMut(&Row) -> Outcome<Option<Row>, R>;
 
 /// A new row, with the key of the old one.
-type Copied = (Row, Vec<u8>);
+pub(super) type Copied = (Row, Vec<u8>);
 
 /// The result of a step's transaction.
 struct Step {
@@ -78,6 +78,7 @@ where
                     return Ok(None);
                 }
                 let cursor = self.cursor(transaction, ahead.clone(), count == 1)?;
+                self.note_repeats(transaction, cursor.position.is_none(), count == 1)?;
                 self.advance(transaction, cursor, limit, convert).map(Some)
             })?;
             let Some(Step { mut cursor, left, is_first, is_last }) = stepped else {
@@ -92,6 +93,13 @@ where
                     let _mark = ReentryGuard::set(Closure::Transaction);
                     Self::converted(left, &mut cursor, convert)?
                 };
+                if self
+                    .guard
+                    .transact(&SOON, |transaction| self.check_keys(transaction, &copies))?
+                {
+                    // A run that repeats this step would not see the row that it replaces.
+                    self.barrier()?;
+                }
                 self.put_by_shard(copies)?;
             }
             if !self.is_near(self.new) {
@@ -135,7 +143,9 @@ where
             // The last step copies nothing, so it has looked for the witness after all writes.
             return Ok(Step { cursor, is_first, is_last: is_last && rows.is_empty(), left: rows });
         }
-        self.put(transaction, &Self::converted(rows, &mut cursor, convert)?)?;
+        let copies = Self::converted(rows, &mut cursor, convert)?;
+        self.check_keys(transaction, &copies)?;
+        self.put(transaction, &copies)?;
         self.save(transaction, &cursor)?;
         if self.is_atomic() && (is_first || is_last) {
             self.mark(transaction, is_last)?;
@@ -203,7 +213,9 @@ where
                 Some(Expiration::At(at)) if at <= transaction.now_ms()? => {}
                 Some(Expiration::With(_))
                     if !self.is_near(self.new) && !self.old.has(origin)? => {}
-                _ => transaction.set_row(self.writer, key, Some(value), Some(life))?,
+                _ => transaction
+                    .set_row(self.writer, key, Some(value), Some(life))
+                    .map_err(|error| stopped_by(error, self.old.name(), origin))?,
             }
         }
         Ok(())
@@ -230,9 +242,19 @@ where
         let Cursor { witness, position } = cursor.clone();
         let map = if position.is_some() { self.new.name() } else { "" };
         let stored = AsKey::<Stored>::to_bytes(&(map, witness, position.unwrap_or_default()));
+        self.stage(transaction, self.name.as_bytes(), Some(&stored))
+    }
+
+    /// Stages a put or a delete in the guard.
+    pub(super) fn stage(
+        &self,
+        transaction: &Running<R>,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Outcome<(), R> {
         transaction.with_backend(|backend| {
             self.guard.pass_as_guard(backend)?;
-            self.guard.stage_passing(backend, self.name.as_bytes(), Some(&stored), None)
+            self.guard.stage_passing(backend, key, value, None)
         })
     }
 
@@ -243,6 +265,11 @@ where
             return transaction.put(self.list, &begun, &now_ms);
         }
         transaction.delete(self.list, &begun)?;
+        transaction.put(
+            self.list,
+            &maps_key(self.name),
+            &maps_hash(self.old.name(), self.new.name()),
+        )?;
         transaction.put(self.list, self.name, &now_ms)
     }
 
@@ -260,7 +287,7 @@ where
     }
 
     /// Returns whether all rows of a table lie on the shard of the guard.
-    fn is_near(&self, table: &impl Backing) -> bool {
+    pub(super) fn is_near(&self, table: &impl Backing) -> bool {
         table.placed().map(|it| it.shard()) == self.guard.placed().map(|it| it.shard())
     }
 

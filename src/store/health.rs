@@ -1,8 +1,9 @@
 //! Finds the problems of a store's shards, disks and clock.
 
-use super::{Entry, Store, StoreInner};
+use super::{Entry, MERGED, Store, StoreInner};
 use crate::health::Health;
 use crate::health::Verdict::{Degraded, Failing};
+use slotcask_format::guards::GuardKind;
 use slotcask_shard::{Error, ShardStats};
 
 /// Any store needs this much free space, for its log and a merge.
@@ -14,7 +15,7 @@ const MAKE_ROOM: &str = "enlarge the disk, or delete rows or other files";
 
 impl Store {
     /// Returns a verdict, and each problem with its next step: a failed, full or low disk, damage that the store has
-    /// met, failing checkpoints or merges, and a clock that was set. A store with
+    /// met, failing checkpoints or merges, rows that a migration has merged, and a clock that was set. A store with
     /// [`leader_addr`](crate::Options) also reports its lag and a lost leader.
     ///
     /// Reads no file, and takes the lock of each shard briefly. A closed store is failing.
@@ -55,6 +56,7 @@ impl Store {
             }
             store.judge_space(&mut health);
         }
+        self.judge_migrations(&mut health);
         // The time of a copy or member comes from elsewhere.
         if !self.is_copy()
             && !store.options.is_time_driven
@@ -76,6 +78,29 @@ impl Store {
             health.compare_clock(offset_ms, "the store's time, by which keys expire", next);
         }
         Ok(health)
+    }
+
+    fn judge_migrations(&self, health: &mut Health) {
+        let prefix = GuardKind::Migrated.name_for("");
+        let names = self.inner.names.read();
+        let guards = names.range(prefix.clone()..).map(|(name, _)| name.clone());
+        let guards = Vec::from_iter(guards.take_while(|name| name.starts_with(&prefix)));
+        drop(names);
+        // Unlike `contains`, this reads no file.
+        let has_merged =
+            |it: &&String| self.open_cask(it).is_ok_and(|it| it.size_on_disk(MERGED) > 0);
+        let tables = Vec::from_iter(guards.iter().filter(has_merged).map(|it| &it[prefix.len()..]));
+        if !tables.is_empty() {
+            let what = format!(
+                "a migration has given one key to several rows, which only {tables:?} still holds"
+            );
+            health.add(
+                Degraded,
+                "migration_merged",
+                what,
+                "recover the rows that you need, then drop the named tables",
+            );
+        }
     }
 }
 

@@ -46,17 +46,27 @@ impl StoreInner {
         Err(Error::Schema { table: to.to_owned(), reason })
     }
 
-    /// Renames the table `from`, which must have the id `id`, and replaces any table `to`.
-    pub(crate) fn rename_table(&self, (from, id): (&str, u32), to: &str) -> Result<()> {
+    /// Renames the table `from`, which must have the id `id`, and replaces any table `to`. That table takes the name
+    /// `kept`, or is dropped.
+    pub(crate) fn rename_table(
+        &self,
+        (from, id): (&str, u32),
+        to: &str,
+        kept: Option<&str>,
+    ) -> Result<()> {
         let catalogue = &mut *self.lock_catalogue()?;
         self.check_rename(from, to)?;
         self.check_id(from, Some(id))?;
         if from == to {
             return Ok(());
         }
+        kept.map_or(Ok(()), |kept| self.check_free(kept))?;
         self.sync_for_rename()?;
         let mut moves = self.found(family(from).zip(family(to)));
-        moves.extend(self.discards(to));
+        moves.extend(match kept {
+            Some(kept) => self.found(family(to).zip(family(kept))),
+            None => self.discards(to),
+        });
         self.move_all(catalogue, moves)
     }
 
@@ -69,7 +79,7 @@ impl StoreInner {
         Ok(())
     }
 
-    /// Refuses a name that a bulk load cannot give to its table.
+    /// Refuses a name that is taken, or is slotcask's own.
     pub(crate) fn check_free(&self, name: &str) -> Result<()> {
         if is_own(name) {
             return Err(Error::Schema {

@@ -110,6 +110,54 @@ fn a_migration_starts_over_when_its_copies_are_gone() {
 }
 
 #[test]
+fn a_name_that_has_migrated_other_maps_is_refused() {
+    let (store, _dir) = open();
+    let map = |name| store.map::<u32, u32>(name).unwrap();
+    let migrate = |name, old, new| {
+        store.migrate_rows(name, &map(old), &map(new), |id, euros| Some((id, euros * 100)))
+    };
+    map("euros").put(&1, &5).unwrap();
+    assert!(migrate("001", "euro", "cents").unwrap() && migrate("002", "euros", "cent").unwrap());
+    for name in ["001", "002"] {
+        let refused = migrate(name, "euros", "cents").unwrap_err().to_string();
+        assert!(refused.contains("a new name"), "{refused}");
+    }
+    assert!(!migrate("001", "euro", "cents").unwrap() && migrate("003", "euros", "cents").unwrap());
+    assert_eq!(map("cents").get(&1).unwrap(), Some(500));
+}
+
+#[test]
+fn the_error_of_an_undecodable_row_names_it_and_the_remedy() {
+    let (store, _dir) = open();
+    let [old, new] = ["old", "new"].map(|name| store.map::<String, String>(name).unwrap());
+    old.put_many(&[("ann", "a"), ("lee", "l")]).unwrap();
+    store.transact(|tx| tx.set_row(old.table(), b"kim", Some(&[0xff]), None)).unwrap();
+    let migrate = || store.migrate_rows("001", &old, &new, |key, value| Some((key, value)));
+    let error = plain(migrate().unwrap_err());
+    assert!(matches!(error, slotcask::Error::Malformed { .. }), "{error}");
+    let says = |words| error.to_string().contains(words);
+    assert!(says("row \"kim\"") && says("\"slotcask.migrated/old\""), "{error}");
+    store.drop_table("slotcask.migrated/old").unwrap();
+    assert!(old.delete("kim").unwrap() && migrate().unwrap() && new.len() == 2);
+}
+
+#[test]
+fn a_watch_that_resumes_after_its_end_learns_of_the_drop_again() {
+    let (store, _dir) = open();
+    let map = || store.map::<u32, u32>("map").unwrap();
+    map().put(&1, &1).unwrap();
+    let (_, mut changes) = map().watch().scan().unwrap();
+    store.drop_table("map").unwrap();
+    assert!(changes.any(|change| change.is_err()));
+    map().put(&2, &2).unwrap();
+    let mut resumed = map().watch().from(changes.position()).start().unwrap();
+    match resumed.next().unwrap() {
+        Ok(slotcask::MapChange::Removed(keys)) => assert!(keys.contains(&1)),
+        first => assert!(first.is_err(), "{first:?}"),
+    }
+}
+
+#[test]
 fn a_rename_replaces_rows_types_indexes_and_leases_at_once() {
     let (store, _dir) = open();
     let (old, lease) =

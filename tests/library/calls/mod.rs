@@ -38,5 +38,6 @@ mod transaction_costs;
 mod transactions;
 mod unsafe_code;
 mod watch;
+mod watch_drops;
 mod watch_quiet;
 mod write_options;

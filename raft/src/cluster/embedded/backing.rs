@@ -115,6 +115,10 @@ impl Backing for ClusterTable {
         )
     }
 
+    fn has_strict_migrations(&self) -> bool {
+        slotcask::driven::has_strict_migrations(&self.link.member.node.handler().machine().store())
+    }
+
     fn random(&self) -> u64 {
         self.link.random()
     }

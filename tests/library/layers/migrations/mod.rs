@@ -3,11 +3,12 @@
 mod crashes;
 mod in_place;
 mod resumes;
+mod retries;
 
 use crate::common::{ROOT, tiny};
 use slotcask::{
     CaskOptions, Durability, Error, Index, IndexedMap, LargeMap, LargeOptions, LargeTable, Map,
-    MapTable, Result, Store, TableOptions, WriteOptions,
+    MapTable, Options, Result, Store, TableOptions, WriteOptions,
 };
 use slotcask_io::sim::env_of;
 use slotcask_io::{Env, SimDisk};
@@ -47,6 +48,9 @@ macro_rules! any {
         }
     };
 }
+
+// It uses the macro above.
+mod merges;
 
 impl Kind {
     fn open(self, store: &Store, name: &str) -> Result<Any> {
@@ -102,6 +106,7 @@ impl Kind {
             Any::IndexedLarge(map) => map.verify_indexes(),
         };
         assert_eq!(count.unwrap(), u64::from(ROWS) - 1);
+        assert_eq!(merged_tables(store), None, "a repeated step is no merge");
     }
 }
 
@@ -124,9 +129,19 @@ fn migrate(store: &Store, (from, to): (Kind, Kind), mut calls: u32) -> Result<bo
     any!(&old, old => any!(&new, new => store.try_migrate_rows("001", old, new, f)))
 }
 
-fn open_in(env: Env, shards: u32) -> Store {
+/// The text of the problem that names the tables with merged rows.
+fn merged_tables(store: &Store) -> Option<String> {
+    let mut problems = store.health().problems.into_iter();
+    problems.find(|problem| problem.code == "migration_merged").map(|problem| problem.what)
+}
+
+fn options(shards: u32) -> Options {
     let options = tiny(shards).segment_size(64 << 10).log_size(u64::from(shards) * (384 << 10));
-    options.durability(Durability::Buffered).open_in(env, ROOT).unwrap()
+    options.durability(Durability::Buffered)
+}
+
+fn open_in(env: Env, shards: u32) -> Store {
+    options(shards).open_in(env, ROOT).unwrap()
 }
 
 fn open(disk: &SimDisk, shards: u32) -> Store {

@@ -120,6 +120,24 @@ fn an_atomic_range_beyond_a_transaction_is_refused_whole() {
 }
 
 #[test]
+fn a_migration_that_merges_rows_is_refused_or_reported() {
+    for is_strict in [true, false] {
+        let (dir, own) = (tempfile::tempdir().unwrap(), addresses(1));
+        let store = slotcask::Options::new().log_size(8 << 20).strict_migrations(is_strict);
+        let member = Cluster::open(dir.path(), &options(&own, &own[0]).store(store)).unwrap();
+        member.wait_ready(PATIENCE).unwrap();
+        let [old, new] = ["old", "new"].map(|name| member.map::<u32, u32>(name).unwrap());
+        old.put_many(&Vec::from_iter((0..300).map(|key| (key, 0)))).unwrap();
+        let result = member.migrate_rows("001", &old, &new, |key, value| Some((key % 299, value)));
+        let health = member.store().health().to_string();
+        match result {
+            Ok(_) => assert!(!is_strict && health.contains("\"old\""), "{health}"),
+            Err(error) => assert!(is_strict && error.to_string().contains("0x0000012b"), "{error}"),
+        }
+    }
+}
+
+#[test]
 fn a_quiet_watch_resumes_after_a_purge() {
     let (member, _dir) = open();
     let (map, other) = (member.map::<u8, u8>("map").unwrap(), member.cask("other").unwrap());
