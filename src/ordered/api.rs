@@ -149,9 +149,9 @@ macro_rules! ordered {
             /// sorted by key. Otherwise works like `retain`.
             ///
             /// Each step removes one pair, so the pairs that were not yielded stay; `take` may have seen a few hundred of
-            /// them. A step waits for the requested durability: for many pairs, pass
-            /// [`Buffered`](crate::Durability::Buffered), and call [`Store::sync`](crate::Store::sync) afterwards. If that
-            /// wait fails, the error follows the pair.
+            /// them. A step waits for the requested durability; if that fails, the pair follows the error.
+            /// [`for_each`](Iterator::for_each) and [`fold`](Iterator::fold) cannot stop early, so they remove a few hundred
+            /// pairs per step, which is faster.
             ///
             /// # Errors
             /// As `retain`.

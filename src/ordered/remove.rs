@@ -365,8 +365,7 @@ pub(crate) fn retain<T: RemoveMany>(
     Ok(removed)
 }
 
-/// Returns an iterator that removes and yields the pairs for which `take` returns true. It reads a group at a
-/// time, but removes a pair only when the caller asks for it.
+/// Returns an iterator that removes and yields the pairs for which `take` returns true.
 pub(crate) fn extract_if<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool>(
     table: &T,
     range: Range<T>,
@@ -375,33 +374,62 @@ pub(crate) fn extract_if<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool>(
 ) -> Result<impl Iterator<Item = Result<Pair>> + use<T, F>> {
     let mut removal = Removal::new(table, range, options, take)?;
     removal.gives_values = true;
-    let (mut ready, mut has_more, mut ended) = (VecDeque::new(), true, ErrorFuse::default());
-    let mut unconfirmed = None;
-    Ok(std::iter::from_fn(move || {
+    let (chosen, removed, ended) = Default::default();
+    Ok(Extraction { removal, chosen, removed, has_more: true, ended })
+}
+
+/// Reads a group at a time, but removes only the pairs that its caller is sure to take.
+struct Extraction<T: RemoveMany, F> {
+    removal: Removal<T, F>,
+    /// Pairs that `take` has chosen, and that are still in the table.
+    chosen: VecDeque<Staged>,
+    removed: VecDeque<Pair>,
+    has_more: bool,
+    ended: ErrorFuse,
+}
+
+impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Extraction<T, F> {
+    /// Returns the next pair. If none is removed yet, removes up to `at_once`.
+    fn step(&mut self, at_once: usize) -> Option<Result<Pair>> {
+        let removal = &mut self.removal;
         let next = loop {
-            if let Some(error) = unconfirmed.take() {
-                break Err(error);
+            if let Some(pair) = self.removed.pop_front() {
+                break Ok(Some(pair));
             }
-            if let Some(next) = ready.pop_front() {
-                removal.staged.clear();
-                removal.staged.push(next);
+            if !self.chosen.is_empty() {
+                removal.staged.extend(self.chosen.drain(..at_once.min(self.chosen.len())));
                 if let Err(error) = removal.remove_group() {
-                    break Err(error);
+                    removal.failure.get_or_insert(error);
                 }
-                let Some(removed) = removal.staged.pop() else { continue };
-                // The pair has left the table even if the wait fails, so the caller gets it before the error.
-                unconfirmed = removal.finish().err();
-                break Ok(Some(removed.pair));
-            }
-            if let Some(error) = removal.failure.take() {
+                let removed = removal.staged.drain(..).filter(|it| it.state == State::Removed);
+                self.removed.extend(removed.map(|it| it.pair));
+                // These pairs have left the table even if the wait fails, so they follow its error, and are the last.
+                if let Err(error) = removal.finish() {
+                    (self.chosen, self.has_more) = (VecDeque::new(), false);
+                    return Some(Err(error));
+                }
+            } else if let Some(error) = removal.failure.take() {
                 break Err(error);
-            }
-            if !has_more {
+            } else if self.has_more {
+                self.has_more = removal.stage_group();
+                self.chosen.extend(removal.staged.drain(..));
+            } else {
                 break Ok(None);
             }
-            has_more = removal.stage_group();
-            ready.extend(removal.staged.drain(..));
         };
-        ended.item(next)
-    }))
+        self.ended.item(next)
+    }
+}
+
+impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Iterator for Extraction<T, F> {
+    type Item = Result<Pair>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.step(1)
+    }
+
+    /// A fold cannot stop early, so whole groups share a lock and a sync.
+    fn fold<B, G: FnMut(B, Self::Item) -> B>(mut self, first: B, f: G) -> B {
+        std::iter::from_fn(|| self.step(GROUP)).fold(first, f)
+    }
 }

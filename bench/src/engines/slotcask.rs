@@ -253,13 +253,15 @@ impl Published for SlotcaskCask {
     }
 
     fn extract(&self, bounds: Bounds<'_>, take: impl FnMut(&[u8], &[u8]) -> bool) -> Outcome<u64> {
-        let mut removed = 0;
-        for pair in self.table.extract_if::<&[u8], _, _>(bounds, &buffered(), take)? {
-            black_box(pair?);
-            removed += 1;
-        }
+        let mut removed = Ok(0);
+        let pairs = self.table.extract_if::<&[u8], _, _>(bounds, &buffered(), take)?;
+        pairs.for_each(|pair| match (black_box(pair), &mut removed) {
+            (Ok(_), Ok(count)) => *count += 1,
+            (Err(error), _) => removed = Err(error),
+            (Ok(_), Err(_)) => {}
+        });
         self.store.sync()?;
-        Ok(removed)
+        Ok(removed?)
     }
 
     fn pop(&self, count: u64, mut each: impl FnMut(&[u8], &[u8])) -> Outcome<()> {

@@ -196,6 +196,18 @@ for_both!(extract_if_leaves_the_pairs_that_it_has_not_yielded, [1, 3], |store, t
     assert!(table.scan().unwrap().map(|pair| pair.unwrap().0).eq((3..300).map(key)));
 });
 
+for_both!(extract_if_shares_syncs_if_its_caller_cannot_stop_early, [1], |store, table| {
+    (0..600).for_each(|number| table.put(key(number), value(number)).unwrap());
+    let flushes = || store.stats().unwrap().shards[0].flushes;
+    let (before, sync) = (flushes(), WriteOptions::new().durability(Durability::Sync));
+    let mut taken = table.extract_if::<&[u8], _, _>(.., &sync, |_, _| true).unwrap();
+    let mut keys = vec![taken.next().unwrap().unwrap().0];
+    taken.for_each(|pair| keys.push(pair.unwrap().0));
+    assert_eq!(keys, Vec::from_iter((0..600).map(key)));
+    assert!(table.scan().unwrap().next().is_none());
+    assert!((4..20).contains(&(flushes() - before)), "{} flushes", flushes() - before);
+});
+
 #[test]
 fn what_was_removed_stays_away_after_a_crash() {
     let (env, disk) = world(5);
