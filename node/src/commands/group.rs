@@ -127,6 +127,7 @@ fn add(
 ) -> Result<Exit, Failure> {
     let (host, port) = split_address(&member_at(address, secret)?).unwrap_or_default();
     change(new, secret, &["MEET", &host, "0", &port.to_string()])?;
+    health::warn_of_unlike_groups([address, new], secret);
     let (own, others) = groups(new, secret)?;
     let (all, has_same_users) = (others.len() + 1, others.iter().all(|it| it.same_users));
     let mut text =

@@ -1,5 +1,6 @@
 //! `health`: prints the verdict of a server.
 
+use crate::commands::status::of_server;
 use crate::errors::{Exit, Failure};
 use crate::health::lines;
 use crate::health::report::{Facts, Problem, Report, Verdict};
@@ -51,8 +52,8 @@ pub fn run(args: &HealthArgs, output: &mut Output) -> Result<Exit, Failure> {
         ));
     }
     let mut report = ask(&address, &args.secret, args.forget_lost);
-    if report.as_ref().is_ok_and(|it| it.verdict == Verdict::Healthy && it.facts.servers.len() > 1)
-    {
+    let has_others = |facts: &Facts| facts.servers.len() > 1 || facts.groups.len() > 1;
+    if report.as_ref().is_ok_and(|it| it.verdict == Verdict::Healthy && has_others(&it.facts)) {
         std::thread::sleep(CONFIRM_AFTER);
         report = ask(&address, &args.secret, false);
     }
@@ -92,6 +93,23 @@ pub fn ask(address: &str, secret: &SecretArgs, forgets: bool) -> Result<Report, 
     })
 }
 
+/// Warns of each protection that only one of two groups has.
+pub fn warn_of_unlike_groups(addresses: [&str; 2], secret: &SecretArgs) {
+    let statuses = addresses.map(|it| ask_again(it, secret, ANSWER_WITHIN, of_server));
+    let [Ok(one), Ok(other)] = statuses else { return };
+    for (option, has) in [
+        ("--archive", [one.archive.is_some(), other.archive.is_some()]),
+        ("--key-file", [one.encrypted, other.encrypted]),
+    ] {
+        if has[0] != has[1] {
+            let address = addresses[usize::from(has[0])];
+            tracing::warn!(
+                "{address} lacks {option}, unlike the other group: give it to all groups before you move hash slots"
+            );
+        }
+    }
+}
+
 /// Reads the report of the status page, because a server may have no port for Redis clients.
 fn of_page(address: &str, secret: &SecretArgs) -> Option<String> {
     let (mut wire, mut answer) =
@@ -105,6 +123,6 @@ fn of_page(address: &str, secret: &SecretArgs) -> Option<String> {
 
 fn unreachable(Failure { what, help: next, .. }: Failure) -> Report {
     let (verdict, code) = (Verdict::Failing, "unreachable".to_owned());
-    let problems = vec![Problem { verdict, code, server: None, what, next }];
+    let problems = vec![Problem { verdict, code, server: None, group: None, what, next }];
     Report { verdict, problems, facts: Facts::default(), details: None }
 }

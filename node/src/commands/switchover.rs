@@ -1,8 +1,8 @@
 //! `switchover`: makes a follower the leader without losing a write.
 
-use crate::commands::cluster;
 use crate::commands::promote::{refuse_unfinished, wait_until_it_leads};
 use crate::commands::status::of_server;
+use crate::commands::{cluster, health};
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
 use crate::remote::{Absence, Remote, SecretArgs, ask_again};
@@ -152,6 +152,29 @@ impl SwitchoverArgs {
         Remote::connect_within(address, &self.secret, self.timeout)?.ask(words).map(drop)
     }
 
+    /// Returns the client addresses of the followers that the leader with the status `old` has lost.
+    fn lost(&self, leader: &str, old: &Status) -> Vec<String> {
+        let report = health::ask(leader, &self.secret, false);
+        let servers = report.into_iter().flat_map(|it| it.facts.servers);
+        // The report may still list a follower as connected that has left in the last second.
+        let is_lost = |address: &String| {
+            address.parse::<SocketAddr>().is_ok()
+                && old.followers.iter().all(|it| name(it) != *address)
+        };
+        servers.filter(|it| !it.asked).map(|it| it.address).filter(is_lost).collect()
+    }
+
+    /// Makes the new leader miss these followers until they follow it.
+    fn expect(&self, followers: &[String]) {
+        let words = ["SLOTCASK", "EXPECT"].into_iter().chain(followers.iter().map(String::as_str));
+        if let Err(failure) = self.order(&self.to, &Vec::from_iter(words.map(str::as_bytes)))
+            && !followers.is_empty()
+        {
+            let (to, followers) = (&self.to, followers.join(", "));
+            tracing::warn!(cause = failure.what, "the health of {to} will not miss {followers}");
+        }
+    }
+
     /// Makes the server at `address` follow the new leader, whose replication address is `listens`. Returns whether
     /// that succeeded.
     fn follow(&self, address: &str, listens: SocketAddr) -> bool {
@@ -222,7 +245,7 @@ fn go_on(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
             Some(others) => others?,
             None => Some(Vec::new()),
         };
-        return finish(args, &new, former.as_deref(), others.as_deref(), output);
+        return finish(args, &new, former.as_deref(), others.as_deref(), Vec::new(), output);
     }
     let Some(leader) = leader else {
         let what = format!("{} does not know the client address of its leader", args.to);
@@ -239,9 +262,11 @@ fn go_on(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
         let what = format!("no other server can follow {}", args.to);
         return Err(Failure::usage(what, "start it with --replicate ADDRESS"));
     };
+    let mut lost = Vec::new();
     let others = match old.role {
         Role::Leader => {
-            hand_over(args, &leader, &old, &new, listens)?;
+            lost = args.lost(&leader, &old);
+            hand_over(args, &leader, &old, &new, listens, &lost)?;
             old.followers
         }
         // An earlier run was interrupted after the old leader had stepped down.
@@ -265,7 +290,7 @@ fn go_on(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
     let others = if others.is_empty() { args.others(&leader)? } else { Some(others) };
     // The former leader still lists the new leader under its follower id.
     let promoted = Status { id: new.id, ..promoted };
-    finish(args, &promoted, Some(&leader), others.as_deref(), output)
+    finish(args, &promoted, Some(&leader), others.as_deref(), lost, output)
 }
 
 /// True if `address`, as configured on a follower, refers to `listens`. The hosts are compared only if `listens` is not
@@ -314,6 +339,7 @@ fn hand_over(
     old: &Status,
     new: &Status,
     listens: SocketAddr,
+    lost: &[String],
 ) -> Result<(), Failure> {
     let id = new.id.as_deref().unwrap_or_default();
     let Some(follower) = old.followers.iter().find(|follower| follower.id == id) else {
@@ -331,6 +357,8 @@ fn hand_over(
     let to = reachable(listens, follower, &args.to)?.to_string();
     let within = args.timeout.as_millis().to_string();
     let words = [b"SLOTCASK", &b"HANDOVER"[..], id.as_bytes(), to.as_bytes(), within.as_bytes()];
+    // The old leader forgets its lost followers at the hand-over, after which this command may be interrupted.
+    args.expect(lost);
     args.order(leader, &words)?;
     let (start, within) = (Instant::now(), args.timeout + TURN_WITHIN);
     let mut absence = Absence::default();
@@ -404,25 +432,28 @@ fn check_nothing_is_missing(args: &SwitchoverArgs, leader: &str) -> Result<(), F
 }
 
 /// Makes the other followers follow the new leader, and prints the result. `others` are `None` if the former leader does not
-/// answer, or follows no server.
+/// answer, or follows no server. `lost` are the followers that it had lost before.
 fn finish(
     args: &SwitchoverArgs,
     new: &Status,
     former: Option<&str>,
     others: Option<&[Replica]>,
+    lost: Vec<String>,
     output: &mut Output,
 ) -> Result<Exit, Failure> {
     let listens: Option<SocketAddr> = new.replicate.as_deref().and_then(|text| text.parse().ok());
-    let (mut moved, mut left) = (Vec::new(), Vec::new());
+    let (mut moved, mut left, mut missed) = (Vec::new(), lost.clone(), lost);
     let own: Vec<SocketAddr> = args.to.to_socket_addrs().into_iter().flatten().collect();
     let is_new = |follower: &Replica| follower.clients.is_some_and(|at| own.contains(&at));
     let is_other = |one: &&Replica| Some(&one.id) != new.id.as_ref() && !is_new(one);
     for follower in others.unwrap_or_default().iter().filter(is_other) {
-        let name = follower.clients.or(follower.address).map(|address| address.to_string());
-        let name = name.unwrap_or_else(|| follower.id.clone());
         let follows = follower.clients.zip(listens);
         let follows = follows.is_some_and(|(at, listens)| args.follow(&at.to_string(), listens));
-        if follows { &mut moved } else { &mut left }.push(name);
+        if follows { &mut moved } else { &mut left }.push(name(follower));
+        missed.extend(follower.clients.filter(|_| !follows).map(|it| it.to_string()));
+    }
+    if !missed.is_empty() {
+        args.expect(&missed);
     }
     // In a chain, the supposed former leader was never a leader, and may follow a different server.
     let is_former_there = others.is_some()
@@ -449,6 +480,11 @@ fn finish(
     );
     output.result(&object, &lines.join("\n"))?;
     Ok(Exit::Done)
+}
+
+/// Names a follower as `health` does.
+fn name(follower: &Replica) -> String {
+    follower.clients.or(follower.address).map_or_else(|| follower.id.clone(), |it| it.to_string())
 }
 
 /// Host at which followers reach a server whose replication address is `listens` and whose client address is `clients`.

@@ -6,6 +6,9 @@ use crate::status::Archive;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// Marks an authority of clients among [`Vitals::certificates`].
+pub const AUTHORITY: &str = "-ca";
+
 /// A verdict, with the facts behind it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Report {
@@ -36,6 +39,9 @@ pub struct Problem {
     pub code: String,
     /// The address of the server that has the problem; `None` for the whole cluster.
     pub server: Option<String>,
+    /// The id of the group that has the problem, if it concerns a group as a whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
     pub what: String,
     /// The next step. Commands stand between backticks.
     pub next: String,
@@ -68,6 +74,8 @@ pub struct Group {
     /// The asked server belongs to it.
     pub asked: bool,
     pub state: GroupState,
+    /// The asked server belongs to it, and knows no leader.
+    pub leaderless: bool,
     /// Number of its hash slots, and their inclusive ranges.
     pub hash_slots: usize,
     pub ranges: Vec<(u16, u16)>,
@@ -123,6 +131,8 @@ pub struct Server {
     pub address: String,
     /// A member's address for clients.
     pub clients: Option<String>,
+    /// The address at which the asked server follows it, and which its errors name.
+    pub replicate: Option<String>,
     /// This server has made the report.
     pub asked: bool,
     pub role: Role,
@@ -189,6 +199,12 @@ pub struct Vitals {
     pub at_clients_max: bool,
     /// `--maxmemory` leaves no room for a write.
     pub at_maxmemory: bool,
+    /// `CLIENT PAUSE` stops commands.
+    pub paused: bool,
+    /// It has a key for encryption. Release 0.3.0 does not tell.
+    pub encrypted: Option<bool>,
+    /// The number of voters for which a member's cluster was built; 0 if that is unknown.
+    pub voters_planned: usize,
     /// The server has etcd's API.
     pub etcd: bool,
     pub etcd_alarm: Option<String>,
@@ -205,7 +221,8 @@ pub struct Vitals {
     pub archive_stalled_seconds: f64,
     /// Set with `--backups`.
     pub backup: Option<Backup>,
-    /// Seconds until each certificate ends, by its port: `redis` or `etcd`. Negative after the end.
+    /// Seconds until each certificate ends, by its port: `redis` or `etcd`, with the suffix [`AUTHORITY`] for the
+    /// authority of clients. Negative after the end.
     pub certificates: BTreeMap<String, i64>,
     /// Their whole validity in seconds.
     pub certificate_lives: BTreeMap<String, i64>,
@@ -217,6 +234,26 @@ pub struct Vitals {
     /// The lags of the other members by address, which only their leader knows.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lags: BTreeMap<String, Lag>,
+    /// The groups whose set-up differs from this member's, by id. Only a leader knows them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unlike_groups: BTreeMap<String, Setup>,
+}
+
+impl Vitals {
+    /// The set-up of this member's group, as it compares with itself.
+    pub const fn setup(&self) -> Setup {
+        Setup { archived: self.archive.is_some(), encrypted: self.encrypted, clock_offset_ms: 0 }
+    }
+}
+
+/// The settings on which all groups should agree, as a group's leader has them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Setup {
+    pub archived: bool,
+    pub encrypted: Option<bool>,
+    /// By how much its time is ahead of the asked group's; 0 within the tolerance.
+    pub clock_offset_ms: i64,
 }
 
 /// The backups of a server.

@@ -9,8 +9,14 @@ type Column<T> = (&'static str, fn(&T) -> Option<String>);
 
 const GROUP_COLUMNS: [Column<Group>; 6] = [
     ("GROUP", |it| Some(it.id.clone())),
-    ("STATE", |it| Some(serde_json::json!(it.state).as_str()?.to_owned())),
-    ("LEADER", |it| it.members.first()?.clients.clone()),
+    ("STATE", |it| match it.leaderless {
+        true => Some("no leader".to_owned()),
+        false => Some(serde_json::json!(it.state).as_str()?.to_owned()),
+    }),
+    ("LEADER", |it| {
+        let has_leader = !it.leaderless && it.state != GroupState::Unreachable;
+        it.members.first().filter(|_| has_leader)?.clients.clone()
+    }),
     ("MEMBERS UP", |it| {
         let up = it.members.iter().filter(|member| member.up).count();
         (it.state != GroupState::Unreachable).then(|| format!("{up} of {}", it.members.len()))
@@ -19,7 +25,7 @@ const GROUP_COLUMNS: [Column<Group>; 6] = [
     ("RECEIVING", |it| (it.receiving > 0).then(|| it.receiving.to_string())),
 ];
 
-const COLUMNS: [Column<Server>; 9] = [
+const COLUMNS: [Column<Server>; 11] = [
     ("SERVER", |it| Some(it.address.clone())),
     ("ROLE", |it| Some(role(it.role).to_owned())),
     ("LAG", lag),
@@ -29,6 +35,8 @@ const COLUMNS: [Column<Server>; 9] = [
     ("BACKUP", |it| it.vitals.as_ref().filter(|it| it.starting.is_none()).map(backup)),
     ("CLOCK", |it| it.vitals.as_ref().map(clock)),
     ("CERTIFICATE", |it| certificate(it.vitals.as_ref()?)),
+    ("CLIENTS AT", |it| it.clients.clone()),
+    ("FOLLOWED AT", |it| it.replicate.clone()),
 ];
 
 /// Returns the verdict, the problems and the table. The texts come from servers, so each line is escaped.
@@ -72,7 +80,9 @@ fn table<T>(items: &[T], columns: &[Column<T>]) -> Vec<String> {
 
 fn summary(asked: &Server, vitals: &Vitals) -> String {
     let up = seconds(vitals.uptime_seconds as f64);
-    let mut text = format!("asked {}: slotcask {}, up for {up}", asked.address, vitals.version);
+    let clients = asked.clients.as_ref().map_or(String::new(), |it| format!(" at {it}"));
+    let mut text =
+        format!("asked {}{clients}: slotcask {}, up for {up}", asked.address, vitals.version);
     if vitals.starting.is_none() {
         text +=
             &format!(", {}, {}", count(vitals.keys, "Redis key"), count(vitals.clients, "client"));

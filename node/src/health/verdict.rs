@@ -1,7 +1,7 @@
 //! The one function that makes the verdict of the command, the page and the metric. It reads no clock and no state.
 
 use super::report::Verdict::{self, Degraded, Failing, Healthy};
-use super::report::{Facts, Group, GroupState, Problem, Report, Role, Server, Vitals};
+use super::report::{AUTHORITY, Facts, Group, GroupState, Problem, Report, Role, Server, Vitals};
 use crate::status::{Archive, seconds};
 use crate::text::{count, display_size};
 use std::cmp::Reverse;
@@ -18,12 +18,14 @@ const LATE_SECONDS: f64 = 300.0;
 const RENEW_SECONDS: i64 = 14 * 86_400;
 const RENEW_SHARE: i64 = 5;
 const MEMORY_PERCENT_MAX: u64 = 90;
+const ENCRYPT: &str = "give all members a --key-file, as docs/operating/ENCRYPTION.md describes";
 
 /// Finds the problems in `facts`. The verdict is that of the worst one.
 pub fn judge(facts: Facts) -> Report {
-    let mut found = Found { problems: Vec::new(), server: None };
+    let mut found = Found { problems: Vec::new(), server: None, group: None };
     found.of_group(&facts);
     found.of_hash_slots(&facts.groups);
+    found.of_setups(&facts);
     for server in &facts.servers {
         found.server = Some(server);
         found.of_link(server, &facts);
@@ -39,13 +41,31 @@ pub fn judge(facts: Facts) -> Report {
     Report { verdict, problems, facts, details: None }
 }
 
+/// The address of the asked server, for a command.
+fn asked(facts: &Facts) -> &str {
+    let asked = facts.servers.iter().find(|it| it.asked);
+    asked.map_or("ADDR", |it| it.clients.as_ref().unwrap_or(&it.address))
+}
+
+fn all_vitals(facts: &Facts) -> impl Iterator<Item = &Vitals> {
+    facts.servers.iter().filter_map(|it| it.vitals.as_ref())
+}
+
+/// Describes the offset of a clock, as in `3 s behind`.
+fn offset(ms: i64) -> String {
+    let side = if ms > 0 { "ahead of" } else { "behind" };
+    format!("{} {side}", seconds(ms.unsigned_abs() as f64 / 1000.0))
+}
+
 struct Found<'a> {
     problems: Vec<Problem>,
     /// The server that is being judged.
     server: Option<&'a Server>,
+    /// The id of the group that is being judged.
+    group: Option<&'a str>,
 }
 
-impl Found<'_> {
+impl<'a> Found<'a> {
     fn add(
         &mut self,
         verdict: Verdict,
@@ -59,6 +79,7 @@ impl Found<'_> {
             verdict: if is_needed { verdict } else { verdict.min(Degraded) },
             code: code.to_owned(),
             server: self.server.map(|server| server.address.clone()),
+            group: self.group.map(str::to_owned),
             what: what.into(),
             next: next.into(),
         });
@@ -83,6 +104,8 @@ impl Found<'_> {
                 "this member reaches no leader, so its requests fail",
                 next,
             );
+        } else if voters > 0 {
+            self.of_voters(voters, facts);
         }
         // All members have the same alarms, but only those with `--etcd` report them.
         if let Some(alarm) =
@@ -117,8 +140,67 @@ impl Found<'_> {
         }
     }
 
+    /// Judges whether a cluster survives as many failures as it was built for.
+    fn of_voters(&mut self, voters: usize, facts: &Facts) {
+        let planned = all_vitals(facts).map(|it| it.voters_planned).fold(voters, usize::max);
+        let spare = |voters: usize| (voters - 1) / 2;
+        let what = match voters {
+            2 => "the cluster has 2 voters, so it stops when either one fails".to_owned(),
+            1 if planned > 1 => {
+                "the cluster has shrunk to 1 voter, so its data has no copy".to_owned()
+            }
+            _ if spare(voters) < spare(planned) => {
+                format!(
+                    "the cluster has {voters} of {planned} voters, so it survives fewer failures"
+                )
+            }
+            _ => return,
+        };
+        let mut next = format!(
+            "start a further member, and run `slotcask cluster add {} MEMBER`",
+            asked(facts)
+        );
+        if voters != 2 {
+            next += ". If it has shrunk on purpose, restart each member with only the present ones in --cluster";
+        }
+        self.add(Degraded, "too_few_voters", what, next);
+    }
+
+    /// Finds the groups that protect their keys less than others do, or have another time.
+    fn of_setups(&mut self, facts: &'a Facts) {
+        let leader = facts.servers.iter().find(|it| it.role == Role::Leader);
+        let Some(own) = leader.and_then(|it| it.vitals.as_ref()) else { return };
+        let setups = Vec::from_iter(facts.groups.iter().filter_map(|group| {
+            let setup = own.unlike_groups.get(&group.id).copied();
+            Some((&group.id, if group.asked { own.setup() } else { setup? }))
+        }));
+        for (id, setup) in &setups {
+            self.group = Some(id);
+            if !setup.archived && setups.iter().any(|(_, it)| it.archived) {
+                let what = format!(
+                    "the group {id} lacks --archive, so only the keys of other groups can be restored"
+                );
+                self.add(Degraded, "group_archive", what, "give each group its own --archive");
+            }
+            if setup.encrypted == Some(false)
+                && setups.iter().any(|(_, it)| it.encrypted == Some(true))
+            {
+                let what = format!("the group {id} is not encrypted, unlike other groups");
+                self.add(Degraded, "group_key", what, ENCRYPT);
+            }
+            if setup.clock_offset_ms != 0 {
+                let offset = offset(setup.clock_offset_ms);
+                let what = format!(
+                    "the time of the group {id} is {offset} this group's, so no hash slot can move between them"
+                );
+                self.add(Degraded, "group_clock", what, "synchronize the clocks of all groups");
+            }
+        }
+        self.group = None;
+    }
+
     /// Judges the groups of a Redis Cluster.
-    fn of_hash_slots(&mut self, groups: &[Group]) {
+    fn of_hash_slots(&mut self, groups: &'a [Group]) {
         const RECOVER: &str =
             "when all groups run, give one address of each to `slotcask group recover`";
         if groups.iter().any(|it| it.state == GroupState::Removed) {
@@ -127,13 +209,14 @@ impl Found<'_> {
         }
         let recovering = groups.iter().find(|it| it.state == GroupState::Recovering);
         for Group { id, state, hash_slots, members, asked, same_users, .. } in groups {
+            self.group = Some(id);
             let address = members.iter().find_map(|it| it.clients.as_deref().filter(|_| it.up));
             let ask = format!("`slotcask health {}`", address.unwrap_or("ADDR"));
             let (verdict, owned) = (
                 if *hash_slots > 0 { Failing } else { Degraded },
                 count(*hash_slots as u64, "hash slot"),
             );
-            let down = members.iter().filter(|member| !member.up).count();
+            let down = Vec::from_iter(members.iter().filter(|it| !it.up).map(|it| &*it.address));
             match state {
                 GroupState::Restored => {
                     let what =
@@ -151,8 +234,9 @@ impl Found<'_> {
                     let what = "a recovery is unfinished, so no hash slot can move";
                     self.add(Degraded, "group_recovering", what, RECOVER);
                 }
-                _ if down > 0 && !asked => {
-                    let what = format!("the group {id} lacks {}", count(down as u64, "member"));
+                _ if !down.is_empty() && !asked => {
+                    let number = count(down.len() as u64, "member");
+                    let what = format!("the group {id} lacks {number}: {}", down.join(", "));
                     self.add(Degraded, "group_member", what, format!("run {ask}"));
                 }
                 _ => {}
@@ -163,6 +247,7 @@ impl Found<'_> {
                 self.add(Degraded, "group_users", what, next);
             }
         }
+        self.group = None;
         let up = groups.iter().flat_map(|group| &group.members).filter(|member| member.up);
         let mut seen = BTreeSet::new();
         if let Some(address) = up.filter_map(|it| it.clients.as_ref()).find(|it| !seen.insert(*it))
@@ -174,9 +259,7 @@ impl Found<'_> {
     }
 
     fn of_link(&mut self, server: &Server, facts: &Facts) {
-        let asked = facts.servers.iter().find(|it| it.asked);
-        let asked = asked.map_or("ADDR", |it| it.clients.as_ref().unwrap_or(&it.address));
-        let is_member = facts.cluster.is_some();
+        let (asked, is_member) = (asked(facts), facts.cluster.is_some());
         match (server.role, &server.lag) {
             (Role::Unreachable, _) if is_member => {
                 let cause = server.warnings.first().map_or(String::new(), |why| format!(": {why}"));
@@ -273,6 +356,14 @@ impl Found<'_> {
                 "read the cause in its log, or raise --cluster-log-size",
             );
         }
+        if vitals.paused {
+            let next = "wait for the end of the pause, or send `CLIENT UNPAUSE`";
+            self.add(Failing, "paused", "`CLIENT PAUSE` stops its clients", next);
+        }
+        if vitals.encrypted == Some(false) && all_vitals(facts).any(|it| it.encrypted == Some(true))
+        {
+            self.add(Degraded, "key_missing", "it is not encrypted, unlike other members", ENCRYPT);
+        }
         if vitals.at_maxmemory {
             let what =
                 "the keys fill --maxmemory, and its policy evicts none, so writes are refused";
@@ -300,9 +391,8 @@ impl Found<'_> {
         }
         // A member reports no offset within the tolerance of its cluster.
         if facts.cluster.is_some() && vitals.clock_offset_ms != 0 {
-            let side = if vitals.clock_offset_ms > 0 { "ahead of" } else { "behind" };
-            let offset = seconds(vitals.clock_offset_ms.unsigned_abs() as f64 / 1000.0);
-            let what = format!("its clock is {offset} {side} the cluster's time");
+            let what =
+                format!("its clock is {} the cluster's time", offset(vitals.clock_offset_ms));
             self.add(
                 Degraded,
                 "clock",
@@ -331,7 +421,10 @@ impl Found<'_> {
                 }
                 _ => continue,
             };
-            let what = format!("a certificate of the {port} port {when}");
+            let what = match port.strip_suffix(AUTHORITY) {
+                Some(port) => format!("the authority for clients of the {port} port {when}"),
+                None => format!("a certificate of the {port} port {when}"),
+            };
             self.add(
                 verdict,
                 "certificate",

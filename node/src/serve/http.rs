@@ -20,6 +20,7 @@ use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;
 use slotcask_etcd::{Etcd, Page as Answer};
+use slotcask_groups::Standing::Restored;
 use slotcask_raft::cluster::gate::Standing;
 use slotcask_redis::{Class, Counters, Refusal, Server};
 use std::convert::Infallible;
@@ -35,6 +36,9 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 const HANGS: &str = "the store hangs";
+
+/// A load balancer has no ready member then, so the remedy must bypass it.
+const RESTORED: &str = "the group was restored or is outdated, and serves no keys: run `slotcask group recover` with the own address of one member of each group";
 
 /// Interval for compacting the histograms of the recorder, which grow with each sample.
 const UPKEEP_EVERY: Duration = Duration::from_secs(5);
@@ -172,11 +176,13 @@ impl Page {
 
     /// Returns the reason why the server is not ready, if there is one.
     fn obstacle(&self, scene: &Scene) -> Option<String> {
-        let Some((_, host)) = &scene.running else { return self.monitor.starting(scene) };
+        let Some((server, host)) = &scene.running else { return self.monitor.starting(scene) };
         let cluster = || self.monitor.member.as_ref()?.obstacle();
+        let is_restored = || server.group().is_some_and(|(_, own)| own.standing == Restored);
         host.role
             .first_copy()
             .or_else(cluster)
+            .or_else(|| is_restored().then(|| RESTORED.to_owned()))
             .or_else(|| host.failure())
             .or_else(|| host.role.failure())
             .or_else(|| {

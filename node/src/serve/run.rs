@@ -96,7 +96,8 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         sentinel: sentinel.transpose()?,
         ..ports::bound(&listeners, args)?
     };
-    let monitor = Monitor::start(args, member.clone(), Arc::clone(&archiving), tls, etcd.as_ref())?;
+    let monitor =
+        Monitor::start(args, member.clone(), Arc::clone(&archiving), tls, etcd.as_ref(), runtime)?;
     let page = args.metrics.map(|at| open_page(at, &monitor, runtime, wait)).transpose()?;
     let clients_max = || descriptors::connections_max(descriptors::Port::Clients);
     // One core stays free for syncs, merges and the kernel. A member would then make smaller batches, which cost more.

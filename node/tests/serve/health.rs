@@ -2,7 +2,9 @@
 
 use crate::addresses::free_address;
 use crate::clusters::Trio;
-use crate::common::{Place, Server, json, leader_and_follower, run, slotcask, wait_for};
+use crate::common::{
+    FOUND_AT_ONCE, Place, Server, json, leader_and_follower, run, serve, slotcask, wait_for,
+};
 use crate::pages::{get, pages_of};
 use serde_json::Value;
 
@@ -87,6 +89,99 @@ fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
     // It returns at another address.
     lose(crate::replicated::follow(place.path("second").to_str().unwrap(), &replicate));
     run(&["health", &leader.address.to_string(), "--forget-lost"], 0);
+}
+
+#[test]
+fn a_new_leader_misses_the_follower_that_its_predecessor_has_lost() {
+    let place = Place::new();
+    let (old, new, replicate) = leader_and_follower(&place.path(""));
+    let follow = |listen: &str, leader: &str| {
+        Server::start(&place.db(), &["--listen", listen, "--leader-addr", leader])
+    };
+    let lost = follow(&free_address().to_string(), &replicate);
+    let (name, to) = (lost.address.to_string(), new.address.to_string());
+    wait_for("both followers", || await_verdict(&old, "healthy")["servers"].get(2).map(drop));
+    drop(lost);
+    await_verdict(&old, "degraded unreachable");
+    assert!(new.client().ask("SLOTCASK EXPECT nonsense").starts_with("-ERR give the IP address"));
+    let result = json(&["switchover", &to], 0);
+    assert_eq!(result["left"], serde_json::json!([name]));
+    assert_eq!(await_verdict(&new, "degraded unreachable")["problems"][0]["server"], name);
+    let _returned = follow(&name, result["replicate"].as_str().unwrap());
+    await_verdict(&new, "healthy");
+    // The errors of a follower name its leader by the other port.
+    let report = await_verdict(&old, "healthy");
+    assert_eq!(report["servers"][0]["address"], to);
+    assert_eq!(report["servers"][0]["replicate"], result["replicate"]);
+}
+
+#[test]
+fn a_cluster_that_has_shrunk_is_degraded_until_its_list_agrees() {
+    let mut trio = Trio::new();
+    let address = trio.servers[0].address.to_string();
+    for at in [2, 1] {
+        let remove = || slotcask(&["cluster", "remove", &address, &trio.members[at]]).output();
+        wait_for("the removal", || remove().unwrap().status.success().then_some(()));
+        await_verdict(&trio.servers[0], "degraded too_few_voters");
+    }
+    let text = run(&["health", &address], 1);
+    let row = text.lines().find(|line| line.starts_with(&trio.members[0])).unwrap();
+    assert!(row.ends_with(&address), "one row has both ports: {text}");
+    trio.servers.clear();
+    trio.members.truncate(1);
+    await_verdict(&trio.start(0, "127.0.0.1:0"), "healthy");
+}
+
+#[test]
+fn a_group_without_a_majority_names_no_leader() {
+    let mut trio = Trio::with(&["--redis-cluster"]);
+    let options = ["--redis-cluster", "--cluster", &free_address().to_string()];
+    let mut command = serve(&trio.place.db(), &options);
+    command.args(FOUND_AT_ONCE).arg("--cluster-secret-file").arg(trio.place.path("secret"));
+    let (other, address) = (Server::of(&mut command), trio.servers[0].address.to_string());
+    let add = || slotcask(&["group", "add", &address, &other.address.to_string()]).output();
+    wait_for("the second group", || add().unwrap().status.success().then_some(()));
+    wait_for("its report", || {
+        await_verdict(&trio.servers[0], "healthy")["groups"].get(1).map(drop)
+    });
+    trio.servers.truncate(1);
+    wait_for("the loss of the leader", || {
+        let report = await_verdict(&trio.servers[0], "failing no_majority unreachable unreachable");
+        (report["groups"][0]["leaderless"] == true).then_some(())
+    });
+    let text = run(&["health", &address], 1);
+    assert!(text.contains("  no leader  -  "), "{text}");
+}
+
+#[test]
+fn a_pause_of_clients_is_a_problem() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    for mode in ["WRITE", "ALL"] {
+        assert_eq!(client.ask(&format!("CLIENT PAUSE 3600000 {mode}")), "OK");
+        await_verdict(&server, "failing paused");
+        run(&["health", &server.address.to_string()], 1);
+        assert_eq!(client.ask("CLIENT UNPAUSE"), "OK");
+        await_verdict(&server, "healthy");
+    }
+}
+
+#[test]
+fn an_ended_authority_of_clients_is_a_problem_until_it_has_a_successor() {
+    let place = Place::new();
+    let files = crate::certificates::Files::new(&place);
+    let mut ended = rcgen::CertificateParams::default();
+    ended.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    ended.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    let ended = ended.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+    let file = place.file("clients.pem", &ended);
+    let options = [files.options(), vec!["--tls-ca-cert-file", &file]].concat();
+    let server = Server::start(&place.db(), &options);
+    let what = await_verdict(&server, "failing certificate")["problems"][0]["what"].to_string();
+    assert!(what.contains("the authority for clients of the redis port ended"), "{what}");
+    place.file("clients.pem", &(ended + &files.authority.pem()));
+    await_verdict(&server, "healthy");
 }
 
 #[test]

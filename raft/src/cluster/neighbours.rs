@@ -2,13 +2,15 @@
 
 use crate::cluster::leader::job::Job;
 use crate::cluster::member::Member;
+use crate::cluster::probes::REPORT;
 use crate::cluster::router::Trip;
-use crate::cluster::wire::message::{Answer, Message, Outcome};
+use crate::cluster::wire::message::{Answer, Hello, Message, Outcome};
 use crate::cluster::{Cluster, Running};
 use crate::error::{Result, failed};
 use crate::store;
 use bytes::Bytes;
 use std::sync::Arc;
+use std::time::Duration;
 
 const ACTION: &str = "ask another cluster";
 
@@ -46,6 +48,24 @@ impl Cluster {
                 Answer::Later(reason) => Err(failed(ACTION, reason)),
                 _ => Err(failed(ACTION, "it runs an earlier release")),
             }
+        })
+    }
+
+    /// Fetches the [report](Cluster::report_with) of a member of the cluster `id`, and its clock in milliseconds since 1970.
+    #[doc(hidden)]
+    pub fn report_at(&self, id: u128, address: &str, within: Duration) -> Running<(String, u64)> {
+        let (peers, address) = (Arc::clone(&self.link.member.neighbours), address.to_owned());
+        self.spawn(ACTION, async move {
+            let (cluster, hello) = (id.to_le_bytes(), Message::Hello(Hello::default()));
+            // An empty member at this address would take a probe for the claim of its own cluster.
+            if let Ok(Answer::Hello(hello)) = peers.ask_within(&address, &hello, within).await
+                && hello.cluster == Some(cluster)
+                && let probe = (Message::Probe { cluster, from: hello.id })
+                && let Ok(Answer::Probed(mut it)) = peers.ask_within(&address, &probe, within).await
+            {
+                return Ok((it.labels.remove(REPORT).unwrap_or_default(), it.wall_ms));
+            }
+            Err(failed(ACTION, "no member of that cluster answers"))
         })
     }
 

@@ -43,7 +43,7 @@ const LAST_INDEX: &str = "raft-last-index";
 const TROUBLE: &str = "raft-trouble";
 const NO_WAY_BACK: &str = "raft-no-way-back";
 /// Internal label with the text of [`Cluster::report_with`](crate::Cluster::report_with).
-const REPORT: &str = "raft-report";
+pub(super) const REPORT: &str = "raft-report";
 
 /// The source of this member's report.
 pub(crate) struct Reporter(pub Box<dyn Fn() -> String + Send + Sync>);

@@ -157,12 +157,14 @@ def failover(root: Path) -> None:
 
 
 def groups(root: Path) -> None:
-    """One group's page lists both groups with their hash slots, and shows the loss of the other."""
+    """One group's page lists both groups with their hash slots, and shows the loss of the other, and of its majority."""
     with ExitStack() as stack:
-        first, second = (start_group(stack, BINARY, root / name, 1, *with_page()) for name in ("first", "second"))
+        first = Group(BINARY, root / "first", [with_page("--redis-cluster") for _ in range(3)])
+        stack.callback(first.__exit__)
+        second = start_group(stack, BINARY, root / "second", 1)
         join(BINARY, [first, second])
         move(first, second, 0, 383)
-        with new_tab(url(first.leader()), SCREENSHOTS) as tab:
+        with new_tab(url(first.members[0]), SCREENSHOTS) as tab:
             tab.open()
             rows = tab.find("#groups tbody tr")
             expect(rows).to_contain_text(["16,000", "384"])
@@ -171,7 +173,14 @@ def groups(root: Path) -> None:
             second.leader().kill()
             expect(rows.last).to_contain_text("unreachable")
             expect(tab.find("#problems")).to_contain_text("Next step")
+            expect(rows).to_have_class(["", "failing"])
             tab.look("lost-group")
+            for member in first.members[1:]:
+                member.kill()
+            expect(tab.find(".server").first).to_contain_text("No leader")
+            expect(rows.first.locator("td")).to_contain_text(["no leader", "none", "1 of 3"])
+            expect(rows.first).to_have_class("failing")
+            tab.look("leaderless-group")
 
 
 def made_up(root: Path) -> None:

@@ -143,6 +143,9 @@ def check(url: str, screenshots: Path) -> None:
         check_charts(tab, proxy)
         expect(tab.find(".server")).to_have_count(9)
         expect(tab.find(".shards").first.locator("g")).to_have_count(64)
+        disk = tab.find("#resources td[data-label=Disk]").first
+        expect(disk).to_contain_text(re.compile(r"256\sGiB free"))
+        expect(disk.locator(".fill")).to_have_attribute("width", "6.25")
         tab.look("crowded")
         check_selection(tab, proxy)
         proxy.cluster, proxy.servers[0]["role"] = {"term": 7, "leader_seconds": 3}, "waiting"

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 fn cluster() -> Value {
     let member = |address: &str, role: &str, state: &str| {
         let archive = json!({ "url": "a", "state": state, "backlog_bytes": 0, "uploaded_bytes": 0, "gaps": 0 });
-        json!({ "address": address, "role": role, "votes": true, "vitals": { "archive": archive } })
+        json!({ "address": address, "role": role, "votes": true, "vitals": { "archive": archive, "encrypted": true } })
     };
     json!({
         "cluster": {},
@@ -54,6 +54,11 @@ fn vitals_give_the_verdict_of_their_member_and_of_the_others() {
         (0, certificate(15 * DAY, 900 * DAY), "", Healthy, Healthy),
         (0, certificate(DAY / 3, DAY), "", Healthy, Healthy),
         (0, certificate(-1, DAY), "certificate", Failing, Degraded),
+        (0, json!({ "certificates": { "redis-ca": -1 } }), "certificate", Failing, Degraded),
+        (0, json!({ "paused": true }), "paused", Failing, Failing),
+        (1, json!({ "paused": true }), "paused", Failing, Degraded),
+        (1, json!({ "encrypted": false }), "key_missing", Degraded, Degraded),
+        (1, json!({ "encrypted": null }), "", Healthy, Healthy),
         (1, json!({ "backup": { "error": "no room" } }), "backup", Degraded, Degraded),
         (1, json!({ "archive": null }), "archive_missing", Degraded, Degraded),
         (
@@ -114,9 +119,77 @@ fn a_cluster_needs_a_leader_and_most_voters() {
 }
 
 #[test]
+fn a_cluster_must_survive_the_failures_that_it_was_built_for() {
+    // The voters, the learners, and the plan of the last member. An earlier release reports the plan 0.
+    for (voters, learners, planned, is_healthy) in [
+        (1, 0, 1, true),
+        (1, 0, 0, true),
+        (1, 1, 1, true),
+        (1, 0, 2, false),
+        (1, 0, 3, false),
+        (1, 2, 3, false),
+        (2, 0, 0, false),
+        (2, 0, 2, false),
+        (2, 1, 3, false),
+        (3, 0, 0, true),
+        (3, 0, 1, true),
+        (3, 0, 4, true),
+        (3, 0, 5, false),
+        (4, 0, 3, true),
+        (4, 0, 5, false),
+        (5, 0, 5, true),
+    ] {
+        let roles = [vec!["leader"], vec!["follower"; voters - 1], vec!["learner"; learners]];
+        let member = |role| json!({ "role": role, "votes": role != "learner", "vitals": {} });
+        let mut servers = Vec::from_iter(roles.concat().into_iter().map(member));
+        servers[voters + learners - 1]["vitals"]["voters_planned"] = json!(planned);
+        let (verdict, codes) = judged(json!({ "cluster": {}, "servers": servers }), 0);
+        let expected = if is_healthy { (Healthy, "") } else { (Degraded, "too_few_voters") };
+        assert_eq!((verdict, &*codes), expected, "{voters} {learners} {planned}");
+    }
+}
+
+#[test]
+fn groups_must_protect_their_keys_alike() {
+    let (plain, safe) = (json!({ "archive": null, "encrypted": false }), json!({}));
+    // The vitals of this group's members, the set-up of the other group, and each code with its group.
+    for (own, other, expected) in [
+        (&safe, json!(null), ""),
+        (&plain, json!(null), ""),
+        (&safe, json!({ "archived": true }), ""),
+        (&plain, json!({ "archived": false }), ""),
+        (&safe, json!({ "archived": false, "encrypted": true }), "group_archive other"),
+        (&safe, json!({ "archived": true, "encrypted": false }), "group_key other"),
+        (&plain, json!({ "archived": true, "encrypted": true }), "group_archive own group_key own"),
+        (&safe, json!({ "archived": true, "clock_offset_ms": -3000 }), "group_clock other"),
+    ] {
+        let mut facts = cluster();
+        (0..3).for_each(|at| merge(&mut facts["servers"][at]["vitals"], own));
+        if !other.is_null() {
+            facts["servers"][0]["vitals"]["unlike_groups"] = json!({ "other": other });
+        }
+        facts["servers"][2]["asked"] = json!(true);
+        facts["groups"] = json!([{ "id": "own", "asked": true, "same_users": true }, { "id": "other", "same_users": true }]);
+        let problems = judge(serde_json::from_value(facts).unwrap()).problems;
+        assert!(problems.iter().all(|it| it.verdict == Degraded));
+        let found = problems.into_iter().flat_map(|it| [it.code, it.group.unwrap()]);
+        assert_eq!(Vec::from_iter(found).join(" "), expected, "{own} {other}");
+    }
+}
+
+#[test]
+fn the_missing_members_of_another_group_are_named() {
+    let members = json!([{ "address": "d:1", "up": true }, { "address": "e:1" }]);
+    let facts = json!({ "groups": [{ "id": "2", "same_users": true, "members": members }] });
+    let report = judge(serde_json::from_value(facts).unwrap());
+    assert_eq!(report.problems[0].what, "the group 2 lacks 1 member: e:1");
+}
+
+#[test]
 fn a_leader_judges_its_followers() {
     for (follower, sync_replicas, verdict, codes) in [
         (json!({ "lag": { "seconds": 29 } }), 0, Healthy, ""),
+        // A pair was built to lose no write with its leader, and not to go on without its follower.
         (json!({ "lag": { "seconds": 9 } }), 1, Healthy, ""),
         (json!({ "lag": { "seconds": 31 } }), 0, Degraded, "lag"),
         (json!({ "lag": { "seconds": 11 } }), 1, Failing, "too_few_followers"),

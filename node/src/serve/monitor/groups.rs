@@ -4,7 +4,7 @@ use crate::health::report::{Group, GroupMember, GroupState};
 use slotcask_groups::{self as groups, Node, Standing, State};
 
 /// Lists `own` first. A single group that serves needs no list.
-pub fn facts(state: &State, own: &groups::Group) -> Vec<Group> {
+pub fn facts(state: &State, own: &groups::Group, has_leader: bool) -> Vec<Group> {
     if state.origin == 0 && own.standing == Standing::Serving {
         return Vec::new();
     }
@@ -31,6 +31,7 @@ pub fn facts(state: &State, own: &groups::Group) -> Vec<Group> {
                 Standing::Restored => GroupState::Restored,
                 Standing::Silent => GroupState::Unreachable,
             },
+            leaderless: group.id == own.id && !has_leader,
             hash_slots: hash_slots.len(),
             ranges: hash_slots.ranges().to_vec(),
             receiving: outgoing.or(incoming.map(|it| &it.hash_slots)).map_or(0, |it| it.len()),

@@ -36,6 +36,7 @@ pub fn facts(status: &ClusterStatus, own: Vitals) -> Facts {
     let server = |member: &MemberStatus| Server {
         address: member.address.clone(),
         clients: clients_of(member),
+        replicate: None,
         asked: member.id == status.id,
         role: match status.leader {
             _ if !member.is_reachable => Role::Unreachable,

@@ -6,10 +6,11 @@
 mod groups;
 mod marks;
 mod members;
+mod neighbours;
 mod sample;
 
 use crate::errors::Failure;
-use crate::health::report::{self, Facts, Report, Vitals};
+use crate::health::report::{self, Facts, Report, Setup, Vitals};
 use crate::health::{STUCK_SECONDS, judge};
 use crate::serve::archiving::Archiving;
 use crate::serve::args::ServeArgs;
@@ -18,14 +19,16 @@ use crate::serve::member::Member;
 use crate::serve::role::Role;
 use crate::serve::serving::Serving;
 use parking_lot::Mutex;
-use sample::{Sample, Sampler};
+use sample::{KNOWN_MAX, Sample, Sampler};
 use slotcask_etcd::Etcd;
 use slotcask_net::tls::Tls;
-use slotcask_redis::{Admin, Server, is};
+use slotcask_redis::{Admin, Server, is, text};
 use slotcask_resp::{Arguments, Replies};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 const SAMPLE_EVERY: Duration = Duration::from_secs(1);
@@ -57,6 +60,9 @@ pub struct Monitor {
     last: Mutex<(Sample, Option<Instant>)>,
     /// The servers that have followed this one in its role: their ids by their addresses for clients.
     followers: Mutex<BTreeMap<String, String>>,
+    /// The followers that a switchover has named. They join `followers` once this server leads.
+    expected: Mutex<Vec<String>>,
+    unlike_groups: Mutex<BTreeMap<String, Setup>>,
 }
 
 impl Monitor {
@@ -70,6 +76,7 @@ impl Monitor {
         archiving: Arc<Archiving>,
         tls: Option<Arc<Tls>>,
         etcd: Option<&Port<'_>>,
+        runtime: &Runtime,
     ) -> Result<Arc<Self>, Failure> {
         let certificates =
             [("redis", tls), ("etcd", etcd.and_then(|port| port.tls.clone()))].into_iter();
@@ -86,7 +93,12 @@ impl Monitor {
             sampler: Mutex::default(),
             last: Mutex::default(),
             followers: Mutex::default(),
+            expected: Mutex::default(),
+            unlike_groups: Mutex::default(),
         });
+        if args.redis_cluster {
+            runtime.spawn(neighbours::watch(Arc::downgrade(&monitor)));
+        }
         monitor.sample();
         let weak = Arc::downgrade(&monitor);
         let thread = std::thread::Builder::new().name("serve-health".to_owned()).spawn(move || {
@@ -145,7 +157,9 @@ impl Monitor {
     pub fn vitals(&self) -> Vitals {
         let (sample, began) = &*self.last.lock();
         let waited = began.map_or(0, |began| began.elapsed().as_secs());
-        Vitals { stuck_seconds: sample.vitals.stuck_seconds + waited, ..sample.vitals.clone() }
+        let (stuck_seconds, unlike_groups) =
+            (sample.vitals.stuck_seconds + waited, self.unlike_groups.lock().clone());
+        Vitals { stuck_seconds, unlike_groups, ..sample.vitals.clone() }
     }
 
     /// Returns the verdict with its facts. Takes no lock of the store.
@@ -155,7 +169,9 @@ impl Monitor {
             None => self.facts_of_server(),
         };
         let group = self.scene().running.and_then(|(server, _)| server.group());
-        let groups = group.map(|(state, own)| groups::facts(&state, &own)).unwrap_or_default();
+        let has_leader = facts.servers.iter().any(|it| it.role == report::Role::Leader);
+        let groups =
+            group.map(|(state, own)| groups::facts(&state, &own, has_leader)).unwrap_or_default();
         judge(Facts { time_ms: crate::archive::now().ms(), groups, ..facts })
     }
 
@@ -179,7 +195,7 @@ impl Monitor {
         Facts { servers, sync_replicas, replica_timeout_seconds, ..Facts::default() }
     }
 
-    /// Answers `SLOTCASK HEALTH` and `SLOTCASK FORGET-LOST`. Returns false for other commands.
+    /// Answers `SLOTCASK HEALTH | FORGET-LOST | EXPECT address ..`. Returns false for other commands.
     pub fn answer(
         monitor: &Weak<Self>,
         command: Admin,
@@ -188,7 +204,18 @@ impl Monitor {
     ) -> bool {
         let Some(monitor) = monitor.upgrade() else { return false };
         match arguments.get(1) {
-            _ if command != Admin::Slotcask || arguments.len() != 2 => return false,
+            _ if command != Admin::Slotcask => return false,
+            word if is(word, "EXPECT") => {
+                let parse = |word| text(word).parse().map(|it: SocketAddr| it.to_string());
+                match arguments.from(2).take(KNOWN_MAX).map(parse).collect() {
+                    Ok(addresses) => *monitor.expected.lock() = addresses,
+                    Err(_) => {
+                        replies.error("ERR give the IP address and port of each follower");
+                        return true;
+                    }
+                }
+            }
+            _ if arguments.len() != 2 => return false,
             word if is(word, "HEALTH") => {}
             word if is(word, "FORGET-LOST") => {
                 let present = monitor.last.lock().0.followers.clone();

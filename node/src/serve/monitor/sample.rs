@@ -2,18 +2,20 @@
 
 use super::marks::Marks;
 use super::{Monitor, Scene, members};
-use crate::health::report::{self, Backup, Lag, Problem, Server, Verdict, Vitals};
+use crate::health::report::{self, AUTHORITY, Backup, Lag, Problem, Server, Verdict, Vitals};
 use crate::serve::process::Memory;
 use crate::serve::role::Role;
 use crate::serve::status::clients_of_leader;
 use slotcask::{FollowerState, FollowerStatus, ShardStats};
+use slotcask_redis::Host;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// A connected follower acknowledges at least once a second, unless a large frame takes longer.
 const SILENT_SECONDS: f64 = 15.0;
 
 /// Maximum number of followers that a leader remembers.
-const KNOWN_MAX: usize = 256;
+pub const KNOWN_MAX: usize = 256;
 
 /// The server at one moment. A member uses only the vitals.
 #[derive(Debug, Clone, Default)]
@@ -37,6 +39,8 @@ pub struct Sampler {
     proposals: Marks,
     /// Whether the last role was that of a leader.
     has_led: bool,
+    /// The cluster has had three voters, although `--cluster` may list fewer.
+    was_redundant: bool,
 }
 
 /// The start of a condition.
@@ -76,6 +80,9 @@ impl Sampler {
             vitals.stuck_seconds =
                 vitals.stuck_seconds.max(self.proposals.age(now, &[applied]).as_secs());
             vitals.log_full_seconds = self.full_log.note(now, is_full).as_secs();
+            self.was_redundant |= status.members.iter().filter(|it| it.votes).count() >= 3;
+            let listed = BTreeSet::from_iter(&monitor.args.cluster).len();
+            vitals.voters_planned = listed.max(if self.was_redundant { 3 } else { 1 });
             vitals.lags = members::lags(&status, &self.entries, now);
             (vitals.applied, vitals.clock_offset_ms) = (Some(applied), status.clock_offset_ms);
         }
@@ -102,9 +109,13 @@ impl Sampler {
     ) -> Vec<Server> {
         let (replicas, leads) = (role.replicas(), matches!(role, Role::Leads { .. }));
         let mut known = monitor.followers.lock();
-        // A switchover moves the followers to the next leader.
+        // A switchover moves the followers to the next leader, and tells it of the lost ones.
         if std::mem::replace(&mut self.has_led, leads) && !leads {
             known.clear();
+        }
+        if leads {
+            let expected = std::mem::take(&mut *monitor.expected.lock());
+            known.extend(expected.into_iter().map(|address| (address, String::new())));
         }
         let mut followers = Vec::from_iter(replicas.iter().map(|replica| {
             let clients = replica.clients.map(|it| it.to_string());
@@ -147,7 +158,8 @@ impl Sample {
             copying: status.state == FollowerState::Copying,
         });
         (self.own.role, self.own.follows) = (own, Some(address.clone()));
-        self.leader = Some(Server { address, role: leader, ..Server::default() });
+        let replicate = Some(status.leader.clone());
+        self.leader = Some(Server { address, replicate, role: leader, ..Server::default() });
     }
 }
 
@@ -163,6 +175,7 @@ fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
         uptime_seconds: monitor.began.elapsed().as_secs(),
         starting: monitor.starting(scene),
         problems: health.problems.into_iter().map(Problem::from).collect(),
+        encrypted: Some(crate::keys::given().is_some()),
         etcd: args.etcd.is_on(),
         etcd_alarm: monitor.etcd().and_then(|etcd| etcd.alarm()).map(str::to_owned),
         tls_error: monitor.certificates.iter().find_map(|(_, tls)| tls.failure()),
@@ -175,16 +188,21 @@ fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
         ..Vitals::default()
     };
     for (port, tls) in &monitor.certificates {
-        let Some(valid) = tls.validity() else { continue };
-        let before_end = |time: u64| valid.end.wrapping_sub(time).cast_signed();
-        vitals.certificates.insert((*port).to_owned(), before_end(now_s));
-        vitals.certificate_lives.insert((*port).to_owned(), before_end(valid.start));
+        for (valid, suffix) in tls.validity().into_iter().zip(["", AUTHORITY]) {
+            let Some(valid) = valid else { continue };
+            let before_end = |time: u64| valid.end.wrapping_sub(time).cast_signed();
+            vitals.certificates.insert(format!("{port}{suffix}"), before_end(now_s));
+            vitals.certificate_lives.insert(format!("{port}{suffix}"), before_end(valid.start));
+        }
     }
     if let Some((server, host)) = &scene.running {
         let limit = &server.clients.maxmemory;
         vitals.keys = server.keyspace.databases().map(|(_, table)| table.len()).sum();
         vitals.clients = server.clients.count() as u64;
         vitals.at_clients_max = server.clients.count() >= server.clients.max();
+        // Writes run on the leader, so a pause of writes has no effect elsewhere.
+        let pause = server.clients.pause.current();
+        vitals.paused = pause.is_some_and(|it| !it.is_for_writes || host.is_master());
         vitals.at_maxmemory =
             matches!(host.role, Role::Leads { .. }) && limit.refuses_writes(&server.keyspace);
         vitals.backup = args.backups.is_some().then(|| Backup {
@@ -208,6 +226,7 @@ impl From<slotcask::Problem> for Problem {
             verdict,
             code: problem.code.to_owned(),
             server: None,
+            group: None,
             what: problem.what,
             next: problem.next.to_owned(),
         }

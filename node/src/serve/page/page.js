@@ -6,19 +6,19 @@
 /**
  * The parts of status.json that the page reads. node/src/health/report.rs explains the fields.
  * @typedef {"healthy" | "degraded" | "failing"} Verdict
- * @typedef {{verdict: Verdict, code: string, server: ?string, what: string, next: string}} Problem
+ * @typedef {{verdict: Verdict, code: string, server: ?string, group?: string, what: string, next: string}} Problem
  * @typedef {{records: number[], seconds: number, copying: boolean}} Lag
  * @typedef {{url: string, state: string, restorable: ?string, age_seconds: ?number, backlog_bytes: number}} Archive
  * @typedef {{version: string, uptime_seconds: number, keys: number, clients: number, starting: ?string,
  *   disk_free_bytes: ?number, disk_size_bytes: ?number, memory_bytes: ?number, memory_limit_bytes: ?number,
  *   clock_offset_ms: number, archive: ?Archive, backup: ?{age_seconds: ?number, error: ?string},
  *   certificates: Record<string, number>}} Vitals
- * @typedef {{address: string, clients: ?string, asked: boolean, role: string, follows: ?string, lag: ?Lag,
- *   vitals: ?Vitals}} Server
+ * @typedef {{address: string, clients: ?string, replicate: ?string, asked: boolean, role: string, follows: ?string,
+ *   lag: ?Lag, vitals: ?Vitals}} Server
  * @typedef {{name: string, kind: string, rows: number, bytes: number, memory_bytes: number}} Table
  * @typedef {{name: string, total: number, bounds_us: number[], counts: number[]}} Traffic
  * @typedef {{from: string, to: string}} Span
- * @typedef {{id: string, asked: boolean, state: string, hash_slots: number, receiving: number,
+ * @typedef {{id: string, asked: boolean, state: string, leaderless: boolean, hash_slots: number, receiving: number,
  *   members: {clients: ?string, up: boolean}[]}} Group
  * @typedef {{verdict: Verdict, problems: Problem[], time_ms: number, servers: Server[], sync_replicas: number,
  *   cluster: ?{term: number, leader_seconds: ?number}, tables?: Table[], table_count?: number, traffic?: Traffic[],
@@ -143,13 +143,13 @@ const bar = (kind, x = 0, width = 100, height = 100) => element("rect", { class:
 /** @param {number} share */
 const meter = (share) => drawing({ class: "meter" }, bar("track"), bar("fill", 0, Math.max(0, share) * 100));
 
-/** @param {string[]} headings @param {{key: string, cells: Child[][]}[]} rows */
+/** @param {string[]} headings @param {{key: string, tone?: Verdict, cells: Child[][]}[]} rows */
 function table(headings, rows) {
   /** @param {Child[]} content @param {number} column */
   const cell = (content, column) =>
     column ? element("td", { "data-label": headings[column] }, ...content) : element("th", { scope: "row" }, ...content);
   const head = element("tr", {}, ...headings.map((heading) => element("th", { scope: "col" }, heading)));
-  const body = rows.map(({ key, cells }) => element("tr", { "data-key": key }, ...cells.map(cell)));
+  const body = rows.map(({ key, tone = "", cells }) => element("tr", { "data-key": key, class: tone }, ...cells.map(cell)));
   return element("table", {}, element("thead", {}, head), element("tbody", {}, ...body));
 }
 
@@ -220,7 +220,7 @@ function problemsSection({ problems }) {
   const items = problems.map((problem) =>
     element(
       "li",
-      { class: problem.verdict, "data-key": `${problem.code} ${problem.server}` },
+      { class: problem.verdict, "data-key": `${problem.code} ${problem.server ?? problem.group}` },
       small(mark(problem.verdict), problem.server && ` · ${problem.server}`),
       element("b", {}, ...prose(problem.what)),
       element("p", {}, element("span", { class: "muted" }, "Next step: "), ...prose(problem.next)),
@@ -275,6 +275,7 @@ function serverBox(server, root, report) {
     server.asked && "this server",
     server === root && server.role === "unreachable" && "the leader of this server",
     server.clients && `clients at ${server.clients}`,
+    server.replicate && `followed at ${server.replicate}`,
     server.follows && server.follows !== root?.address && `follows ${server.follows}`,
   );
   const label = element(
@@ -313,16 +314,16 @@ function serversSection(report) {
   return section("servers", cluster ? "Cluster" : "Servers", remark, tree);
 }
 
-/** @param {string} text @param {number} used @param {?number} limit */
-const usage = (text, used, limit) =>
-  limit ? [text, meter(used / limit), small(`of ${size(limit)}`)] : [text];
+/** The bar shows the amount above it. @param {string} text @param {number} amount @param {?number} limit */
+const usage = (text, amount, limit) =>
+  limit ? [text, meter(amount / limit), small(`of ${size(limit)}`)] : [text];
 
 /** The cells of a server by their headings; null if it has no such thing. @type {Record<string, (vitals: Vitals) => ?Child[]>} */
 const RESOURCES = {
   Disk: ({ disk_free_bytes: free, disk_size_bytes: all }) =>
-    free === null ? null : usage(`${size(free)} free`, (all ?? 0) - free, all),
+    free === null ? null : usage(`${size(free)} free`, free, all),
   Memory: ({ memory_bytes: used, memory_limit_bytes: limit }) =>
-    used === null ? null : usage(size(used), used, limit),
+    used === null ? null : usage(`${size(used)} used`, used, limit),
   Redis: ({ clients, keys, starting }) => (starting ? null : [count(clients, "client"), small(count(keys, "key"))]),
   Archive: ({ archive }) =>
     archive && [
@@ -461,20 +462,23 @@ function trafficSections({ traffic = [] }, samples) {
 // Groups, tables and the archive
 
 /** @param {Report} report */
-function groupsSection({ groups = [] }) {
+function groupsSection({ groups = [], problems }) {
   if (groups.length === 0) return null;
-  const rows = groups.map(({ id, asked, state, hash_slots: owned, receiving, members }) => ({
-    key: id,
-    cells: [
+  const rows = groups.map(({ id, asked, state, leaderless, hash_slots: owned, receiving, members }) => {
+    // The problems of servers belong to the asked group.
+    const tone = problems.find(({ group }) => (group ? group === id : asked))?.verdict;
+    const [shown, isSilent] = [leaderless ? "no leader" : state, state === "unreachable"];
+    const cells = [
       [id, asked && small("this group")],
-      [state],
-      [element("bdi", {}, members[0]?.clients ?? "unknown")],
-      [state === "unreachable" ? "unknown" : `${members.filter(({ up }) => up).length} of ${members.length}`],
+      [tone ? mark(tone, shown) : shown],
+      [element("bdi", {}, leaderless ? "none" : (!isSilent && members[0]?.clients) || "unknown")],
+      [isSilent ? "unknown" : `${members.filter(({ up }) => up).length} of ${members.length}`],
       [whole(owned), receiving > 0 && small(`receives ${whole(receiving)}`), meter(owned / 16384)],
-    ],
-  }));
+    ];
+    return { key: id, tone, cells };
+  });
   const list = element("div", { class: "scroll" }, table(["Group", "State", "Leader", "Members up", "Hash slots"], rows));
-  return section("groups", "Groups", "", list);
+  return section("groups", "Groups", groups[0].leaderless ? "as this group's last leader saw them" : "", list);
 }
 
 /** @param {Report} report */

@@ -1,5 +1,6 @@
 //! The protocol of Redis Cluster. Each group here has one member; `tests/scenarios/groups` has three, and kills them.
 
+mod health;
 mod moves;
 mod one;
 mod recovery;

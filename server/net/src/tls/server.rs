@@ -44,7 +44,7 @@ pub struct Tls {
     config: RwLock<Arc<ServerConfig>>,
     /// Expiry time of the certificate in seconds since 1970; 0 if it is unknown.
     pub expiry: Arc<AtomicU64>,
-    validity: RwLock<Validity>,
+    validity: RwLock<[Validity; 2]>,
     failure: RwLock<Option<String>>,
 }
 
@@ -82,8 +82,9 @@ impl Tls {
         Some(self.expiry.load(Ordering::Relaxed)).filter(|expiry| *expiry > 0)
     }
 
-    /// The validity of the certificate that ends first, among the server's and its intermediate ones.
-    pub fn validity(&self) -> Validity {
+    /// The validity of the certificate that ends first, among the server's and its intermediate ones; and of the
+    /// authority of clients that ends last, because their file may keep replaced ones.
+    pub fn validity(&self) -> [Validity; 2] {
         self.validity.read().clone()
     }
 
@@ -168,11 +169,14 @@ impl Files {
     }
 
     /// Returns the settings for new connections, and the values for [`Tls::expiry`] and [`Tls::validity`].
-    fn load(&self) -> Result<(Arc<ServerConfig>, u64, Validity), Error> {
+    fn load(&self) -> Result<(Arc<ServerConfig>, u64, [Validity; 2]), Error> {
         let identity = identity(&self.certificate, &self.key)?;
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the provider has these versions");
+        let period =
+            |it: &CertificateDer<'_>| validity(it).map(|[begin, end]| begin.seconds..end.seconds);
+        let mut authority = None;
         let builder = match (&self.clients, &self.revoked) {
             (None, None) => builder.with_no_client_auth(),
             (None, Some(revoked)) => {
@@ -184,18 +188,14 @@ impl Files {
             (Some((ca, is_optional)), revoked) => {
                 let mut trust = Trust::of(ca)?.optional(*is_optional);
                 revoked.iter().try_for_each(|file| trust.revoke(file))?;
+                authority = trust.listed().iter().filter_map(period).max_by_key(|valid| valid.end);
                 builder.with_client_cert_verifier(Arc::new(trust))
             }
         };
         let expiry = identity.cert.first().and_then(|first| self.end_of(first));
-        let chain = identity
-            .cert
-            .iter()
-            .filter_map(validity)
-            .map(|[begin, end]| begin.seconds..end.seconds);
-        let shortest = chain.min_by_key(|valid| valid.end);
+        let shortest = identity.cert.iter().filter_map(period).min_by_key(|valid| valid.end);
         let config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
-        Ok((Arc::new(config), expiry.unwrap_or(0), shortest))
+        Ok((Arc::new(config), expiry.unwrap_or(0), [shortest, authority]))
     }
 
     /// Returns the expiry time of `certificate`. Warns if it is not valid now, because clients will refuse it.

@@ -142,6 +142,11 @@ impl Trust {
             })
     }
 
+    /// The certificates in the file of authorities.
+    pub(super) fn listed(&self) -> &[CertificateDer<'static>] {
+        &self.listed
+    }
+
     /// Sets whether clients without a certificate are accepted.
     pub fn optional(self, is_optional: bool) -> Self {
         Self { is_optional, ..self }
