@@ -442,7 +442,7 @@ fn finish(
     output: &mut Output,
 ) -> Result<Exit, Failure> {
     let listens: Option<SocketAddr> = new.replicate.as_deref().and_then(|text| text.parse().ok());
-    let (mut moved, mut left, mut missed) = (Vec::new(), lost.clone(), lost);
+    let (mut moved, mut left, mut missed) = (Vec::new(), lost.clone(), Vec::new());
     let own: Vec<SocketAddr> = args.to.to_socket_addrs().into_iter().flatten().collect();
     let is_new = |follower: &Replica| follower.clients.is_some_and(|at| own.contains(&at));
     let is_other = |one: &&Replica| Some(&one.id) != new.id.as_ref() && !is_new(one);
@@ -453,7 +453,7 @@ fn finish(
         missed.extend(follower.clients.filter(|_| !follows).map(|it| it.to_string()));
     }
     if !missed.is_empty() {
-        args.expect(&missed);
+        args.expect(&[lost, missed].concat());
     }
     // In a chain, the supposed former leader was never a leader, and may follow a different server.
     let is_former_there = others.is_some()

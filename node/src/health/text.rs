@@ -80,7 +80,7 @@ fn table<T>(items: &[T], columns: &[Column<T>]) -> Vec<String> {
 
 fn summary(asked: &Server, vitals: &Vitals) -> String {
     let up = seconds(vitals.uptime_seconds as f64);
-    let clients = asked.clients.as_ref().map_or(String::new(), |it| format!(" at {it}"));
+    let clients = asked.clients.as_ref().map_or(String::new(), |it| format!(" (clients at {it})"));
     let mut text =
         format!("asked {}{clients}: slotcask {}, up for {up}", asked.address, vitals.version);
     if vitals.starting.is_none() {

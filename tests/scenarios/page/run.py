@@ -157,7 +157,7 @@ def failover(root: Path) -> None:
 
 
 def groups(root: Path) -> None:
-    """One group's page lists both groups with their hash slots, and shows the loss of the other, and of its majority."""
+    """One group's page lists both groups, and shows the loss of the other one and of its own majority."""
     with ExitStack() as stack:
         first = Group(BINARY, root / "first", [with_page("--redis-cluster") for _ in range(3)])
         stack.callback(first.__exit__)
