@@ -16,8 +16,8 @@ carriage return is data.
   csv     Every record is a row. Fields are separated by commas or by --delimiter, and are in quotes if they contain a \
 comma, a quote (written twice) or a line end (RFC 4180). Fields are unchanged bytes, or hex digits with \
 --hex. Empty lines are skipped.
-  ndjson  Every line, or every element of a JSON array, is an object with key and value as text, or with key_hex and \
-value_hex as hex digits; --hex accepts only the latter. The optional ttl_ms is the time to live in \
+  ndjson  Every line, or every element of a JSON array, is an object with key and value, or with key_hex and \
+value_hex as hex digits; --hex accepts only the latter. Strings are taken as their text, and other values as written. The optional ttl_ms is the time to live in \
 milliseconds (cask and large tables, and fixed tables with --expiry). Other fields are refused, unless --key-field or \
 --value-field selects the fields to use.
 

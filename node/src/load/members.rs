@@ -62,6 +62,11 @@ fn text_of(members: &BTreeMap<String, &RawValue>, name: &str) -> Result<Vec<u8>,
         let names: Vec<&str> = members.keys().map(String::as_str).collect();
         return Err(format!("it has no field {name}; its fields are {}", names.join(", ")));
     };
+    text(value, name)
+}
+
+/// As [`text_of`], for the value of the field `name`.
+pub fn text(value: &RawValue, name: &str) -> Result<Vec<u8>, String> {
     match value.get() {
         "null" => Err(format!("its field {name} is null")),
         text if text.starts_with('"') => {

@@ -1,17 +1,21 @@
 //! Converts a line of NDJSON, or an element of a JSON array, to a row.
 
+use super::members;
 use super::row::{Encoding, Row, RowParser};
 use crate::text::decode_hex;
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use std::num::NonZeroU64;
 
-/// Object in the format of `export`. Key and value are each text or hex digits.
+/// Object in the format of `export`. Key and value are each hex digits, or any JSON value.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with key and value")]
-struct Object {
-    key: Option<String>,
+struct Object<'a> {
+    #[serde(borrow)]
+    key: Option<&'a RawValue>,
     key_hex: Option<String>,
-    value: Option<String>,
+    #[serde(borrow)]
+    value: Option<&'a RawValue>,
     value_hex: Option<String>,
     ttl_ms: Option<NonZeroU64>,
     #[serde(default)]
@@ -24,7 +28,7 @@ impl RowParser {
     /// # Errors
     /// A reason if the line is not a valid row.
     pub fn object(&self, line: &[u8]) -> Result<Row, String> {
-        let object: Object = serde_json::from_slice(line).map_err(|error| reason(&error))?;
+        let object: Object<'_> = serde_json::from_slice(line).map_err(|error| reason(&error))?;
         let key = self.either(object.key, object.key_hex, "key")?;
         let value = self.either(object.value, object.value_hex, "value")?;
         Ok(Row { is_stored: object.stored, ..self.fitted(key, value, object.ttl_ms)? })
@@ -32,7 +36,7 @@ impl RowParser {
 
     fn either(
         &self,
-        text: Option<String>,
+        text: Option<&RawValue>,
         digits: Option<String>,
         name: &str,
     ) -> Result<Vec<u8>, String> {
@@ -40,7 +44,7 @@ impl RowParser {
             (Some(_), None) if self.encoding == Encoding::Hex => {
                 Err(format!("--hex takes {name}_hex, not {name}"))
             }
-            (Some(text), None) => Ok(text.into_bytes()),
+            (Some(text), None) => members::text(text, name),
             (None, Some(digits)) => decode_hex(digits.as_bytes())
                 .map_err(|reason| format!("the field {name}_hex: {reason}")),
             (None, None) => Err(format!("it has no field {name}, nor {name}_hex")),
@@ -142,7 +146,7 @@ mod tests {
             assert_eq!(parsed(Encoding::Plain, line), Err(why.to_owned()), "{line}");
         }
         for (line, why) in [
-            (r#"{"key":"a","value":5}"#, "expected a string"),
+            (r#"{"key":"a","value_hex":5}"#, "expected a string"),
             (r#"{"key":"a","values":"b"}"#, "unknown field `values`, expected one of"),
             (r#"{"key":"a","key":"b","value":""}"#, "duplicate field `key`"),
             (r#"{"key":"a","value":"b","ttl_ms":0}"#, "expected a nonzero"),

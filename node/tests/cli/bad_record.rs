@@ -40,7 +40,7 @@ fn of_ndjson() {
         refused("ndjson", &[], text.as_bytes(), 3, why);
     };
     ndjson("{\"key\":\"a\"}", "it has no field value");
-    ndjson("{\"key\":\"a\",\"value\":{}}", "invalid type: map, expected a string (column 19)");
+    ndjson("{\"key\":\"a\",\"value\":null}", "it has no field value");
     ndjson("{\"key\":\"a\",\"value\":\"b\",\"x\":1}", "unknown field `x`");
     ndjson("{\"key\":\"a\",\"value\":\"b\"", "EOF while parsing an object");
     ndjson("a\tb", "expected value (column 1)");

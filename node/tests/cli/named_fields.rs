@@ -63,3 +63,10 @@ fn fields_of_objects() {
     refused("a", "{\"a\":1,\"a\":2}\n", "duplicate field `a`");
     refused("a", "[1]\n", "expected an object");
 }
+
+#[test]
+fn the_fields_key_and_value_need_not_be_strings() {
+    let text = r#"{"key":"cy","value":12.50}
+{"key":7,"value":{"a": [true]}}"#;
+    assert_eq!(rows(&["--format", "ndjson"], text), ["7\t{\"a\": [true]}", "cy\t12.50"]);
+}
