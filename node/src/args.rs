@@ -14,6 +14,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use slotcask_foreign::{options, url};
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 const EXIT_CODES: &str = "\
@@ -96,6 +97,7 @@ pub fn parse(
         _ => name_foreign_option(error, &arguments),
     })?;
     refuse_urls(&matches)?;
+    refuse_mistaken_paths(&matches)?;
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut definition))
 }
 
@@ -147,6 +149,26 @@ fn refuse_urls(matches: &ArgMatches) -> Result<(), clap::Error> {
         }
     }
     matches.subcommand().map_or(Ok(()), |(_, verb)| refuse_urls(verb))
+}
+
+/// Refuses `-` or a server's address in the place of a path, unless a file has that name. A verb would otherwise create it.
+fn refuse_mistaken_paths(matches: &ArgMatches) -> Result<(), clap::Error> {
+    const WITH_STREAMS: [&str; 2] = ["file", "output"];
+    const WITH_ADDRESSES: [&str; 2] = ["of", "at"];
+    for id in matches.ids().map(clap::Id::as_str) {
+        let path = matches.try_get_one::<PathBuf>(id).ok().flatten().map(PathBuf::as_path);
+        let place = matches.try_get_one::<OsString>(id).ok().flatten().filter(|_| id == "of");
+        let path = path.or(place.map(Path::new)).filter(|path| !path.exists());
+        let Some(text) = path.and_then(Path::to_str) else { continue };
+        let is_address = text.replace("localhost:", "127.0.0.1:").parse::<SocketAddr>().is_ok();
+        if text == "-" && !WITH_STREAMS.contains(&id) || is_address && !WITH_ADDRESSES.contains(&id)
+        {
+            let what = format!("this argument takes a path, and no stream or server: {text}");
+            let tip = format!("for a file or directory of that name, give ./{text}");
+            return Err(refusal(ErrorKind::ValueValidation, &what, &tip));
+        }
+    }
+    matches.subcommand().map_or(Ok(()), |(_, verb)| refuse_mistaken_paths(verb))
 }
 
 /// Replaces the placeholders `DIR` and `TABLE` in suggested commands by the arguments of this run, so that users can copy

@@ -56,6 +56,8 @@ pub struct Stages {
     pub stage: Option<Stage>,
     /// The notices that were warnings, without their label.
     pub warnings: Vec<String>,
+    /// A warning fails the work.
+    pub is_strict: bool,
     bar: Option<Bytes>,
     interrupt: Interrupt,
 }
@@ -63,7 +65,8 @@ pub struct Stages {
 impl Stages {
     /// Handles SIGINT and SIGTERM from now on.
     pub fn new() -> Self {
-        Self { stage: None, warnings: Vec::new(), bar: None, interrupt: Interrupt::install() }
+        let interrupt = Interrupt::install();
+        Self { stage: None, warnings: Vec::new(), is_strict: false, bar: None, interrupt }
     }
 }
 
@@ -89,5 +92,9 @@ impl Progress for Stages {
 
     fn is_interrupted(&self) -> bool {
         self.interrupt.is_requested()
+    }
+
+    fn objects(&self) -> bool {
+        self.is_strict && !self.warnings.is_empty()
     }
 }

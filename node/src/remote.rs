@@ -3,6 +3,7 @@
 use crate::errors::{Exit, Failure};
 use crate::status::{LOSS, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS};
 use crate::tls::{TlsArgs, Wire};
+use slotcask_import::{Connection, Share, Side};
 use slotcask_net::socket::notice_loss;
 use slotcask_net::tls::advice;
 use slotcask_net::{Secret, unix};
@@ -127,6 +128,20 @@ pub fn ask_again<T>(
         }
         result => result,
     }
+}
+
+/// Asks for the hash slots of a server's group. `None` if it has none, or does not answer: the command's own requests
+/// then report the cause.
+pub fn share(address: &str, secret: &SecretArgs) -> Option<Share> {
+    let wire = Box::new(Remote::connect(address, secret).ok()?.into_wire());
+    Share::of(&mut Connection::new(Side::Source, wire).ok()?).ok()?
+}
+
+/// Prints a warning if the server is one of several groups, and returns it without its label.
+pub fn warn_of_groups(address: &str, secret: &SecretArgs) -> Option<String> {
+    let warning = share(address, secret)?.warning?;
+    crate::logging::complain(&warning, "");
+    warning.strip_prefix("warning: ").map(str::to_owned)
 }
 
 /// A connection to a server.

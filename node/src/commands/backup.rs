@@ -6,7 +6,7 @@ use crate::commands::status::{held, of_server};
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
 use crate::progress::Bytes;
-use crate::remote::{Place, Remote, SecretArgs};
+use crate::remote::{Place, Remote, SecretArgs, warn_of_groups};
 use crate::status::{Role, State, Status, lag};
 use crate::target::into_place;
 use crate::text::{display_size, printable, shell_word};
@@ -69,6 +69,7 @@ pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
         Some(file) => Some(Options::new().encryption(keys::read(file)?).env()),
         None => args.decrypt.then(|| Options::new().env()),
     };
+    let mut warnings = Vec::new();
     let (to, bytes, sequences, source) = match Place::of(&args.of) {
         Place::Dir(dir) => {
             let (bytes, sequences) = here(&dir, (&args.to, converted), output.wait())?;
@@ -83,8 +84,9 @@ pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
         Place::Server(address) => {
             let remote = &mut Remote::connect(&address, &args.secret)?;
             let url = of_server(remote)?.archive.map(|archive| archive.url);
+            warnings.extend(warn_of_groups(&address, &args.secret));
             if let Some(url) = url.as_ref().filter(|url| is_same_archive(&args.to, url)) {
-                return new_base(remote, url, output);
+                return new_base(remote, url, &warnings, output);
             }
             there(remote, &args.to).map_err(|mut failure| {
                 if let Some(url) = url.filter(|_| failure.exit == Exit::Usage) {
@@ -100,7 +102,7 @@ pub fn run(args: &BackupArgs, output: &mut Output) -> Result<Exit, Failure> {
     let name = to.display().to_string();
     let follower = source.as_ref().filter(|source| source.role == Role::Follower);
     let mut object = json!({
-        "bytes": bytes, "sequences": sequences, "to": name,
+        "bytes": bytes, "sequences": sequences, "to": name, "warnings": warnings,
         "lag_records": follower.and_then(|follower| follower.lag_records),
         "lag_seconds": follower.and_then(|follower| follower.lag_seconds),
     });
@@ -189,7 +191,12 @@ fn is_same_archive(to: &Path, url: &str) -> bool {
 }
 
 /// Asks a server for a new base in its archive, and waits while the archiver works on it.
-fn new_base(remote: &mut Remote, url: &str, output: &mut Output) -> Result<Exit, Failure> {
+fn new_base(
+    remote: &mut Remote,
+    url: &str,
+    warnings: &[String],
+    output: &mut Output,
+) -> Result<Exit, Failure> {
     let time_of = |text: &str| Time::parse(text, now()).ok();
     let wanted = time_of(&remote.ask(&[b"SLOTCASK", b"BACKUP", url.as_bytes()])?);
     let (bar, mut before) = (Bytes::counting("base"), None);
@@ -204,7 +211,7 @@ fn new_base(remote: &mut Remote, url: &str, output: &mut Output) -> Result<Exit,
         if let Some(base) = archive.base.filter(|base| time_of(base) >= wanted) {
             drop(bar);
             let text = format!("{} has a new base, as of {base}", printable(url));
-            output.result(&json!({ "to": url, "base": base }), &text)?;
+            output.result(&json!({ "to": url, "base": base, "warnings": warnings }), &text)?;
             return Ok(Exit::Done);
         }
         // Failed retention does not prevent a base.

@@ -132,7 +132,7 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         Action::Check { asked } => return check(asked, output),
         Action::Import { asked, from } => {
-            let rows = import(&mut Remote::connect(&asked.address, &asked.secret)?, from, output)?;
+            let rows = import(asked, from, output)?;
             output.result(&json!({ "rows": rows }), &format!("wrote {}", count(rows, "row")))?;
             return Ok(Exit::Done);
         }
@@ -252,7 +252,8 @@ pub fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<Stri
 }
 
 /// Writes the rows of a table into the cluster with their times to live. Returns the number of rows.
-fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64, Failure> {
+fn import(asked: &Asked, from: &TableArgs, output: &Output) -> Result<u64, Failure> {
+    let remote = &mut Remote::connect(&asked.address, &asked.secret)?;
     let store = opening::for_reading(&from.dir, output.wait())?;
     let table = AnyTable::open(&store, &from.table)?;
     if let AnyTable::Large(_) = table {
@@ -260,6 +261,17 @@ fn import(remote: &mut Remote, from: &TableArgs, output: &Output) -> Result<u64,
     }
     let (heads, interrupt) = (Heads::of(&store, &table)?, Interrupt::install());
     heads.check_whole(&table)?;
+    if let Some(share) =
+        crate::remote::share(&asked.address, &asked.secret).filter(|it| it.is_partial())
+    {
+        for row in table.rows() {
+            if !share.hash_slots.has_key(&row?.key) {
+                let help =
+                    "run `slotcask redis copy --match '*' --replace --this-group` for each group";
+                return Err(Failure::usage("the table has keys of another group", help));
+            }
+        }
+    }
     let (mut rows, mut waiting, mut size) = (0, 0, 0);
     let receive = |remote: &mut Remote, waiting: &mut usize| {
         (0..std::mem::take(waiting)).try_for_each(|_| remote.receive().map(drop))

@@ -47,7 +47,7 @@ Examples:
 pub struct ExportArgs {
     #[command(flatten)]
     at: TableArgs,
-    /// Write to this new file instead of standard output
+    /// Write to this new file instead of standard output, which is `-`
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -60,6 +60,13 @@ pub struct ExportArgs {
     raw: bool,
 }
 
+impl ExportArgs {
+    /// The file, unless the rows go to standard output.
+    fn file(&self) -> Option<&Path> {
+        self.output.as_deref().filter(|path| *path != Path::new("-"))
+    }
+}
+
 /// Writes the rows.
 pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
     let format = format(args, output)?;
@@ -69,7 +76,7 @@ pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
     let format = RowFormat { marks: heads.marks(), ..format };
     let may_skip = !matches!(table, AnyTable::Large(_));
     let mut rows = WholeRows { rows: table.rows(), heads, may_skip, damaged: 0, first: None };
-    let written = match &args.output {
+    let written = match args.file() {
         Some(path) => to_file(&mut rows, path, format, output)?,
         None => write_rows(&mut rows, &mut *output, format, None, Failure::stdout)?.0,
     };
@@ -90,7 +97,7 @@ pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
 
 /// Format of the rows. If `--json` is given and no other format is selected, the output is one JSON array.
 fn format(args: &ExportArgs, output: &Output) -> Result<RowFormat, Failure> {
-    let path = args.output.as_deref();
+    let path = args.file();
     let layout = match args.format.format.or_else(|| path.and_then(Format::of)) {
         Some(format) if output.is_json() && path.is_none() => {
             return Err(Failure::usage(

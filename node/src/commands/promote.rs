@@ -71,6 +71,7 @@ pub struct PromoteArgs {
 /// Promotes the copy, or reports the effect of a promotion.
 pub fn run(args: &PromoteArgs, output: &mut Output) -> Result<Exit, Failure> {
     let place = Place::of(&args.of);
+    refuse_a_member(&place, &args.secret)?;
     if args.dry_run {
         let here = of_place(&place, &args.secret, output)?;
         return match &args.compare {
@@ -87,8 +88,21 @@ pub fn run(args: &PromoteArgs, output: &mut Output) -> Result<Exit, Failure> {
     }
 }
 
+fn refuse_a_member(place: &Place, secret: &SecretArgs) -> Result<(), Failure> {
+    match place {
+        Place::Dir(dir) => crate::opening::refuse_store_of_member(dir),
+        Place::Server(address) => match super::cluster::status(address, secret) {
+            Ok(_) => Err(Failure::usage(
+                format!("{address} is a member of a cluster, which elects its leader"),
+                format!("`slotcask switchover {address}` makes it the leader"),
+            )),
+            Err(failure) if failure.is_unanswered => Err(failure),
+            Err(_) => Ok(()),
+        },
+    }
+}
+
 fn promote_closed(dir: &Path, args: &PromoteArgs, output: &mut Output) -> Result<Exit, Failure> {
-    crate::opening::refuse_store_of_member(dir)?;
     let loss = PromotionLoss::of_directory_in(&crate::opening::environment(), dir)
         .map(|loss| loss.to_string());
     refuse_loss(&dir.display().to_string(), loss, args)?;
@@ -108,12 +122,6 @@ fn promote_server(address: &str, args: &PromoteArgs, output: &mut Output) -> Res
     let secret = &args.secret;
     let mut remote = Remote::connect(address, secret)?;
     let before = of_server(&mut remote)?;
-    if remote.ask(&[b"SLOTCASK", b"CLUSTER"]).is_ok() {
-        return Err(Failure::usage(
-            format!("{address} is a member of a cluster, which elects its leader"),
-            format!("`slotcask switchover {address}` makes it the leader"),
-        ));
-    }
     refuse_a_leader(&before)?;
     refuse_unfinished(address, &before)?;
     let mut words: Vec<&[u8]> = vec![b"SLOTCASK", b"PROMOTE"];

@@ -2,31 +2,26 @@
 
 mod append_only;
 mod copy;
+mod export;
 mod hosted;
 mod import;
 mod scratch;
 mod source;
 
-use crate::commands::export::write_new;
 use crate::errors::{Exit, Failure};
 use crate::opening;
 use crate::output::Output;
-use crate::progress::Stages;
-use crate::remote::{Place, Remote, SecretArgs};
-use crate::text::count;
+use crate::remote::{Place, SecretArgs};
 use clap::Subcommand;
-use serde_json::json;
-use slotcask_import::{Connection, Error, Side, Stage};
-use slotcask_rdb::{Cause, Dialect, Version};
-use slotcask_redis::{Export, Keyspace};
+use slotcask_import::{Error, Stage};
+use slotcask_rdb::Cause;
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
 docs/operating/MIGRATION.md has the steps.
 
 Examples:
-  slotcask redis import dump.rdb db
+  slotcask redis import dump.rdb db --strict
   slotcask redis import appendonlydir db --dry-run
   slotcask redis import old.example:6379 127.0.0.1:6380 --source-secret-file password --follow
   slotcask redis export 127.0.0.1:6380 dump.rdb
@@ -48,15 +43,7 @@ enum Action {
     /// Copy the keys of a dump (RDB), of append-only files, or of a running Redis or Valkey
     Import(Box<import::ImportArgs>),
     /// Write all databases, as they are at one moment, to a dump (RDB)
-    Export {
-        #[command(flatten)]
-        ours: Ours,
-        /// The new file
-        file: PathBuf,
-        /// 11 for Redis 7.2 and later, and for Valkey; 10 for Redis 7.0; 9 for Redis 5 and 6. If fields of hashes expire, 11 becomes 12, for Redis 7.4; choose 80 for Valkey 9
-        #[arg(long, value_name = "N", default_value = "11", value_parser = parse_version)]
-        rdb_version: (Version, Option<Dialect>),
-    },
+    Export(export::ExportArgs),
     /// Copy chosen keys from a restored store to a running server or cluster
     Copy(copy::CopyArgs),
 }
@@ -69,6 +56,12 @@ struct Ours {
     /// For a directory: the table of database 0, as for `serve`
     #[arg(long, value_name = "NAME", default_value = "keys")]
     table: String,
+    /// Fail at a warning, with exit code 1: if possible, before anything is written
+    #[arg(long)]
+    strict: bool,
+    /// Cover only the keys of this server's group. Run the command for each group
+    #[arg(long)]
+    this_group: bool,
     #[command(flatten)]
     secret: SecretArgs,
 }
@@ -86,51 +79,12 @@ impl Ours {
     }
 }
 
-fn parse_version(text: &str) -> Result<(Version, Option<Dialect>), &'static str> {
-    let number = text.parse().unwrap_or(0);
-    let timed = Dialect::of(number).map(|dialect| (Version::V11, Some(dialect)));
-    Version::of(number).map(|version| (version, None)).or(timed).ok_or("9, 10, 11, 12 or 80")
-}
-
 /// Runs the command.
 pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
-    let wait = output.wait();
     match &args.action {
         Action::Import(args) => args.run(output),
         Action::Copy(args) => args.run(output),
-        Action::Export { ours, file, rdb_version: (version, dialect) } => {
-            let (place, mut stages) = (ours.place()?, Stages::new());
-            let contents = write_new(file, |file| {
-                match place {
-                    Place::Server(address) => {
-                        let wire = Box::new(Remote::connect(&address, &ours.secret)?.into_wire());
-                        Connection::new(Side::Source, wire).and_then(|it| match dialect {
-                            None => slotcask_import::export(it, file, *version, &mut stages),
-                            Some(dialect) => {
-                                slotcask_import::export_in(it, file, *dialect, &mut stages)
-                            }
-                        })
-                    }
-                    Place::Dir(dir) => {
-                        let store = opening::for_reading(&dir, wait).map_err(advise_address)?;
-                        let table = store.open_cask(&ours.table)?;
-                        let export = Export::begin(&Keyspace::new(store, table))?;
-                        slotcask_import::save(file, &mut stages, |it| {
-                            export.dialect(dialect.unwrap_or_default()).write(it, *version)
-                        })
-                    }
-                }
-                .and_then(|()| slotcask_import::verify(file, &mut stages))
-                .map_err(|error| explain(&error, None))
-            })?;
-            let warnings = std::mem::take(&mut stages.warnings);
-            drop(stages);
-            let (keys, name) = (contents.keys, file.display().to_string());
-            let object =
-                json!({ "keys": keys, "bytes": contents.size, "file": name, "warnings": warnings });
-            output.result(&object, &format!("wrote {} to {name}", count(keys, "key")))?;
-            Ok(Exit::Done)
-        }
+        Action::Export(args) => args.run(output),
     }
 }
 

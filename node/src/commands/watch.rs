@@ -4,7 +4,7 @@ use super::put::bytes;
 use crate::errors::{Exit, Failure};
 use crate::opening::{self, AnyTable};
 use crate::output::Output;
-use crate::remote::{Place, SecretArgs};
+use crate::remote::{Place, SecretArgs, warn_of_groups};
 use crate::signals::Interrupt;
 use crate::watch_client;
 use slotcask::Error;
@@ -73,6 +73,7 @@ pub fn run(args: &WatchArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         words.extend(args.previous.then_some(&b"PREVIOUS"[..]));
         let next = watch_client::start(address, &args.secret, &words, START_WITHIN, LOOK_EVERY)?;
+        warn_of_groups(address, &args.secret);
         return print(args, output, &interrupt, next);
     }
     let store = match opening::for_streaming(&args.at, output.wait()) {

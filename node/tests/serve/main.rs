@@ -40,6 +40,7 @@ mod health;
 mod hostile;
 mod import_choices;
 mod import_cost;
+mod import_once;
 mod killed;
 mod large_tables;
 mod large_transactions;

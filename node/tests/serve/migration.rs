@@ -465,7 +465,8 @@ fn unix_sockets_serve_as_source_and_target() {
     assert_eq!(json(&["redis", "import", &from, &to], 0)["keys"], 1);
     assert_eq!(json(&["redis", "export", &to, &path(&places[1], "dump")], 0)["keys"], 1);
     let import = |from: &str| json(&["redis", "import", from, &to, "--flush"], 0);
-    assert_eq!(import(&format!("unix://{from}"))["warnings"], serde_json::json!([]));
+    let warnings = &import(&format!("unix://{from}"))["warnings"];
+    assert!(warnings[0].as_str().unwrap().contains("one by one") && warnings[1].is_null());
     let dump = path(&places[1], "dump");
     std::fs::File::open(&dump).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     places[1].file("appendonly.aof", "*");

@@ -63,7 +63,7 @@ pub fn open<'a>(
 ///
 /// # Errors
 /// If it is damaged.
-pub fn verify(file: &File, progress: &mut dyn Progress) -> Result<Contents, Error> {
+pub fn verify(file: &dyn Dump, progress: &mut dyn Progress) -> Result<Contents, Error> {
     let (mut reader, mut keys) = (open(file, Stage::Check, progress)?, 0);
     while let Some(key) = reader.next_key()? {
         let (mut first, mut count) = (None, 0_u64);

@@ -98,6 +98,14 @@ impl Connection {
         self.receive(|| words[0].escape_ascii().to_string())
     }
 
+    /// Sends a command, and returns whether the server has accepted it.
+    pub(crate) fn permits(&mut self, words: &[&[u8]]) -> Result<bool, Error> {
+        match self.ask(words) {
+            Err(Error::Refused { .. }) => Ok(false),
+            answer => answer.map(|_| true),
+        }
+    }
+
     /// Returns whether a `PING` is due.
     pub(crate) fn is_idle(&self) -> bool {
         self.sent_at.elapsed() >= PING_AFTER
@@ -108,11 +116,8 @@ impl Connection {
         if !self.is_idle() {
             return Ok(());
         }
-        match self.ask(&[b"PING"]) {
-            // A refused command also counts as activity.
-            Ok(_) | Err(Error::Refused { .. }) => Ok(()),
-            Err(error) => Err(error),
-        }
+        // A refused command also counts as activity.
+        self.permits(&[b"PING"]).map(drop)
     }
 
     /// Keeps the connection alive on a thread while `work` runs.

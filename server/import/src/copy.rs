@@ -81,9 +81,8 @@ pub fn copy(
         return Ok(copied);
     }
     let evicted_before = number(&mut target, "stats", "evicted_keys")?;
-    let mut target = Target::new(target, limits.large_piece_max());
+    let mut target = Target::with(target, &limits, progress)?;
     (target.replaces, target.lead_ms) = (options.replaces, lead_ms);
-    target.has_transactions = limits.has_transactions();
     let loaded = load::load(file, |key| Some(key.database), &mut is_wanted, &mut target, progress)?;
     copied.expired += copied.keys - loaded.keys;
     copied.replaced = is_wanted.iter().zip(existed).filter(|it| *it.0 && it.1).count() as u64;

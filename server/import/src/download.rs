@@ -51,10 +51,7 @@ pub fn introduce(source: &mut Connection, follows: bool) -> Result<(), Error> {
     let options: [[&[u8]; 2]; 4] =
         [[b"capa", b"eof"], [b"capa", b"psync2"], [b"version", b"9.0.0"], [b"rdb-only", b"1"]];
     for [name, value] in &options[..if follows { 3 } else { 4 }] {
-        match source.ask(&[b"REPLCONF", name, value]) {
-            Ok(_) | Err(Error::Refused { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        source.permits(&[b"REPLCONF", name, value])?;
     }
     Ok(())
 }
@@ -145,10 +142,7 @@ pub fn scan(
     progress.begin(Stage::Download, None);
     let (mut writer, mut done) = (Writer::timed(file, Dialect::Valkey), 0);
     // Releases before 7.0 report only the remaining time.
-    let is_absolute = match source.ask(&[b"PEXPIRETIME", b""]) {
-        Err(Error::Refused { .. }) => false,
-        answer => answer.map(|_| true)?,
-    };
+    let is_absolute = source.permits(&[b"PEXPIRETIME", b""])?;
     let expiry = if is_absolute { "PEXPIRETIME" } else { "PTTL" };
     for database in source.databases()?.iter().map(|it| it.number) {
         source.scan(database, |source, page| {

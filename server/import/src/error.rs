@@ -7,6 +7,9 @@ use std::fmt;
 /// Bytes of a key that a message shows.
 const KEY_SHOWN_MAX: usize = 100;
 
+/// The reason of [`Error::Unable`] for a key outside the target's hash slots.
+pub const OTHER_GROUP: &str = "it belongs to another group";
+
 /// One of the two servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
@@ -144,6 +147,17 @@ pub enum ImportError {
     /// A mistyped choice of keys would leave the target empty.
     #[error("the options choose none of the source's keys, so the target was not flushed")]
     NothingChosen,
+    /// Another import writes to the target, so this one would repeat or flush its writes.
+    #[error("another import is writing to the target: process {process}, from {address}")]
+    Rival {
+        /// Its process id.
+        process: String,
+        /// Its address, as the target sees it.
+        address: String,
+    },
+    /// The user objects to a warning.
+    #[error("the import has a warning")]
+    Warned,
 }
 
 impl From<std::io::Error> for ImportError {
@@ -177,7 +191,11 @@ impl ImportError {
                 "import a dump that is newer than this command, or from the running server"
             }
             Self::Resharded => "finish the resharding first, and import each primary again",
-            Self::NothingChosen => "check --match, --skip and --database with --dry-run",
+            Self::NothingChosen => "check --match, --skip and --database",
+            Self::Rival { .. } => {
+                "wait for it, or end it with SIGTERM, which begins the cut-over of --follow"
+            }
+            Self::Warned => "remove its cause, or leave out --strict to accept it",
             Self::UntimedLog => {
                 "leave out --drop-field-expiry; or use it with the running Redis server, or with a dump that SAVE has written"
             }
@@ -226,6 +244,9 @@ impl Error {
             Self::Unsplit { .. } => {
                 "import into a store with one shard; in a cluster, upgrade all members first"
             }
+            Self::Unable { reason, .. } if reason == OTHER_GROUP => {
+                "run the command for each group, with --this-group"
+            }
             Self::Unable { .. } => "change this at the target, and import again",
             Self::Repeated(_) => AGAIN,
             Self::Foreign(Side::Target) => {
@@ -247,6 +268,12 @@ impl Error {
             }
             Self::Refused { answer, .. } if answer.contains("need RDB version") => {
                 "choose one of them with --rdb-version"
+            }
+            Self::Refused { answer, .. } if answer.starts_with("MOVED") => {
+                "hash slots have moved, or the leader has changed: start again for each group"
+            }
+            Self::Refused { answer, .. } if answer.starts_with("NOPERM") => {
+                "give another user, or extend this one's permissions with ACL SETUSER"
             }
             Self::Lost(..) | Self::Refused { .. } => "see the log of that server",
             Self::NoReplication(_) => {

@@ -1,15 +1,17 @@
 //! The steps of an import.
 
+use crate::error::OTHER_GROUP;
 use crate::feed::Feed;
 use crate::follow::{Followed, follow};
 use crate::limits::Limits;
 use crate::parts::{Part, read_logs};
+use crate::progress::heed;
 use crate::run::Run;
 use crate::sieve::{Action, Sieve};
 use crate::target::Target;
 use crate::{
     Connect, Connection, Error, ImportError, ImportOptions, Progress, Reply, Report, Side, Stage,
-    Unsupported, aof, download, expiry, load, slots,
+    Unsupported, aof, claim, download, expiry, load, slots,
 };
 use slotcask_rdb::{Key, Skipped};
 use std::fs::File;
@@ -96,12 +98,14 @@ pub fn import_with(
 ) -> Result<Report, ImportError> {
     let (limits, merges) =
         (examine(&mut target, options.existing)?, options.existing == Existing::Merge);
-    let follows =
-        !options.is_dry && matches!(origin, Origin::Source(Source::Server { follows: true, .. }));
+    let follows = matches!(origin, Origin::Source(Source::Server { follows: true, .. }));
+    let share = limits.share.as_ref().filter(|it| !options.is_for_one_group || !it.is_partial());
+    share.iter().flat_map(|it| &it.warning).for_each(|text| progress.notice(text));
     let mut run = Run::new(Sieve::new(options, &limits, follows && merges), list);
     let (mut logs, followed) =
         target.keep_alive_during(|| fetch(origin, follows, &mut run, progress))?;
-    let dump = target.keep_alive_during(|| check_dump(&mut logs, &mut run, progress))?;
+    let (dump, id) = target.keep_alive_during(|| check_dump(&mut logs, &mut run, progress))?;
+    let id = followed.as_ref().map_or(id, |it| it.feed.position().id);
     let mut has_chosen_writes = false;
     if !logs.is_empty() {
         // Even an empty target may get keys from another import meanwhile.
@@ -125,27 +129,43 @@ pub fn import_with(
         }
     }
     run.verdict()?;
-    if !options.is_dry {
-        let Report { imported, excluded, .. } = &run.report;
-        let has_choice = options.names.is_some() || !options.databases.is_empty();
-        let has_others = *excluded > 0 || has_choice && !logs.is_empty();
-        let has_none = has_others && imported.keys == 0 && !has_chosen_writes;
-        if has_none && options.existing == Existing::Flush {
-            return Err(ImportError::NothingChosen);
-        }
-        write(dump, logs, followed, target, &mut run, progress)?;
+    let Report { imported, excluded, .. } = &run.report;
+    let has_choice = options.names.is_some() || !options.databases.is_empty();
+    let has_others = *excluded > 0 || has_choice && !logs.is_empty();
+    let has_none = has_others && imported.keys == 0 && !has_chosen_writes;
+    if has_none && options.existing == Existing::Flush {
+        return Err(ImportError::NothingChosen);
     }
+    // A download can take long, and clients may have written meanwhile.
+    let latest = examine(&mut target, options.existing)?;
+    if latest.share != limits.share {
+        let reason = "its hash slots have changed".into();
+        return Err(Error::Unable { key: "the keys".into(), reason }.into());
+    }
+    let mut target = Target::with(target, &latest, progress)?;
+    target.drops_field_expiry = options.drops_field_expiry;
+    target.postpones = follows || !logs.is_empty();
+    let source = (&*id, target.postpones);
+    let claimed = claim::claim(target.connection()?, source, options, progress);
+    let claimed = claimed.and_then(|()| heed(progress));
+    // A dry run has passed every check of the real one by now.
+    if claimed.is_ok() && !options.is_dry {
+        write(dump, logs, followed, &mut target, &mut run, progress)?;
+    }
+    claim::release(target.connection()?)?;
+    claimed.and_then(|()| heed(progress))?;
     Ok(Report { unsupported: run.sieve.refused, functions: run.sieve.functions, ..run.report })
 }
 
-/// Takes the dump out of `parts`, if they begin with one, and checks it. Only logs remain.
+/// Takes the dump out of `parts`, if they begin with one, and checks it. Only logs remain. Also returns the dump's
+/// replication id, which is empty if it has none.
 fn check_dump(
     parts: &mut Vec<Part>,
     run: &mut Run<'_>,
     progress: &mut dyn Progress,
-) -> Result<Option<Part>, Error> {
+) -> Result<(Option<Part>, String), Error> {
     if parts.is_empty() || aof::is_log(&parts[0].start()?) {
-        return Ok(None);
+        return Ok((None, String::new()));
     }
     let mut dump = parts.remove(0);
     let (skipped, log) = run.survey(&mut dump, progress)?;
@@ -158,8 +178,9 @@ fn check_dump(
     // A source that is itself a replica passes on its leader's stream, which has selected a database earlier.
     run.sieve.database = number("repl-stream-db").unwrap_or(0);
     run.sieve.sends_counts = number("redis-ver") >= Some(8) || number("valkey-ver") >= Some(9);
+    let id = skipped.field("repl-id").unwrap_or_default().to_owned();
     (run.sieve.functions, run.report.modules) = (skipped.functions, skipped.modules);
-    Ok(Some(dump))
+    Ok((Some(dump), id))
 }
 
 fn key_count(target: &mut Connection) -> Result<u64, Error> {
@@ -171,39 +192,32 @@ fn write(
     dump: Option<Part>,
     mut logs: Vec<Part>,
     followed: Option<Followed>,
-    mut target: Connection,
+    target: &mut Target,
     run: &mut Run<'_>,
     progress: &mut dyn Progress,
 ) -> Result<(), ImportError> {
-    let options = run.sieve.options;
-    // A download can take long, and clients may have written meanwhile.
-    let limits = examine(&mut target, options.existing)?;
-    if options.existing == Existing::Flush {
-        target.ask(&[b"FLUSHALL"])?;
+    if run.sieve.options.existing == Existing::Flush {
+        target.connection()?.ask(&[b"FLUSHALL"])?;
     }
-    let evicted_before = number(&mut target, "stats", "evicted_keys")?;
-    let mut target = Target::new(target, limits.large_piece_max());
-    target.has_transactions = limits.has_transactions();
-    target.drops_field_expiry = options.drops_field_expiry;
-    target.postpones = followed.is_some() || !logs.is_empty();
+    let evicted_before = number(target.connection()?, "stats", "evicted_keys")?;
     if let Some(dump) = dump {
         let place = |key: &Key| run.sieve.place((key.database, &key.name));
-        let loaded = match load::load(&dump, place, &mut [], &mut target, progress) {
+        let loaded = match load::load(&dump, place, &mut [], target, progress) {
             Err(error) if target.postpones => {
-                return expiry::restore_after(Err(error.into()), &mut target, &run.sieve);
+                return expiry::restore_after(Err(error.into()), target, &run.sieve);
             }
             loaded => loaded?,
         };
         (run.report.imported.keys, run.report.imported.expired) = (loaded.keys, loaded.expired);
     }
     if let Some(source) = followed {
-        follow(source, run, &mut target, progress)?;
+        follow(source, run, target, progress)?;
     } else if !logs.is_empty() {
         let replayed = read_logs(&mut logs, Stage::Load, progress, |it, progress| {
-            run.replay(it, &mut target, progress)
+            run.replay(it, target, progress)
         });
         let before = replayed.and_then(|()| Ok(key_count(target.connection()?)?));
-        let before = expiry::restore_after(before, &mut target, &run.sieve)?;
+        let before = expiry::restore_after(before, target, &run.sieve)?;
         let keys = key_count(target.connection()?)?;
         (run.report.imported.keys, run.report.imported.expired) =
             (keys, before.saturating_sub(keys));
@@ -239,10 +253,18 @@ fn fetch(
         Origin::Source(Source::Server { connect, .. }) => {
             let (file, mut source) = (tempfile::tempfile()?, Connection::to_source(&connect)?);
             let is_node = number(&mut source, "cluster", "cluster_enabled")? == 1;
+            let (options, share) = (run.sieve.options, run.sieve.limits.share.as_ref());
             if is_node {
-                progress.notice(
-                    "warning: the source is one node of a Redis Cluster, and has only its own slots: import each primary, with --merge",
-                );
+                let label = if options.existing == Existing::Merge { "" } else { "warning: " };
+                progress.notice(&format!(
+                    "{label}the source is one node of a Redis Cluster, and has only its own slots: import each primary, with --merge"
+                ));
+            } else if let Some(share) = share.filter(|_| follows) {
+                if share.is_partial() && !options.is_for_one_group && options.names.is_none() {
+                    let key = "a later key of the source".into();
+                    return Err(Error::Unable { key, reason: OTHER_GROUP.into() }.into());
+                }
+                progress.notice("warning: the source is no Redis Cluster, so a write such as RENAME may span hash slots, which the target refuses: if its clients do that, start the target without --redis-cluster");
             }
             let slots = (is_node && run.sieve.is_shared)
                 .then(|| slots::of_node(&mut source))
@@ -250,15 +272,16 @@ fn fetch(
             if slots.as_ref().is_some_and(|it| it.contains('[')) {
                 return Err(ImportError::Resharded);
             }
-            match download::replicate(&mut source, &file, follows, progress) {
-                Ok(position) if follows => {
+            let streams = follows && !options.is_dry;
+            match download::replicate(&mut source, &file, streams, progress) {
+                Ok(position) if streams => {
                     let feed = Feed::start(source, connect.clone(), position)?;
                     (file, Some(Followed { feed, connect, slots }))
                 }
                 Ok(_) => (file, None),
                 Err(Error::NoReplication(answer)) if !follows => {
                     progress.notice(&format!(
-                        "the source refused PSYNC ({answer}), so keys are read one by one: writes meanwhile may be missed"
+                        "warning: the source refused PSYNC ({answer}), so keys are read one by one: writes meanwhile may be missed"
                     ));
                     download::scan(&mut Connection::to_source(&connect)?, &file, run, progress)?;
                     (file, None)
@@ -270,13 +293,24 @@ fn fetch(
     Ok((vec![Part::new("the append-only file".into(), file)?], followed))
 }
 
-/// Refuses other products, so that swapped arguments cannot write to the Redis server.
+/// Refuses other products, so that swapped arguments cannot write to the Redis server. Also fails if the target
+/// would refuse the first writes.
 pub fn examine(target: &mut Connection, existing: Existing) -> Result<Limits, Error> {
     match target.ask(&[b"COMMAND", b"INFO", b"SLOTCASK.EXTEND"])? {
         Reply::Array(all) if matches!(all[..], [Reply::Array(_)]) => {}
         _ => return Err(Error::Foreign(Side::Target)),
     }
     let limits = Limits::of(target)?;
+    // A server checks permissions, and the state of its group, before it refuses these arguments.
+    match target.ask(&[b"RESTORE", b"limits", b"-1", b""]) {
+        Err(Error::Refused { answer, .. })
+            if !answer.starts_with("NOPERM") && !answer.starts_with("CLUSTERDOWN") => {}
+        answer => drop(answer?),
+    }
+    match (existing == Existing::Flush).then(|| target.ask(&[b"FLUSHALL", b"NEVER"])) {
+        Some(Err(Error::Refused { answer, .. })) if answer == "ERR syntax error" => {}
+        answer => drop(answer.transpose()?),
+    }
     match key_count(target)? {
         keys @ 1.. if existing == Existing::Refuse => Err(Error::NotEmpty(keys)),
         _ => Ok(limits),

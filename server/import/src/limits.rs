@@ -1,13 +1,14 @@
 //! The limits of the target, and upper bounds on what a value needs of them.
 
 use crate::check::PIECE_LEN;
-use crate::error::describe;
+use crate::error::{OTHER_GROUP, describe};
 use crate::load::{PIECE_SIZE, WHOLE_STRING_MAX};
-use crate::{Connection, Error, Reply};
+use crate::{Connection, Error, Reply, Share};
+use slotcask_groups::hash_slot;
 use slotcask_rdb::{Group, Item, Key, Kind, StreamId};
 
 /// Limits of every server.
-pub const DATABASES: u64 = 16;
+const DATABASES: u64 = 16;
 const STRING_LEN_MAX: usize = 512 << 20;
 const ROW_MAX: usize = 16 << 20;
 
@@ -35,6 +36,8 @@ pub struct Limits {
     no_types: Option<String>,
     /// The reason why fields cannot expire there.
     no_field_expiry: Option<String>,
+    /// Set if the target has the rules of Redis Cluster.
+    pub share: Option<Share>,
 }
 
 impl Limits {
@@ -67,6 +70,7 @@ impl Limits {
             request: size(request),
             is_cluster: target.info("cluster")?.iter().any(|(name, _)| name == "raft_role"),
             table: (size(key), size(value)),
+            share: Share::of(target)?,
             no_field_expiry: match fields.get(6) {
                 Some(Reply::Bulk(text)) => Some(String::from_utf8_lossy(text).into_owned()),
                 Some(_) => None,
@@ -88,6 +92,34 @@ impl Limits {
     /// Returns whether any two keys fit one transaction. Values have parts only on one shard.
     pub const fn has_transactions(&self) -> bool {
         self.unsplit.is_none()
+    }
+
+    /// Number of databases.
+    pub const fn databases(&self) -> u64 {
+        if self.share.is_some() { 1 } else { DATABASES }
+    }
+
+    /// The reason why a later database is refused, as the rest of a sentence.
+    pub fn no_place(&self) -> String {
+        let cause = if self.share.is_some() { "with --redis-cluster, " } else { "" };
+        format!("has no place: {cause}the last database is {}", self.databases() - 1)
+    }
+
+    /// Returns whether a key belongs to the target's group.
+    pub fn owns(&self, name: &[u8]) -> bool {
+        self.share.as_ref().is_none_or(|it| it.hash_slots.has_key(name))
+    }
+
+    /// Fails for a key of another group.
+    pub fn admit_owner(&self, database: u64, name: &[u8]) -> Result<(), Error> {
+        let refusal =
+            || Error::Unable { key: describe(database, name), reason: OTHER_GROUP.into() };
+        self.owns(name).then_some(()).ok_or_else(refusal)
+    }
+
+    /// Returns whether one command may use both keys.
+    pub fn joins(&self, one: &[u8], other: &[u8]) -> bool {
+        self.share.is_none() || hash_slot::of(one) == hash_slot::of(other)
     }
 
     /// Maximum bytes of a key's name in a database.
@@ -150,9 +182,10 @@ impl Limits {
             true => refuse(format!("has {what} of {size} bytes, and the limit is {max}")),
             false => Ok(()),
         };
-        if database >= DATABASES {
-            return refuse(format!("has no place: the last database is {}", DATABASES - 1));
+        if database >= self.databases() {
+            return refuse(self.no_place());
         }
+        self.admit_owner(key.database, &key.name)?;
         let (key_max, value_max) =
             (self.name_max(database), if database == 0 { self.table.1 } else { ROW_MAX });
         // A transaction has the name in the key's row, in that of its parts' owner, and in a keyspace event.

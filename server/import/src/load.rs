@@ -9,7 +9,7 @@
 use crate::check::{self, Dump, PIECE_LEN};
 use crate::progress::step;
 use crate::target::Target;
-use crate::{Error, Progress, Stage, fields, replay};
+use crate::{Error, Progress, Stage, fields, replay, slots};
 use slotcask_rdb::{Consumer, Group, Item, Key, Kind, PayloadWriter, StreamState, Version};
 use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -35,9 +35,9 @@ pub const WHOLE_STRING_MAX: usize = 8 << 20;
 /// Time to live of an unfinished value, in milliseconds: one day.
 const UNFINISHED_TTL_MS: &[u8] = b"86400000";
 
-/// The temporary name.
-static UNFINISHED: LazyLock<Vec<u8>> =
-    LazyLock::new(|| format!("slotcask-import:{}:{}", now_ms(), std::process::id()).into_bytes());
+/// The temporary name, which also identifies this process.
+pub static UNFINISHED: LazyLock<String> =
+    LazyLock::new(|| format!("slotcask-import:{}:{}", now_ms(), std::process::id()));
 
 pub fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
@@ -140,9 +140,16 @@ pub fn write(
     let written = fill(&mut value).and_then(|()| value.finish());
     if value.is_large && !matches!(written, Ok(true) | Err(Error::Lost(..))) {
         // If this fails, the name expires.
-        let _ = target.write(&[&b"DEL"[..], &UNFINISHED[..]]).and_then(|()| target.wait());
+        let name = unfinished(target, key);
+        let _ = target.write(&[&b"DEL"[..], &name]).and_then(|()| target.wait());
     }
     written
+}
+
+/// The temporary name of a key. `RENAME` needs both in one hash slot.
+fn unfinished(target: &Target, key: &Key) -> Vec<u8> {
+    let name = UNFINISHED.as_bytes();
+    if target.has_hash_slots { slots::beside(name, &key.name) } else { name.to_vec() }
 }
 
 /// A value that is being written.
@@ -260,9 +267,9 @@ impl Value<'_> {
 
     fn send_piece(&mut self) -> Result<(), Error> {
         if self.has_anchor && !self.is_large {
-            self.piece.push(Item::Field(&UNFINISHED, b""));
+            self.piece.push(Item::Field(UNFINISHED.as_bytes(), b""));
         }
-        let (payload, name) = (self.take_piece(), &UNFINISHED[..]);
+        let (payload, name) = (self.take_piece(), &unfinished(self.target, self.key)[..]);
         let words: &[&[u8]] = match std::mem::replace(&mut self.is_large, true) {
             false => &[b"RESTORE", name, UNFINISHED_TTL_MS, &payload, b"REPLACE"],
             true => &[b"SLOTCASK.EXTEND", name, &payload],
@@ -283,7 +290,7 @@ impl Value<'_> {
             return self.target.write(&words[..len]).map(|()| true);
         }
         self.send_piece()?;
-        let unfinished = &UNFINISHED[..];
+        let unfinished = &unfinished(self.target, self.key)[..];
         let expiry: &[&[u8]] = match expires_at_ms {
             Some(_) => &[b"PEXPIREAT", unfinished, time.as_bytes()],
             None => &[b"PERSIST", unfinished],
@@ -293,7 +300,7 @@ impl Value<'_> {
             false => &[expiry, &[b"RENAMENX", unfinished, name], &[b"DEL", unfinished]],
         };
         if self.has_anchor {
-            self.target.write_for(name, &[&b"HDEL"[..], unfinished, unfinished])?;
+            self.target.write_for(name, &[&b"HDEL"[..], unfinished, UNFINISHED.as_bytes()])?;
         }
         // The key must not get its name unless every piece was accepted, and the temporary name must not outlast its day.
         self.target.wait()?;

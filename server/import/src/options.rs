@@ -1,6 +1,6 @@
 //! The options and the outcome of an import.
 
-use crate::{Existing, Imported};
+use crate::{Connect, Existing, Imported};
 use std::collections::BTreeMap;
 
 /// Returns whether the keys with a name are imported.
@@ -23,6 +23,12 @@ pub struct ImportOptions {
     pub databases: Vec<u64>,
     /// The source's number for each database of the target that gets another one than its own.
     pub origins: BTreeMap<u64, u64>,
+    /// Choose only the keys that the target's group owns. Otherwise a key of another group fails the import.
+    pub is_for_one_group: bool,
+    /// Describes the chosen names and databases; empty for all. Two imports of one source may run only with different choices.
+    pub choice: String,
+    /// The other members of the target's cluster, through which another import may write.
+    pub members: Vec<Connect>,
 }
 
 impl ImportOptions {
@@ -37,6 +43,9 @@ impl ImportOptions {
             names: None,
             databases: Vec::new(),
             origins: BTreeMap::new(),
+            is_for_one_group: false,
+            choice: String::new(),
+            members: Vec::new(),
         }
     }
 

@@ -45,6 +45,16 @@ pub trait Progress {
 
     /// Returns whether the user has asked to stop. While following, this begins the cut-over.
     fn is_interrupted(&self) -> bool;
+
+    /// Returns whether an import must fail for the warnings so far.
+    fn objects(&self) -> bool {
+        false
+    }
+}
+
+/// Fails if the user objects to a warning.
+pub fn heed(progress: &dyn Progress) -> Result<(), crate::ImportError> {
+    if progress.objects() { Err(crate::ImportError::Warned) } else { Ok(()) }
 }
 
 /// Reports `done` bytes, and fails if the user has asked to stop.

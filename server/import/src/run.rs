@@ -5,7 +5,7 @@ use crate::check::{self, BLOCK_LEN_MAX};
 use crate::error::describe;
 use crate::load::{self, now_ms};
 use crate::parts::Part;
-use crate::progress::step;
+use crate::progress::{heed, step};
 use crate::sieve::{Action, Sieve};
 use crate::target::Target;
 use crate::{Error, ImportError, Progress, Report, Stage, Unsupported};
@@ -23,6 +23,8 @@ pub struct Run<'a> {
     /// Receives the unsupported keys. A second pass has none.
     pub list: Option<&'a mut dyn FnMut(Unsupported)>,
     first_refusal: Option<Error>,
+    /// The refusal of the first key of another group. No option skips such keys, because most of the data would be missing.
+    first_stranger: Option<Error>,
     notices: BTreeSet<String>,
 }
 
@@ -33,13 +35,14 @@ impl<'a> Run<'a> {
             report: Report::default(),
             list: Some(list),
             first_refusal: None,
+            first_stranger: None,
             notices: BTreeSet::new(),
         }
     }
 
     /// Returns whether a key of the dump is chosen, and counts it otherwise.
     pub fn chooses(&mut self, database: u64, name: &[u8]) -> bool {
-        let is_chosen = self.sieve.options.has(database, name);
+        let is_chosen = self.sieve.has(database, name);
         self.report.excluded += u64::from(!is_chosen);
         is_chosen
     }
@@ -52,7 +55,9 @@ impl<'a> Run<'a> {
     }
 
     fn record(&mut self, database: u64, name: Vec<u8>, error: Error) {
-        if !self.sieve.options.lists() {
+        if let Err(error) = self.sieve.limits.admit_owner(database, &name) {
+            self.first_stranger.get_or_insert(error);
+        } else if !self.sieve.options.lists() {
             self.first_refusal.get_or_insert(error);
         } else if let Some(list) = &mut self.list {
             list(Unsupported { database, name, reason: error.reason() });
@@ -61,6 +66,7 @@ impl<'a> Run<'a> {
 
     /// Fails if a key was refused, and the options do not allow that.
     pub fn verdict(&mut self) -> Result<(), ImportError> {
+        self.first_stranger.take().map_or(Ok(()), Err)?;
         self.first_refusal.take().map_or(Ok(()), |first| {
             Err(ImportError::Unsupported { first, count: self.sieve.refused })
         })
@@ -158,6 +164,7 @@ impl<'a> Run<'a> {
     ) -> Result<(), ImportError> {
         let changes = self.decide(commands, progress)?;
         self.verdict()?;
+        heed(progress)?;
         if changes.is_empty() {
             target.keep_alive()?;
         }

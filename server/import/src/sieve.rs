@@ -4,16 +4,17 @@
 //!    that computes a chosen key from one that the target lacks refuses that key.
 //! 2. A refused key stays out until the source removes or replaces it.
 //! 3. In a *shared* target, which has keys from elsewhere, a write reads and removes only keys that this import has written.
+//! 4. In a group, the keys of a write share a hash slot. A write is split if that is exact, and otherwise refuses its key.
 
 use crate::access::{self, Access};
 use crate::aof::Words;
 use crate::check::BLOCK_LEN_MAX;
 use crate::download::verified;
 use crate::error::{describe, is_unsupported};
-use crate::limits::{DATABASES, Limits, Needs};
+use crate::limits::{Limits, Needs};
 use crate::marks::{Mark, Marks};
 use crate::replay::{self, Step};
-use crate::{Error, ImportError, ImportOptions, fields};
+use crate::{Error, ImportError, ImportOptions, fields, slots};
 use slotcask_rdb::Key;
 use slotcask_resp::client::number;
 use std::ops::RangeInclusive;
@@ -56,7 +57,7 @@ type Name<'a> = (u64, &'a [u8]);
 #[derive(Clone)]
 pub struct Sieve<'a> {
     pub options: &'a ImportOptions,
-    limits: &'a Limits,
+    pub limits: &'a Limits,
     pub is_shared: bool,
     pub marks: Marks,
     /// The database that the source's commands have selected.
@@ -83,11 +84,17 @@ impl<'a> Sieve<'a> {
         }
     }
 
+    /// Returns whether a key is chosen.
+    pub fn has(&self, database: u64, name: &[u8]) -> bool {
+        self.options.has(database, name)
+            && (!self.options.is_for_one_group || self.limits.owns(name))
+    }
+
     /// The target's number for a database, if it is chosen and has a place.
     pub fn number(&self, database: u64) -> Option<u64> {
         self.options
             .number(database)
-            .filter(|it| *it < DATABASES && self.options.has_database(database))
+            .filter(|it| *it < self.limits.databases() && self.options.has_database(database))
     }
 
     /// The inverse of [`Sieve::number`].
@@ -99,6 +106,7 @@ impl<'a> Sieve<'a> {
     /// The target's database for a key that is chosen, and not refused.
     pub fn place(&self, (database, name): Name<'_>) -> Option<u64> {
         let is_wanted = self.options.has(database, name)
+            && self.limits.owns(name)
             && self.marks.get(database, name) != Some(Mark::Skipped);
         self.number(database).filter(|_| is_wanted)
     }
@@ -110,11 +118,12 @@ impl<'a> Sieve<'a> {
 
     /// As [`Sieve::number`], with the reason why a chosen key has no place.
     fn room(&self, (database, name): Name<'_>) -> Result<u64, Error> {
+        self.limits.admit_owner(database, name)?;
         self.number(database).ok_or_else(|| Error::Limit {
             key: describe(database, name),
             reason: match self.options.origins.get(&database) {
                 Some(other) => format!("has no place: database {other} gets its number"),
-                None => format!("has no place: the last database is {}", DATABASES - 1),
+                None => self.limits.no_place(),
             },
         })
     }
@@ -130,9 +139,7 @@ impl<'a> Sieve<'a> {
 
     /// Refuses a key, unless it is not chosen or was refused before.
     pub fn refuse(&mut self, (database, name): Name<'_>, error: Error) -> Option<Action> {
-        if !self.options.has(database, name)
-            || self.marks.get(database, name) == Some(Mark::Skipped)
-        {
+        if !self.has(database, name) || self.marks.get(database, name) == Some(Mark::Skipped) {
             return None;
         }
         self.refused += 1;
@@ -184,6 +191,7 @@ impl Routing<'_, '_> {
             (b"DELEX" | b"DELIFEQ" | b"GETDEL", [_, ..]) => self.remove(&words[1..2]),
             (b"MSET" | b"MSETNX", pairs) if pairs.len().is_multiple_of(2) => {
                 if self.is_whole()
+                    && self.sieve.limits.share.is_none()
                     && self
                         .sieve
                         .limits
@@ -331,6 +339,7 @@ impl Routing<'_, '_> {
     fn is_whole(&self) -> bool {
         let sieve = &self.sieve;
         sieve.options.names.is_none()
+            && !sieve.limits.share.as_ref().is_some_and(|it| it.is_partial())
             && sieve.refused == 0
             && !sieve.is_shared
             && sieve.number(sieve.database).is_some()
@@ -357,6 +366,9 @@ impl Routing<'_, '_> {
     }
 
     fn remove(&mut self, keys: &[impl AsRef<[u8]>]) {
+        if keys.len() > 1 && self.sieve.limits.share.is_some() {
+            return keys.chunks(1).for_each(|key| self.remove(key));
+        }
         let (database, mut words) = (self.sieve.database, owned(&[b"DEL"]));
         for key in keys.iter().map(AsRef::as_ref) {
             words.extend(self.holder((database, key)).map(|_| key.to_vec()));
@@ -382,15 +394,24 @@ impl Routing<'_, '_> {
     }
 
     fn refuse_input(&mut self, key: Name<'_>, command: &[u8], input: &[u8]) {
+        let cause = match self.sieve.limits.joins(key.1, input) {
+            true => "is not imported",
+            false => "has another hash slot, as --redis-cluster forbids",
+        };
         let input = describe(self.sieve.database, input);
-        self.refuse_write(key, command, &format!(" from {input}, which is not imported"));
+        self.refuse_write(key, command, &format!(" from {input}, which {cause}"));
+    }
+
+    /// The target's database for a key, if a command can use it to write the key `to`.
+    fn input(&self, name: &[u8], to: &[u8]) -> Option<u64> {
+        self.sieve.place((self.sieve.database, name)).filter(|_| self.sieve.limits.joins(name, to))
     }
 
     /// Prepares a key for a command that changes or replaces it. Returns its database, if the command is to be sent.
     fn open(&mut self, key: Name<'_>, replaces: bool, words: &[Vec<u8>]) -> Option<u64> {
         let (sieve, (database, name)) = (&mut *self.sieve, key);
         let mark = sieve.marks.get(database, name);
-        if !sieve.options.has(database, name) || mark == Some(Mark::Skipped) && !replaces {
+        if !sieve.has(database, name) || mark == Some(Mark::Skipped) && !replaces {
             return None;
         }
         let room =
@@ -412,7 +433,14 @@ impl Routing<'_, '_> {
             Access::Change(at) => (at, Vec::new(), false),
             Access::Store(at, inputs) => (at, inputs, true),
             Access::Merge(at, inputs) => (at, inputs, false),
-            Access::Lookup(at) if self.is_whole() => (at, Vec::new(), true),
+            Access::Lookup(at)
+                if self.is_whole()
+                    && words.iter().all(|it| {
+                        !it.contains(&b'*') || self.sieve.limits.joins(it, &words[at])
+                    }) =>
+            {
+                (at, vec![1], true)
+            }
             Access::Lookup(at) => {
                 return self.refuse_write(
                     (database, &words[at]),
@@ -427,10 +455,13 @@ impl Routing<'_, '_> {
             }
         };
         for input in inputs {
-            if self.sieve.place((database, &words[input])).is_none() {
+            if self.input(&words[input], &words[at]).is_none() {
                 return self.refuse_input((database, &words[at]), &name, &words[input]);
             } else if !self.sieve.is_own((database, &words[input])) {
-                words[input] = ABSENT.into();
+                words[input] = match self.sieve.limits.share {
+                    Some(_) => slots::beside(ABSENT, &words[at]),
+                    None => ABSENT.into(),
+                };
             }
         }
         // `XX` held in the source, but the target lacks a refused key.
@@ -449,19 +480,22 @@ impl Routing<'_, '_> {
     /// Routes `SMOVE`, `LMOVE` and `RPOPLPUSH`, of which the target may need only one half.
     fn shift(&mut self, name: &[u8], words: Words) {
         let (database, from, to) = (self.sieve.database, &words[1], &words[2]);
-        match self.sieve.place((database, from)) {
+        let place = self.sieve.place((database, from));
+        match self.input(from, to) {
             None if name == b"SMOVE" => self.keyed(owned(&[b"SADD", to, &words[3]])),
             None => self.refuse_input((database, to), name, from),
             Some(number) if self.open((database, to), false, &words).is_some() => {
-                self.actions.push(Action::Write(number, words));
+                return self.actions.push(Action::Write(number, words));
             }
-            Some(number) => match name {
-                b"SMOVE" => self.write(number, &[b"SREM", from, &words[3]]),
-                b"LMOVE" if words[3].eq_ignore_ascii_case(b"LEFT") => {
-                    self.write(number, &[b"LPOP", from])
-                }
-                _ => self.write(number, &[b"RPOP", from]),
-            },
+            Some(_) => {}
+        }
+        let Some(number) = place else { return };
+        match name {
+            b"SMOVE" => self.write(number, &[b"SREM", from, &words[3]]),
+            b"LMOVE" if words[3].eq_ignore_ascii_case(b"LEFT") => {
+                self.write(number, &[b"LPOP", from])
+            }
+            _ => self.write(number, &[b"RPOP", from]),
         }
     }
 
@@ -471,7 +505,7 @@ impl Routing<'_, '_> {
         if (database, from) == to {
             return;
         }
-        let place = self.sieve.place((database, from));
+        let place = self.input(from, to.1);
         if place.is_none() {
             self.refuse_input(to, name, from);
         }
@@ -503,7 +537,7 @@ impl Routing<'_, '_> {
         bytes: Vec<u8>,
     ) -> Result<(), Error> {
         let (database, options) = (self.sieve.database, self.sieve.options);
-        if !options.has(database, &name) {
+        if !self.sieve.has(database, &name) {
             return Ok(());
         }
         let payload = match verified(&bytes, (database, &name)) {

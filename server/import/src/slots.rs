@@ -1,6 +1,74 @@
-//! The slots of a Redis Cluster.
+//! The hash slots of a source in a Redis Cluster, and of a group.
 
 use crate::{Connection, Error, Reply};
+use slotcask_groups::{HashSlots, hash_slot};
+use std::sync::LazyLock;
+
+/// The keys that a server with `--redis-cluster` answers for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Share {
+    /// The hash slots of its group; all if the server does not tell.
+    pub hash_slots: HashSlots,
+    /// Tells the user that other groups have keys, or may have.
+    pub warning: Option<String>,
+}
+
+impl Share {
+    /// Asks a server. Returns `None` if it has no hash slots.
+    ///
+    /// # Errors
+    /// If the connection fails.
+    pub fn of(server: &mut Connection) -> Result<Option<Self>, Error> {
+        // Unlike `INFO`, this needs no permission.
+        let Reply::Array(fields) = server.ask(&[b"HELLO"])? else { return Err(server.foreign()) };
+        let mode = ["mode", "cluster"].map(|word| Reply::Bulk(word.into()));
+        if !fields.chunks(2).any(|pair| pair == mode) {
+            return Ok(None);
+        }
+        let (text, warning) = match of_node(server) {
+            Err(Error::Refused { answer, .. }) => (
+                format!("0-{}", hash_slot::COUNT - 1),
+                Some(format!(
+                    "warning: the server may be one of several groups, but it refused CLUSTER NODES: {answer}"
+                )),
+            ),
+            text => (text?, None),
+        };
+        let range = |word: &str| {
+            let (first, last) = word.split_once('-').unwrap_or((word, word));
+            first.parse().ok().zip(last.parse().ok())
+        };
+        let hash_slots = HashSlots::new(text.split(' ').filter_map(range));
+        let hash_slots = hash_slots.ok_or_else(|| server.foreign())?;
+        let mut share = Self { hash_slots, warning };
+        if share.is_partial() {
+            share.warning = Some(format!(
+                "warning: this covers only one of several groups, with {} of 16384 hash slots: run the command for each group",
+                share.hash_slots.len()
+            ));
+        }
+        Ok(Some(share))
+    }
+
+    /// Returns whether other groups own hash slots.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.hash_slots.len() < hash_slot::COUNT.into()
+    }
+}
+
+/// Appends a hash tag to `name` that gives it the hash slot of `key`. Not every key can be a tag, but the numbers up to
+/// 109,757 reach all hash slots.
+pub fn beside(name: &[u8], key: &[u8]) -> Vec<u8> {
+    static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
+        let mut tags = vec![0; hash_slot::COUNT.into()];
+        (0..=109_757_u32)
+            .for_each(|it| tags[usize::from(hash_slot::of(it.to_string().as_bytes()))] = it);
+        tags
+    });
+    [name, format!("{{{}}}", TAGS[usize::from(hash_slot::of(key))]).as_bytes()].concat()
+}
 
 /// Returns the slots of a node or of its primary, with those that are moving, in the words of `CLUSTER NODES`.
 pub fn of_node(source: &mut Connection) -> Result<String, Error> {

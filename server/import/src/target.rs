@@ -1,7 +1,8 @@
 //! Sends writes to the target in a pipeline.
 
 use crate::error::describe;
-use crate::{Connection, Error, Reply, Side};
+use crate::limits::Limits;
+use crate::{Connection, Error, Progress, Reply, Side};
 use std::collections::VecDeque;
 
 /// A batch is sent when it has this many commands or bytes.
@@ -29,7 +30,9 @@ pub struct Target {
     /// Otherwise, the number of values that the server has refused because their keys exist.
     pub kept: u64,
     /// Any two keys fit one transaction.
-    pub has_transactions: bool,
+    has_transactions: bool,
+    /// The keys of a command must share a hash slot.
+    pub has_hash_slots: bool,
     /// How far the server's clock is ahead of this machine's.
     pub lead_ms: i64,
     /// No key or field may expire before the later writes are replayed.
@@ -50,10 +53,27 @@ impl Target {
             replaces: true,
             kept: 0,
             has_transactions: false,
+            has_hash_slots: false,
             lead_ms: 0,
             postpones: false,
             drops_field_expiry: false,
         }
+    }
+
+    /// Prepares the writes to a server with these limits, and warns if the user may not begin a transaction.
+    pub fn with(
+        mut connection: Connection,
+        limits: &Limits,
+        progress: &mut dyn Progress,
+    ) -> Result<Self, Error> {
+        let has_transactions = limits.has_transactions() && connection.permits(&[b"MULTI"])?;
+        if has_transactions {
+            connection.ask(&[b"EXEC"])?;
+        } else if limits.has_transactions() {
+            progress.notice("this user may not send MULTI, so after a kill, delete the keys that match slotcask-import:*");
+        }
+        let target = Self::new(connection, limits.large_piece_max());
+        Ok(Self { has_transactions, has_hash_slots: limits.share.is_some(), ..target })
     }
 
     pub const fn select(&mut self, database: u64) {
@@ -88,14 +108,12 @@ impl Target {
     /// the server and the user's permissions allow it. Otherwise each waits for the one before.
     pub fn write_together(&mut self, key: &[u8], commands: &[&[&[u8]]]) -> Result<(), Error> {
         self.wait()?;
-        match self.has_transactions.then(|| self.connection.ask(&[b"MULTI"])) {
-            None | Some(Err(Error::Refused { .. })) => {
-                return commands
-                    .iter()
-                    .try_for_each(|it| self.write_for(key, it).and_then(|()| self.wait()));
-            }
-            Some(begun) => begun?,
-        };
+        if !self.has_transactions {
+            return commands
+                .iter()
+                .try_for_each(|it| self.write_for(key, it).and_then(|()| self.wait()));
+        }
+        self.connection.ask(&[b"MULTI"])?;
         // After a refused command, `EXEC` only ends the transaction.
         let queued =
             commands.iter().try_for_each(|it| self.write_for(key, it)).and_then(|()| self.wait());

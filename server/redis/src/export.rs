@@ -103,6 +103,12 @@ impl Export {
         Self { dialect, ..self }
     }
 
+    /// Leaves out the keys of other hash slots.
+    #[must_use]
+    pub fn only(self, hash_slots: Option<HashSlots>) -> Self {
+        Self { owned: hash_slots.or(self.owned), ..self }
+    }
+
     /// Returns whether a chosen key has fields with expiry times.
     fn has_times(&self, selection: &Selection) -> Result<bool, Error> {
         let Some((meta, mapping)) = &self.timers else { return Ok(false) };

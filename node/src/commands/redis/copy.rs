@@ -5,11 +5,12 @@ use crate::errors::{Exit, Failure};
 use crate::opening;
 use crate::output::Output;
 use crate::progress::{Bytes, Stages};
-use crate::remote::{Place, Remote, SecretArgs};
+use crate::remote::{Place, Remote, SecretArgs, share};
 use crate::text::{argument, count, insert_stored, number, shown};
 use serde_json::{Map, json};
 use slotcask::Store;
-use slotcask_import::{Connection, Copied, CopyOptions, Error, Side, Stage};
+use slotcask_groups::HashSlots;
+use slotcask_import::{Connection, Copied, CopyOptions, Error, OTHER_GROUP, Side, Stage};
 use slotcask_rdb::Version;
 use slotcask_redis::{Export, Keyspace, Pattern, Selection};
 use std::collections::BTreeSet;
@@ -29,7 +30,7 @@ Examples:
 /// The permissions of a copy. The server takes `limits`, in the request for its limits, for a key.
 const PERMISSIONS: &str = "a user needs access to the copied keys, and `ACL SETUSER NAME ~limits ~slotcask-import:* \
 +command|info +info +time +ping +select +exists +restore +slotcask.extend +pexpireat +persist +rename +renamenx +del \
-+hdel +multi +exec`";
++hdel +multi +exec +cluster|nodes`";
 
 /// Arguments of `redis copy`.
 #[derive(Debug, clap::Args)]
@@ -56,6 +57,9 @@ pub struct CopyArgs {
     /// Count the keys and name the first ones, but write nothing
     #[arg(long)]
     dry_run: bool,
+    /// Copy only the keys of this server's group. Run the command for each group
+    #[arg(long)]
+    this_group: bool,
     /// The table of database 0 in DIR, as for `serve`
     #[arg(long, value_name = "NAME", default_value = "keys")]
     table: String,
@@ -90,7 +94,8 @@ impl CopyArgs {
         Remote::connect(&address, &self.secret)?;
         let store = opening::for_reading(&dir, output.wait())?;
         let other_tables = self.other_tables(&store)?;
-        let (file, missing) = self.export(store, &selection)?;
+        let owned = self.this_group.then(|| share(&address, &self.secret)).flatten();
+        let (file, missing) = self.export(store, &selection, owned.map(|it| it.hash_slots))?;
 
         let wire = Box::new(Remote::connect(&address, &self.secret)?.into_wire());
         let (mut stages, mut options) = (Stages::new(), CopyOptions::default());
@@ -126,10 +131,16 @@ impl CopyArgs {
     }
 
     /// Returns a dump of the chosen keys, and the names that it lacks.
-    fn export(&self, store: Store, selection: &Selection) -> Result<(Scratch, Names), Failure> {
+    fn export(
+        &self,
+        store: Store,
+        selection: &Selection,
+        owned: Option<HashSlots>,
+    ) -> Result<(Scratch, Names), Failure> {
         let table = store.open_cask(&self.table)?;
-        let export = Export::begin(&Keyspace::new(store, table))?;
         let (bar, mut done, mut missing) = (Bytes::counting("reading"), 0, selection.names.clone());
+        missing.retain(|name| owned.as_ref().is_none_or(|it| it.has_key(name)));
+        let export = Export::begin(&Keyspace::new(store, table))?.only(owned);
         let failed = |error| explain(&Error::File(error), None);
         let mut file = Scratch::new().map_err(failed)?;
         let written = export.write_some(&mut file, Version::V11, selection, |name, size| {
@@ -206,7 +217,9 @@ fn explain(error: &Error, stage: Option<Stage>) -> Failure {
             PERMISSIONS
         }
         Error::Limit { .. } | Error::Unsplit { .. } => "leave out this key",
-        Error::Unable { .. } => "change this at the server, or leave out this key",
+        Error::Unable { reason, .. } if reason != OTHER_GROUP => {
+            "change this at the server, or leave out this key"
+        }
         Error::Foreign(_) => "name the address at which a slotcask server answers Redis clients",
         _ => &failure.help,
     };

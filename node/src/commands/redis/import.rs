@@ -2,21 +2,23 @@
 
 use super::source::SourceArgs;
 use super::{Ours, advise_address, hosted};
+use crate::commands::cluster;
 use crate::errors::{Exit, Failure};
-use crate::opening;
 use crate::output::Output;
 use crate::progress::Stages;
 use crate::remote::{Place, Remote};
 use crate::text::{count, insert_stored, printable};
+use crate::{opening, signals};
 use serde_json::{Map, Value, json};
 use slotcask_directory::Target;
 use slotcask_import::{
-    Connection, Error, Existing, ImportError, ImportOptions, Imported, Progress, Report, Side,
-    Stage, Unsupported, import_with,
+    Connect, Connection, Error, Existing, ImportError, ImportOptions, Imported, Progress, Report,
+    Side, Stage, Unsupported, import_with,
 };
 use slotcask_redis::{Pattern, Selection};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
+use std::sync::Arc;
 
 /// Most unsupported keys in the JSON result, which is built in memory. The text lists all.
 const SAMPLE_LEN: usize = 10_000;
@@ -84,7 +86,7 @@ impl ImportArgs {
     /// Imports the keys.
     pub fn run(&self, output: &mut Output) -> Result<Exit, Failure> {
         const SERVE: &str = "start `slotcask serve` on the directory, and name its address";
-        let (place, options, wait) = (self.ours.place()?, self.options()?, output.wait());
+        let (place, mut options, wait) = (self.ours.place()?, self.options()?, output.wait());
         let (is_hosted, is_new) = match &place {
             Place::Dir(dir) => (true, Target::check(&opening::environment(), dir).is_ok()),
             Place::Server(_) => (false, false),
@@ -100,8 +102,20 @@ impl ImportArgs {
             ));
         }
         let ((origin, warning), mut stages) = (self.source.open(self.follow)?, Stages::new());
+        stages.is_strict = self.ours.strict;
         if let Some(warning) = warning {
             stages.notice(&warning);
+        }
+        match &place {
+            Place::Server(address) => options.members = self.other_members(address),
+            Place::Dir(dir) if is_new && dir.to_string_lossy().parse::<u16>().is_ok() => {
+                stages.notice("warning: the target is a new directory: name a server as HOST:PORT");
+            }
+            Place::Dir(_) => {}
+        }
+        // A closed terminal would otherwise end the import before its times to live take effect.
+        if self.follow {
+            signals::ignore_hangups();
         }
         let (mut sample, mut printed) = (Vec::new(), Ok(()));
         let list = &mut |key| {
@@ -135,6 +149,20 @@ impl ImportArgs {
         self.report(&report, &sample, &warnings, output)
     }
 
+    /// The other members of the target's cluster, if it has one.
+    fn other_members(&self, address: &str) -> Vec<Connect> {
+        let status = cluster::status(address, &self.ours.secret).unwrap_or_default();
+        let members = status["members"].as_array().into_iter().flatten();
+        let connect = |member: &Value| -> Option<Connect> {
+            let (at, secret) = (member["clients"].as_str()?.to_owned(), self.ours.secret.clone());
+            Some(Arc::new(move || match Remote::connect(&at, &secret) {
+                Ok(remote) => Ok(Box::new(remote.into_wire())),
+                Err(failure) => Err(std::io::Error::other(failure.what)),
+            }))
+        };
+        members.filter(|it| it["address"] != status["address"]).filter_map(connect).collect()
+    }
+
     fn options(&self) -> Result<ImportOptions, Failure> {
         let mut options = ImportOptions::new(match (self.merge, self.flush) {
             (true, _) => Existing::Merge,
@@ -144,6 +172,11 @@ impl ImportArgs {
         (options.is_dry, options.skips_unsupported) = (self.dry_run, self.skip_unsupported);
         options.drops_field_expiry = self.drop_field_expiry;
         options.databases.clone_from(&self.databases);
+        options.is_for_one_group = self.ours.this_group;
+        if self.patterns.len() + self.skip.len() + self.databases.len() > 0 {
+            let choice = (&self.patterns, &self.skip, &self.databases, &self.renumber);
+            options.choice = format!("{choice:?}");
+        }
         for (from, to) in &self.renumber {
             if !self.databases.is_empty() && !self.databases.contains(from) {
                 return Err(Failure::usage(
@@ -176,6 +209,8 @@ impl ImportArgs {
             ImportError::Damaged { .. } => Exit::Corrupt,
             ImportError::Missing(_, error) => Failure::stream("", error).exit,
             ImportError::Resharded => Exit::Io,
+            ImportError::Rival { .. } => Exit::Busy,
+            ImportError::Warned => Exit::No,
             _ => Exit::Usage,
         };
         let mut help = error.advice(stage);

@@ -1,10 +1,12 @@
 //! The protocol of Redis Cluster. Each group here has one member; `tests/scenarios/groups` has three, and kills them.
 
 mod health;
+mod imports;
 mod moves;
 mod one;
 mod recovery;
 mod several;
+mod verbs;
 
 use crate::addresses::free_address;
 use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, serve, wait_for};

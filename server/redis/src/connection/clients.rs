@@ -399,6 +399,12 @@ impl Clients {
     /// Removes a closed connection.
     pub fn remove(&self, client: &Client) {
         self.all.lock().remove(client.id);
+        // An import clears its name when it has finished.
+        if client.name.lock().starts_with("slotcask-import:") {
+            tracing::warn!(
+                "an import has ended unfinished, so keys may be missing or may not expire: repeat it with --flush before clients use this server"
+            );
+        }
         client.close_pushes();
     }
 

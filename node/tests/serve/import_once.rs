@@ -1,0 +1,124 @@
+//! An import or export does its work once, where it was told, and fails with `--strict` if it has a doubt.
+
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, encode, json, serve, slotcask, wait_for};
+use crate::migration::{complaint, dump_with, following_with, path};
+use crate::replies::Redis;
+
+fn words<'a>(from: &'a str, to: &'a str, options: &'a str) -> Vec<&'a str> {
+    ["redis", "import", from, to].into_iter().chain(options.split(' ')).collect()
+}
+
+#[test]
+fn a_second_import_is_refused_through_any_member() {
+    let trio = Trio::with(&["--cluster-heartbeat", "500ms"]);
+    let Some(redis) = Redis::start(&trio.place) else { return };
+    let (from, mut source) = (redis.address.to_string(), Client::to(redis.address));
+    assert_eq!(source.ask("SET balance 100"), "OK");
+    let (mut import, notices) = following_with(&redis, &trio.servers[0], "--merge");
+    // The terminal closes.
+    import.signal("HUP");
+    let dump = dump_with(&trio.place, "dump", b"\x00\x01k\x01v");
+    let [same, other] = [0, 1].map(|at| trio.servers[at].address.to_string());
+    for (from, to, options) in [
+        (&from, &same, "--merge --follow --dry-run"),
+        (&from, &other, "--merge --follow"),
+        (&from, &other, "--merge --match b*"),
+        (&dump, &other, "--flush"),
+    ] {
+        let text = complaint(&words(from, to, options), 5);
+        assert!(text.contains(&format!("process {},", import.child.id())), "{text}");
+    }
+    json(&words(&dump, &other, "--merge --strict"), 0);
+    assert_eq!(source.ask("DECRBY balance 30"), ":70");
+    import.signal("TERM");
+    assert!(import.ended().success(), "{:?}", Vec::from_iter(notices));
+    assert_eq!(trio.client(2).ask("MGET balance k"), "['70' 'v']");
+}
+
+#[test]
+fn other_choices_run_side_by_side_and_a_killed_import_is_logged() {
+    let place = Place::new();
+    let Some(redis) = Redis::start(&place) else { return };
+    let log = std::fs::File::create(place.path("log")).unwrap();
+    let server = Server::of(serve(&place.db(), &[]).stderr(log));
+    let (from, to) = (redis.address.to_string(), server.address.to_string());
+    let is_logged = || std::fs::read_to_string(place.path("log")).unwrap().contains("unfinished");
+    let first = following_with(&redis, &server, "--merge --match a*");
+    complaint(&words(&from, &to, "--merge --match a*"), 5);
+    assert!(complaint(&words(&from, &to, "--merge --match b*"), 0).contains("each write twice"));
+    assert!(!is_logged());
+    drop(first);
+    wait_for("the warning", || is_logged().then_some(()));
+    json(&words(&from, &to, "--flush --strict"), 0);
+}
+
+#[test]
+fn a_dry_run_fails_if_the_source_cannot_be_followed() {
+    let place = Place::new();
+    let Some(redis) = Redis::start(&place) else { return };
+    let server = Server::start(&place.db(), &[]);
+    let (from, to) = (redis.address.to_string(), server.address.to_string());
+    assert_eq!(Client::to(redis.address).ask("ACL SETUSER default -psync"), "OK");
+    assert!(complaint(&words(&from, &to, "--follow --dry-run"), 2).contains("refused PSYNC"));
+    assert!(complaint(&words(&from, &to, "--strict"), 1).contains("one by one"));
+}
+
+#[test]
+fn a_strict_import_fails_at_a_warning() {
+    let place = Place::new();
+    let server = Server::start(&place.db(), &[]);
+    let (file, to) = (path(&place, "log"), server.address.to_string());
+    assert_eq!(server.client().ask("SET old 1"), "OK");
+    let sort = "SORT l BY w* ALPHA STORE s";
+    let inexact = encode(&Vec::from_iter(sort.split(' ').map(str::as_bytes)));
+    for log in [&inexact[..], b"*2\r\n$4\r\nINCR\r\n$1"] {
+        std::fs::write(&file, log).unwrap();
+        for options in ["--flush --strict --dry-run", "--flush --strict"] {
+            assert!(complaint(&words(&file, &to, options), 1).contains("warning: "));
+        }
+        assert_eq!(server.client().ask("KEYS *"), "['old']");
+    }
+    let Some(redis) = Redis::start(&place) else { return };
+    let (mut import, notices) = following_with(&redis, &server, "--flush --strict");
+    for line in ["RPUSH l 1", sort] {
+        assert_eq!(Client::to(redis.address).ask(line), ":1");
+    }
+    assert_eq!(import.ended().code(), Some(1));
+    assert!(notices.collect::<String>().contains("equal weights"));
+}
+
+#[test]
+fn a_dash_is_a_stream_or_is_refused_and_an_address_is_no_directory() {
+    let place = Place::new();
+    let server = Server::start(&path(&place, "served"), &[]);
+    let (here, at) = (place.path("here"), server.address.to_string());
+    std::fs::create_dir(&here).unwrap();
+    let output = |line: &str, code| {
+        let line = line.replace('@', &at);
+        let output = slotcask(&[]).args(line.split(' ')).current_dir(&here).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+        assert_eq!(std::fs::read_dir(&here).unwrap().count(), 0, "{line}");
+        output.stdout
+    };
+    assert_eq!(server.client().ask("SET k v"), "OK");
+    std::fs::write(place.path("dump"), output("redis export @ -", 0)).unwrap();
+    output("redis import ../dump ../db", 0);
+    assert_eq!(output("redis export ../db -", 0).get(..9), Some(&b"REDIS0011"[..]));
+    assert_eq!(output("export ../db keys --output -", 0), b"k\tv\n");
+    for line in [
+        "--json redis export @ -",
+        "redis export ../db @",
+        "redis import ../dump -",
+        "backup ../db -",
+        "backup ../db @",
+        "restore ../db -",
+        "salvage ../db -",
+        "create -",
+        "demo -",
+        "load @ keys --kind cask",
+        "load localhost:1 keys --kind cask",
+    ] {
+        output(line, 2);
+    }
+}
