@@ -36,7 +36,7 @@ fn what_is_wrong_is_named_and_rows_before_it_stay() {
     let first = "[{\"key\":\"a\",\"value\":\"1\"},\n";
     for (rest, why) in [
         ("{\"key\":\"b\"}]", "line 2, element 2: it has no field value"),
-        ("{\"key\":\"b\",\n\"value\":2}]", "line 2, element 2: invalid type: integer `2`"),
+        ("{\"key\":\"b\",\n\"value_hex\":2}]", "line 2, element 2: invalid type: integer `2`"),
         ("{\"key\":\"b\",\"value\":\"2\"", "the file ends before the array does"),
         ("]", "line 2, element 1: an element is missing"),
         ("7]", "a row is a JSON object"),

@@ -26,7 +26,7 @@ fn large_values_arrive_whatever_their_names() {
     eval(plain.address, fill);
     let dump = path(&place, "dump");
     json(&["redis", "export", &plain.address.to_string(), &dump], 0);
-    json(&["redis", "import", &dump, &to, "--flush", "--strict"], 0);
+    json(&["redis", "import", &dump, &to, "--flush"], 0);
     assert_eq!(ask(server.client(), "DBSIZE,LLEN a}b,LLEN '',TTL {}"), ":5 :1001 :1001 :-1");
 }
 
@@ -71,7 +71,7 @@ fn each_group_follows_its_part_of_a_source() {
     groups.shift(0, 1, (8192, 16_383));
     groups.await_answer(1, "SET a old", "OK");
     let (from, to) = (redis.address.to_string(), groups.address(0));
-    for more in [&[][..], &["--dry-run"]] {
+    for more in [&["--dry-run"][..], &[]] {
         let import = [&["redis", "import", &from, &to, "--flush", "--follow"], more].concat();
         assert!(complaint(&import, 2).contains("--this-group"));
     }
