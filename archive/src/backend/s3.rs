@@ -165,6 +165,20 @@ impl S3 {
         let has = |words: &[&str]| words.iter().any(|word| reason.contains(word));
         let advice = if has(&["NoSuchBucket"]) {
             "create the bucket, or correct the URL"
+        } else if has(&[
+            "QuotaExceeded",
+            "StorageFull",
+            "Insufficient Storage",
+            "InsufficientStorage",
+            "cap exceeded",
+        ]) {
+            "raise the quota or free some space there, or keep the archive for a shorter time. `slotcask archive prune --keep TIME --now` makes room at once"
+        } else if has(&["RequestTimeTooSkewed"]) {
+            "correct the clock of this machine, or that of the service"
+        } else if has(&["KMS."]) {
+            "check the bucket's key in KMS, and that the credentials may use it"
+        } else if has(&["AccountProblem", "AllAccessDisabled", "UserSuspended"]) {
+            "ask the provider why the account or the bucket is disabled"
         } else if has(&["invalid peer certificate"]) {
             "check the names and dates in the certificate of the service, and that AWS_CA_BUNDLE or SSL_CERT_FILE has it or its authority"
         } else if has(&["_TOKEN_FILE", "token file"]) {
@@ -173,7 +187,8 @@ impl S3 {
             "check that AWS_ENDPOINT_URL names a service with ListObjectsV2, and any proxy in front of it"
         } else if has(&["AccessDenied", "InvalidAccessKeyId", "Signature", "Token", "Forbidden"]) {
             "check the credentials, and that they may put, get, list and delete objects there"
-        } else if has(&["SlowDown"]) {
+        } else if has(&["SlowDown", "TooManyRequests", "Too Many Requests", "RequestLimitExceeded"])
+        {
             "the service limits the requests: wait, or raise the interval of the archive"
         } else if PROXIES.iter().any(|name| std::env::var_os(name).is_some_and(|it| !it.is_empty()))
         {

@@ -43,6 +43,26 @@ fn a_token_that_a_proxy_repeats_is_left_out() {
 }
 
 #[test]
+fn each_refusal_gets_its_own_advice() {
+    let cases = [
+        (403, "QuotaExceeded", "", "raise the quota"),
+        (400, "XMinioAdminBucketQuotaExceeded", "Bucket quota exceeded", "raise the quota"),
+        (507, "XMinioStorageFull", "no free drive space", "raise the quota"),
+        (403, "AccessDenied", "storage cap exceeded", "raise the quota"),
+        (403, "AccessDenied", "Access Denied", "check the credentials"),
+        (403, "RequestTimeTooSkewed", "", "correct the clock"),
+        (400, "KMS.DisabledException", "", "key in KMS"),
+        (403, "AllAccessDisabled", "", "ask the provider"),
+        (429, "TooManyRequests", "", "limits the requests"),
+    ];
+    side_by_side(cases, |(status, code, message, advice)| {
+        let service = Service::answering(move |_, _| refusal(status, code, message));
+        let error = PUT(&*service.open(&[]).unwrap()).unwrap_err().to_string();
+        assert!(error.contains(advice), "{code}: {error}");
+    });
+}
+
+#[test]
 fn the_page_of_a_proxy_answers_no_request() {
     side_by_side([200, 404], |status| {
         let service =
