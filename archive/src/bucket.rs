@@ -29,6 +29,8 @@ pub struct Bucket {
     patience: Duration,
     /// Identifies the machine and the volume of a writer.
     pub(crate) place: u64,
+    /// Neither a writer nor a successor may begin a new archive.
+    pub(crate) is_required: bool,
     lists_twice: bool,
     skips_unreadable: bool,
     is_first_look: bool,
@@ -51,6 +53,7 @@ impl Bucket {
             keys,
             patience: Duration::ZERO,
             place: 0,
+            is_required: false,
             lists_twice: false,
             skips_unreadable: false,
             is_first_look: false,
@@ -61,6 +64,13 @@ impl Bucket {
     #[must_use]
     pub const fn written_from(mut self, place: u64) -> Self {
         self.place = place;
+        self
+    }
+
+    /// Sets whether an empty place counts as a missing archive, instead of a new one.
+    #[must_use]
+    pub const fn required(mut self, yes: bool) -> Self {
+        self.is_required = yes;
         self
     }
 

@@ -8,7 +8,8 @@
 //! | `names`, `objects`, `envelope` | the names of objects, their content, and its checksum, compression and encryption |
 //! | [`backend`], `bucket` | requests for bytes, and for decoded objects |
 //! | `lines`, `survey`, `eras`, `losses` | the content of an archive, its restorable and doubtful times, and its lost bases |
-//! | `plan`, `verify`, `retention` | the objects of a restore; checking all objects; removing old ones |
+//! | `plan`, `verify` | the objects of a restore; checking all objects |
+//! | `retention`, `readable` | removing old objects; reading those that replace them |
 //! | `prune`, `keys` | retention by hand; the keys that an archive needs |
 //! | [`writer`] | the steps of an archiver |
 
@@ -28,6 +29,7 @@ mod names;
 mod objects;
 mod plan;
 mod prune;
+mod readable;
 mod retention;
 mod survey;
 mod time;

@@ -10,10 +10,12 @@ use crate::eras::SKEW_MS_MAX;
 use crate::error::{Error, Result};
 use crate::names::{self, BASES, LINES, LOG, LineId};
 use crate::objects::Floor;
+use crate::readable::Reading;
 use crate::retention::{Retention, ms};
 use crate::survey::{Span, Survey};
 use crate::time::Time;
 use crate::writer::Settings;
+use std::cell::OnceCell;
 use std::time::Duration;
 
 /// Options for pruning an archive.
@@ -186,7 +188,7 @@ impl Survey {
         let settings = Settings { keep: keep.unwrap_or_default(), grace, ..Settings::default() };
         let times = (now_ms, if grace.is_zero() { now_ms } else { end_ms });
         let mut retention = Retention::default();
-        match retention.pass_to(wanted, self, times, &settings, goes_on) {
+        match retention.pass(wanted, self, times, &settings, goes_on) {
             Err(Error::Unavailable { action, url, reason, mut advice })
                 if retention.lacks_mark() =>
             {
@@ -208,29 +210,9 @@ impl Survey {
         goes_on: &dyn Fn() -> bool,
     ) -> Result<Option<Floor>> {
         if self.bases().all(|base| Some(self.floor_at(base)) >= wanted) {
-            return self.whole_floor(wanted, |_| Ok(true));
+            return self.whole_floor(wanted);
         }
-        let step = || if goes_on() { Ok(()) } else { Err(Error::Interrupted) };
-        let is_readable = |read: Result<()>| match read {
-            Err(error) if error.is_loss() => {
-                tracing::warn!(%error, "a base cannot be read, so restores need an older one");
-                Ok(false)
-            }
-            read => read.map(|()| true),
-        };
-        let mut plan = self.plan(None, None, None)?;
-        while let Err(error) = plan.read_base(&mut |_, _| step()) {
-            is_readable(Err(error.clone()))?;
-            let before = Time::from_ms(plan.base.time_ms.saturating_sub(1));
-            plan = self.plan(None, None, Some(before)).or(Err(error))?;
-        }
-        plan.read_log(&mut |_, _| step())?;
-        let proven = self.floor_at((plan.base_line, plan.base_number, plan.base.time_ms));
-        let read = |floor: Floor| {
-            let parts = self.parts_of(floor.line, floor.base)?;
-            self.bucket
-                .read_each(&parts, Clone::clone, |_, _, content| content.and_then(|_| step()))
-        };
-        self.whole_floor(wanted.min(Some(proven)), |it| Ok(it == proven || is_readable(read(it))?))
+        let reading = Reading { survey: self, goes_on, damage: OnceCell::new() };
+        reading.floor(wanted, Some(reading.newest()?))
     }
 }

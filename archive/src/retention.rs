@@ -7,16 +7,20 @@
 //! in a pass, and continues much later, still deletes nothing that is needed. A pass withdraws the marks above its own
 //! floor, which undoes a start with too short a time to keep, or with a clock that was ahead. A pause between two lines may
 //! be the step of such a clock, so it counts only for a part of the grace period.
+//!
+//! Before either step gives up a base, the pass [reads](crate::readable) the newest state and the oldest base that stays.
 
 use crate::bucket::Bucket;
 use crate::eras::SKEW_MS_MAX;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::names::{self, BASES, DONE, GROUP, LOG, LineId, RETIRED};
 use crate::objects::{Floor, Kind};
+use crate::readable::Reading;
 use crate::survey::{Survey, retired};
 use crate::time::Time;
 use crate::writer::Settings;
 use slotcask_format::mutants;
+use std::cell::OnceCell;
 use std::time::Duration;
 
 /// Retention always keeps this many bases, so that one damaged base loses nothing.
@@ -35,21 +39,59 @@ pub(crate) struct Retention {
     /// A floor whose mark the archive has refused, and since when on the monotonic clock. Its grace period runs all the
     /// same, because a full archive has no room for a mark.
     unmarked: Option<(Duration, Floor)>,
+    /// The wanted floor, the floor of the deletes and the newest base at the last reading, with the floor that it chose.
+    read: Option<([Option<Floor>; 3], Option<Floor>)>,
+    /// The first lost object of that reading, until retention no longer depends on it.
+    pub damage: Option<Error>,
 }
 
 impl Retention {
-    /// Runs one pass at `now_ms`, on a survey [with the retired bases](Survey::with_retired). `goes_on` returns false to
-    /// end it early.
-    pub(crate) fn pass(
+    /// Chooses the floor at `now_ms`, on a survey [with the retired bases](Survey::with_retired). Reads only if the pass
+    /// would retire or delete a base, and not twice for the same step. `report` gets new damage, and whether it has
+    /// cost the newest state.
+    pub(crate) fn choose(
         &mut self,
         survey: &Survey,
-        now_ms: u64,
-        settings: &Settings,
+        (now_ms, settings): (u64, &Settings),
         goes_on: &dyn Fn() -> bool,
-    ) -> Result<()> {
+        report: impl FnOnce(&Error, bool),
+    ) -> Result<Option<Floor>> {
         let wanted = survey.floor_for(now_ms.saturating_sub(ms(settings.keep)), now_ms);
-        let wanted = survey.whole_floor(wanted, |_| Ok(true))?;
-        self.pass_to(wanted, survey, (now_ms, now_ms), settings, goes_on)
+        let ripe_ms = survey.time_before(now_ms, ms(settings.grace));
+        let ripe = survey.floors.iter().filter(|it| it.0 <= ripe_ms).map(|it| it.1).max();
+        let ripe = ripe.max(self.overdue(survey, settings));
+        let floors = || survey.bases().map(|base| survey.floor_at(base));
+        let (oldest, key) = (floors().min(), [wanted, ripe, floors().max()]);
+        if wanted <= oldest.max(survey.floor()) && wanted.min(ripe) <= oldest {
+            (self.read, self.damage) = (None, None);
+            return survey.whole_floor(wanted);
+        }
+        if let Some((_, floor)) = self.read.filter(|(read, _)| *read == key) {
+            return survey.whole_floor(floor);
+        }
+        let reading = Reading { survey, goes_on, damage: OnceCell::new() };
+        // Older bases serve no time that a readable floor cannot, so a full archive may still make room for a new base.
+        let (newest, loss) = match reading.newest() {
+            Err(loss) if loss.is_loss() => (None, Some(loss)),
+            newest => (Some(newest?), None),
+        };
+        let floor = reading.floor(wanted, newest)?;
+        let damage = loss.or(reading.damage.into_inner());
+        let known = self.damage.as_ref().map(Error::to_string);
+        if let Some(new) =
+            damage.as_ref().filter(|it| newest.is_none() || Some(it.to_string()) != known)
+        {
+            report(new, newest.is_none());
+        }
+        (self.read, self.damage) = (Some((key, floor)), damage);
+        Ok(floor)
+    }
+
+    /// The floor without a mark, once its grace period has passed.
+    fn overdue(&self, survey: &Survey, settings: &Settings) -> Option<Floor> {
+        let (since, floor) = self.unmarked?;
+        (survey.bucket.env.clock.monotonic() >= since.saturating_add(settings.grace))
+            .then_some(floor)
     }
 
     /// Returns whether the archive has refused the mark of the last pass.
@@ -57,8 +99,8 @@ impl Retention {
         self.unmarked.is_some()
     }
 
-    /// As [`Retention::pass`], with a floor that the caller has chosen. Grace periods have run until `proven_ms`.
-    pub(crate) fn pass_to(
+    /// Runs one pass at `now_ms`. Grace periods have run until `proven_ms`. `goes_on` returns false to end it early.
+    pub(crate) fn pass(
         &mut self,
         wanted: Option<Floor>,
         survey: &Survey,
@@ -75,10 +117,9 @@ impl Retention {
         let ripe_ms = survey.time_before(proven_ms, ms(settings.grace));
         let ripe = marks.iter().filter(|(time_ms, _)| *time_ms <= ripe_ms);
         let ripe = ripe.max_by_key(|(_, floor)| *floor);
-        let overdue =
-            self.unmarked.filter(|(since, _)| now >= since.saturating_add(settings.grace));
+        let overdue = self.overdue(survey, settings);
         // The deletes come first, because they make room for the mark.
-        let swept = wanted.min(ripe.map(|(_, floor)| *floor).max(overdue.map(|(_, floor)| floor)));
+        let swept = wanted.min(ripe.map(|(_, floor)| *floor).max(overdue));
         let swept = swept.map_or(Ok(false), |floor| survey.sweep(floor, goes_on));
         let is_marked = marks.iter().any(|(_, marked)| *marked == floor);
         // One failed put does not show that the archive is full.
@@ -161,16 +202,22 @@ impl Survey {
         self.bases().skip(first).min().map(|base| self.floor_at(base))
     }
 
-    /// Returns the highest floor up to `wanted` whose base has all its parts, and passes `check`.
-    pub(crate) fn whole_floor(
+    /// Returns the highest floor up to `wanted` whose base has all its parts.
+    pub(crate) fn whole_floor(&self, wanted: Option<Floor>) -> Result<Option<Floor>> {
+        self.highest_floor(wanted, |it| {
+            self.bucket.has_parts(it.line, it.base, self.base(it.line, it.base))
+        })
+    }
+
+    /// Returns the highest floor up to `wanted` that passes `check`.
+    pub(crate) fn highest_floor(
         &self,
         wanted: Option<Floor>,
         check: impl Fn(Floor) -> Result<bool>,
     ) -> Result<Option<Floor>> {
         let floors = self.bases().map(|base| self.floor_at(base));
         for floor in Vec::from_iter(floors.filter(|it| Some(*it) <= wanted)).into_iter().rev() {
-            let base = self.base(floor.line, floor.base);
-            if self.bucket.has_parts(floor.line, floor.base, base)? && check(floor)? {
+            if check(floor)? {
                 return Ok(Some(floor));
             }
         }

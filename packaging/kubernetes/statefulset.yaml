@@ -68,6 +68,7 @@ spec:
             - --log-format=json
           # With this Secret, the cluster writes an archive, and restores itself after the loss of all volumes. It has
           # SLOTCASK_ARCHIVE=s3://bucket/db, SLOTCASK_RESTORE_IF_EMPTY=true, and the AWS_* variables.
+          # After the first start, add SLOTCASK_ARCHIVE_REQUIRED=true, so that a wrong URL founds no empty cluster.
           envFrom:
             - secretRef: {name: slotcask-archive, optional: true}
           env:

@@ -64,6 +64,6 @@ pub mod parts {
     pub use super::reading::Entries;
     pub use super::restore::{Replay, STAGED};
     pub use super::source::writer_of;
-    pub use super::succession::{Report, Successor};
+    pub use super::succession::{BEGINS_EMPTY, Report, Successor};
     pub use slotcask_archive::*;
 }

@@ -21,6 +21,7 @@ pub struct ArchiveOptions {
     pub(super) settings: Settings,
     backend: Option<Arc<dyn Backend>>,
     place: Option<u64>,
+    is_required: bool,
 }
 
 impl ArchiveOptions {
@@ -34,6 +35,7 @@ impl ArchiveOptions {
             settings: Settings::default(),
             backend: None,
             place: None,
+            is_required: false,
         }
     }
 
@@ -72,6 +74,14 @@ impl ArchiveOptions {
     #[must_use]
     pub const fn backlog(mut self, bytes: u64) -> Self {
         self.settings.backlog = bytes;
+        self
+    }
+
+    /// Never begins a new archive: the archiver stalls, and keeps the log, until the archive appears. Set this after the
+    /// first run, because a wrong URL or a missing mount looks like an empty archive. Default: false.
+    #[must_use]
+    pub const fn required(mut self, yes: bool) -> Self {
+        self.is_required = yes;
         self
     }
 
@@ -142,7 +152,7 @@ impl ArchiveOptions {
             return Err(Error::Options { reason, advice: "give it a directory on another disk" });
         }
         let place = self.place.unwrap_or_else(|| place_of(dir));
-        Ok(Bucket::new(backend, keys, env.clone()).written_from(place))
+        Ok(Bucket::new(backend, keys, env.clone()).written_from(place).required(self.is_required))
     }
 
     /// Creates the archiver of `source`, without threads. The other arguments describe the source's files.

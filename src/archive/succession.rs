@@ -16,6 +16,10 @@ use std::sync::Arc;
 /// Gets a sentence about the current step, and returns whether to go on.
 pub type Report = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
+/// The last step of a successor that has found nothing to restore.
+pub const BEGINS_EMPTY: &str =
+    "the archive has nothing to restore, so this server begins without keys";
+
 /// An archive as its next writer sees it.
 #[derive(Debug)]
 pub struct Successor {
@@ -74,10 +78,10 @@ impl Successor {
             let (percent, size) = (done * 100 / total.max(1), total.div_ceil(1 << 20));
             told(&format!("restoring the archive: {percent}% of {size} MiB"))
         });
-        let mut has_store = false;
+        let (mut has_store, mut is_empty) = (false, false);
         let taken = succeed((&self.archive.bucket, &self.settings), &**report, &mut |found| {
             env.disk.remove_dir_all(target.dir())?;
-            has_store = found.is_some() || empty.is_none();
+            (has_store, is_empty) = (found.is_some() || empty.is_none(), found.is_none());
             match (found, empty) {
                 (Some(found), _) => {
                     tracing::info!(url, time = %found.1.time, "restoring the archive");
@@ -86,13 +90,17 @@ impl Successor {
                     tracing::info!(url, time = %built.time, rows = built.rows, "the archive is restored");
                 }
                 (None, Some(node)) => return Ok(node),
-                (None, None) => {
-                    tracing::info!(url, "the archive has nothing to restore: creating a store");
-                    store.clone().open_in(env.clone(), target.dir())?.close()?;
-                }
+                (None, None) => store.clone().open_in(env.clone(), target.dir())?.close()?,
             }
             node_of(env, target.dir())
         });
+        if taken.is_ok() && is_empty {
+            tracing::warn!(
+                url,
+                "{BEGINS_EMPTY}. If an archive should exist, stop the server, and check its mount and URL. --archive-required refuses such a start"
+            );
+            report(BEGINS_EMPTY);
+        }
         match taken {
             Ok(()) if has_store => target.publish()?,
             // Without files, the target leaves no mark, and the directory is free for a follower of the running writer.

@@ -18,6 +18,9 @@ use std::time::Duration;
 /// The most lines in which a claim looks for a base. If they have none, the new line takes one.
 const DEPTH_MAX: usize = 32;
 
+/// The remedy for a required archive that is missing.
+pub(super) const REQUIRED: &str = "mount it, or correct the URL. To begin a new archive, start once without --archive-required (ArchiveOptions::required)";
+
 /// The force of a take-over.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Force {
@@ -232,6 +235,20 @@ impl Bucket {
 }
 
 impl Writer {
+    /// Refuses a new archive where one is expected. Below a bare mount point, it would be lost with the server's disk.
+    pub(super) fn check_may_begin(&self) -> Result<()> {
+        let state = self.state.lock();
+        let advice = match self.bucket.is_required {
+            true => REQUIRED,
+            false if state.had_line || state.has_seen => {
+                "mount it or put it back, or restart the archiver for a new archive"
+            }
+            false => return Ok(()),
+        };
+        let (url, reason) = (self.bucket.url().to_owned(), "the archive is gone".to_owned());
+        Err(Error::Unavailable { action: "find", url, reason, advice })
+    }
+
     /// Begins a line after `ids`. Unless `may_continue` is set, the line takes a base.
     pub(super) fn claim(
         &self,
@@ -241,15 +258,7 @@ impl Writer {
     ) -> Result<Claim> {
         let bucket = &self.bucket;
         if ids.is_empty() {
-            if self.state.lock().had_line {
-                // A new archive below a bare mount point would fill the disk of the server.
-                return Err(Error::Unavailable {
-                    action: "find",
-                    url: bucket.url().to_owned(),
-                    reason: "the archive is gone".to_owned(),
-                    advice: "mount it or put it back, or restart the archiver for a new archive",
-                });
-            }
+            self.check_may_begin()?;
             bucket.check_root()?;
         }
         let newest = bucket.listing_twice().newest(ids, Some(self.source.line()?.node))?;
@@ -299,8 +308,10 @@ impl Writer {
         let last = newest.last.as_ref().map(|(_, last, _)| last);
         let claimant = newest.claimant.as_ref().map(|(_, claimant, _)| claimant);
         line.taken_ms = match newest.heir {
-            // The replaced writers were promoted before their lines began, by their own clocks.
+            // The replaced writers were promoted before their lines began, by their own clocks. The take-over has
+            // preceded this line, whatever the clock of its machine.
             Some((_, Some(time_ms))) => {
+                let time_ms = time_ms.min(line.time_ms);
                 last.into_iter().chain(claimant).map(|it| it.time_ms).fold(time_ms, u64::max)
             }
             // The history of a successor's new store refuses all earlier promotions. Only other stores need a time.
@@ -375,6 +386,13 @@ impl Writer {
             Ok(None) => return Ok(Claim::Lost),
             Err(error) => return Ok(Claim::Unwritten(error)),
         };
+        if end_ms.is_none() && newest.heir.is_none() {
+            self.state.lock().is_new = true;
+            tracing::warn!(
+                url = bucket.url(),
+                "there is no archive yet, so a new one begins. If one should exist, check its mount and URL"
+            );
+        }
         if let Some(end) = ahead_ms.map(Time::from_ms) {
             tracing::warn!(
                 url = bucket.url(), %end,

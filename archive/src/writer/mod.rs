@@ -111,6 +111,10 @@ struct State {
     has_gap: bool,
     /// This archiver has written to the archive before.
     had_line: bool,
+    /// In standby, it has seen the archive.
+    has_seen: bool,
+    /// It has found no archive, and has begun one.
+    is_new: bool,
     /// At the last claim, the archive belonged to another node.
     is_replaced: bool,
     /// The source leads, as far as the last step knew.
@@ -324,6 +328,7 @@ impl Writer {
         state.base_wanted_ms = self.source.now_ms() + 1;
         if state.run_of(line).and_then(|run| run.base.take()).is_some() {
             (state.gaps, state.restorable_ms) = (state.gaps + 1, None);
+            state.upkeep_error = Some(loss.clone());
             tracing::error!(url = self.bucket.url(), %loss, "the archive has lost objects, and gets a new base");
         }
     }

@@ -51,7 +51,10 @@ impl Standby {
         let (longer, had_error) =
             ((last.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX), last.error.is_some());
         drop(last);
-        let found = writer.bucket.has_writer();
+        let found = writer.bucket.has_writer().and_then(|exists| {
+            writer.state.lock().has_seen |= exists;
+            if exists { Ok(true) } else { writer.check_may_begin().map(|()| false) }
+        });
         let pause = match &found {
             Ok(true) => PAUSE_AFTER_SUCCESS,
             Err(error) if !had_error => {

@@ -52,6 +52,8 @@ pub struct Status {
     pub phase: Phase,
     /// The archiver is refused because the archive belongs to another store, copy or cluster.
     pub is_replaced: bool,
+    /// The archiver has found no archive, and has begun one. A wrong URL or a missing mount has the same effect.
+    pub is_new: bool,
     /// The line that it writes.
     pub line: Option<LineId>,
     /// The newest time that the archive is known to restore.
@@ -68,8 +70,8 @@ pub struct Status {
     pub failures: u64,
     /// How often the log could not be continued. The times up to the next base cannot be restored.
     pub gaps: u64,
-    /// The error of the last step, or else that of the last pass of checks and retention. A failed pass does not change
-    /// the phase, because uploads go on.
+    /// The error of the last step, or else that of the last pass of checks and retention, such as a damaged
+    /// object. A failed pass does not change the phase, because uploads go on.
     pub error: Option<Error>,
 }
 
@@ -109,6 +111,7 @@ impl Writer {
             url: self.bucket.url().to_owned(),
             phase,
             is_replaced: state.is_replaced && matches!(error, Some(Error::Taken { .. })),
+            is_new: state.is_new,
             line: state.run.as_ref().map(|run| run.line),
             restorable: restorable_ms.map(Time::from_ms),
             age: leads.then(|| Duration::from_millis(age_ms)),

@@ -14,7 +14,7 @@ use crate::objects::Kind;
 use crate::plan::Plan;
 use crate::survey::Survey;
 use crate::writer::Settings;
-use crate::writer::claim::Force;
+use crate::writer::claim::{Force, REQUIRED};
 use std::time::Duration;
 
 /// How long a successor waits for the end of an outage.
@@ -223,6 +223,10 @@ impl Succession<'_> {
             Ok((survey, plan)) => {
                 survey.warn_of_empty_line();
                 (self.build)(Some((&survey, plan)))
+            }
+            Err(Error::Empty { url }) if self.bucket.is_required => {
+                let reason = format!("{url} has no archive with a complete base");
+                Err(Error::Options { reason, advice: REQUIRED })
             }
             Err(Error::Empty { .. }) => {
                 self.bucket.check_unused().and_then(|()| (self.build)(None))

@@ -4,6 +4,7 @@
 
 use crate::error::{Error, Result};
 use crate::names::LineId;
+use crate::readable::twice;
 use crate::retention::Retention;
 use crate::survey::Survey;
 use crate::writer::Writer;
@@ -59,6 +60,10 @@ impl Upkeep {
         let Some(line) = line.filter(|_| is_due && (is_stalled || !has_upload)) else { return };
         (self.line, self.stall) = (Some(line), stall);
         let (error, every) = (self.pass(writer, line).err(), settings.retain_every);
+        if matches!(error, Some(Error::Interrupted)) {
+            self.due = Duration::ZERO;
+            return;
+        }
         if let Some(error) = &error {
             tracing::error!(url, %error, "the checks and the retention of the archive fail");
             // The pauses grow, because a pass makes many requests.
@@ -66,7 +71,9 @@ impl Upkeep {
         } else if !std::mem::take(&mut self.pause).is_zero() {
             tracing::info!(url, "the checks and the retention of the archive work again");
         }
-        self.due = writer.now() + if error.is_some() { self.pause } else { every };
+        // A repeat mends no damage, and the status keeps it until the next pass.
+        let is_failure = error.as_ref().is_some_and(|error| !error.is_loss());
+        self.due = writer.now() + if is_failure { self.pause } else { every };
         let mut state = writer.state.lock();
         state.failures += u64::from(error.is_some());
         state.upkeep_error = error;
@@ -86,21 +93,22 @@ impl Upkeep {
     }
 
     fn check_and_retain(&mut self, writer: &Writer, line: LineId) -> Result<()> {
+        let base_wanted_ms = writer.state.lock().base_wanted_ms;
         let survey = Survey::with_retired(&writer.bucket)?;
         // Only the newest writer may retire anything. The log writer ends an older line.
         if survey.lines.keys().next_back() != Some(&line) {
             let own = survey.troubles.into_iter().find(|(id, _)| *id == line);
             return own.map_or(Ok(()), |(_, error)| Err(error));
         }
+        // The other store may be the right one, whose objects have appeared after this one began empty.
+        survey.check_unmixed()?;
         let run = writer.state.lock().run_of(line).cloned();
         if run.as_ref().is_some_and(|run| run.base.is_some()) {
-            // A cut listing looks like a loss.
-            let plan = || survey.plan(None, Some(line), None);
-            match plan().or_else(|_| plan()) {
+            match twice(|| survey.plan(None, Some(line), None)) {
                 Err(error @ Error::Unavailable { .. }) => return Err(error),
                 Err(loss) => {
                     writer.note_loss(line, &loss);
-                    return Ok(());
+                    return Err(loss);
                 }
                 Ok(_) => {}
             }
@@ -109,6 +117,21 @@ impl Upkeep {
             survey.delete_unfinished(run.map(|run| run.line))?;
         }
         let goes_on = || writer.state.lock().own_line() == Some(line);
-        self.retention.pass(&survey, writer.source.now_ms(), &writer.settings, &goes_on)
+        // Bases run on this thread too, and must not wait for a long reading.
+        let reads_on = || goes_on() && writer.state.lock().base_wanted_ms == base_wanted_ms;
+        let report = |damage: &Error, is_lost| match is_lost {
+            true => writer.note_loss(line, damage),
+            false => _ = writer.want_base(),
+        };
+        let (began_ms, settings) = (writer.source.now_ms(), &writer.settings);
+        let floor = self.retention.choose(&survey, (began_ms, settings), &reads_on, report)?;
+        self.retention.pass(
+            floor,
+            &survey,
+            (writer.source.now_ms(), began_ms),
+            settings,
+            &goes_on,
+        )?;
+        self.retention.damage.clone().map_or(Ok(()), Err)
     }
 }

@@ -441,7 +441,7 @@ impl<'a> Found<'a> {
             let next = format!("remove the cause, and run `slotcask backup {address} NAME`");
             self.add(Degraded, "backup", format!("the last backup failed: {error}"), next);
         }
-        let Some(Archive { state, error, age_seconds, .. }) = &vitals.archive else {
+        let Some(Archive { state, error, age_seconds, new, .. }) = &vitals.archive else {
             let mut all = facts.servers.iter().filter_map(|it| it.vitals.as_ref());
             if server.votes && vitals.starting.is_none() && all.any(|it| it.archive.is_some()) {
                 let what = "it lacks --archive, so nothing is archived while it leads";
@@ -449,6 +449,11 @@ impl<'a> Found<'a> {
             }
             return;
         };
+        if *new {
+            let what = "it found no archive to restore or continue, and began a new one";
+            let next = "after a first start, restart with --archive-required. Otherwise stop the server, mount the archive or correct its URL, and move a store that began empty away";
+            self.add(Degraded, "archive_new", what, next);
+        }
         let is_lasting = vitals.archive_stalled_seconds > STALLED_SECONDS;
         let age = age_seconds.unwrap_or_default();
         let (code, what) = match (state.as_str(), error) {
@@ -460,10 +465,13 @@ impl<'a> Found<'a> {
                 "archive_stalled",
                 format!("uploads fail, and the archive is {} old", seconds(age)),
             ),
-            ("archiving", Some(_)) => {
+            ("archiving" | "first_base", Some(_)) => {
                 ("archive_retention", "the archive's checks or retention fail".to_owned())
             }
-            _ if age > LATE_SECONDS + vitals.archive_interval_seconds => {
+            // Without a base, the uploaded log restores nothing.
+            _ if age > LATE_SECONDS + vitals.archive_interval_seconds
+                || state == "first_base" && age > STALLED_SECONDS =>
+            {
                 let what = format!("the last {} cannot be restored yet", seconds(age));
                 return self.add(
                     Degraded,

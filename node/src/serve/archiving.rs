@@ -2,6 +2,7 @@
 
 use crate::archive::ArchiveKeyArgs;
 use crate::errors::{Exit, Failure};
+use crate::serve::args::ServeArgs;
 use crate::serve::member::Member;
 use crate::serve::metrics::Restarting;
 use crate::serve::startup::Startup;
@@ -10,7 +11,7 @@ use crate::text::{parse_duration, parse_size};
 use metrics::gauge;
 use parking_lot::Mutex;
 use slotcask::Store;
-use slotcask::archive::parts::Report;
+use slotcask::archive::parts::{BEGINS_EMPTY, Report};
 use slotcask::archive::{ArchiveOptions, Archiver, Error, Phase, Status, Time};
 use slotcask_directory::{Target, WORK};
 use slotcask_raft::cluster::{Cluster, ClusterOptions, restore_if_empty};
@@ -31,6 +32,10 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// Interval of log lines about the progress of a restore.
 const LOG_EVERY: Duration = Duration::from_secs(10);
+
+/// An empty file in the directory of a server that has run with an archive. The name sorts after `history`, so that all
+/// releases still recognize a store that has lost its superblock.
+const ARCHIVED: &str = "was-archived";
 
 /// Maximum wait for the last upload before a change of role, or a stop that should not wait.
 pub const BRIEFLY: Duration = Duration::from_millis(500);
@@ -54,6 +59,9 @@ pub struct ArchiveArgs {
     /// Restore an empty directory from the archive once its last writer has ended, and serve only as its writer
     #[arg(long, env = "SLOTCASK_RESTORE_IF_EMPTY")]
     pub restore_if_empty: bool,
+    /// Never begin a new archive or an empty store, and fail a stop whose last upload fails. Add it after the first start
+    #[arg(long, env = "SLOTCASK_ARCHIVE_REQUIRED")]
+    pub archive_required: bool,
     /// The key of the archive
     #[command(flatten)]
     pub key: ArchiveKeyArgs,
@@ -65,17 +73,18 @@ impl ArchiveArgs {
     /// # Errors
     /// If the URL, the variables of S3 or the key file cannot be used.
     pub fn options(&self) -> Result<Option<ArchiveOptions>, Failure> {
-        if self.restore_if_empty && self.archive.is_none() {
-            return Err(Failure::usage(
-                "--restore-if-empty has no archive to restore",
-                "give --archive URL",
-            ));
+        if (self.restore_if_empty || self.archive_required) && self.archive.is_none() {
+            let what = match self.restore_if_empty {
+                true => "--restore-if-empty has no archive to restore",
+                false => "--archive-required has no archive",
+            };
+            return Err(Failure::usage(what, "give --archive URL"));
         }
         let Some(url) = &self.archive else { return Ok(None) };
         let options = self.key.options(url)?.interval(self.archive_interval);
         let options = options.keep(self.archive_keep).backlog(self.archive_backlog);
         options.validate()?;
-        Ok(Some(options))
+        Ok(Some(options.required(self.archive_required)))
     }
 }
 
@@ -85,6 +94,15 @@ pub struct Archiving {
     pub options: Option<ArchiveOptions>,
     /// `--restore-if-empty`: another server may replace this one, which therefore serves only as the archive's writer.
     restores: bool,
+    is_required: bool,
+    /// The path of [`ARCHIVED`].
+    mark: PathBuf,
+    /// The server has had an archive before, or follows a leader that should have begun it.
+    expects_archive: bool,
+    /// `--restore-if-empty` has found nothing to restore.
+    began_empty: Arc<AtomicBool>,
+    /// The error of the last upload before the latest stop.
+    unsent: Mutex<Option<Error>>,
     interval: Duration,
     step: Arc<Mutex<Option<String>>>,
     /// A member starts its archiver itself.
@@ -99,12 +117,20 @@ pub struct Archiving {
 impl Archiving {
     /// Prepares the archiver. `member` has got the same options.
     pub fn new(
-        args: &ArchiveArgs,
+        args: &ServeArgs,
         options: Option<ArchiveOptions>,
         member: Option<Arc<Member>>,
     ) -> Arc<Self> {
-        let (restores, interval) = (args.restore_if_empty, args.archive_interval);
-        Arc::new(Self { options, restores, interval, member, ..Self::default() })
+        Arc::new(Self {
+            options,
+            restores: args.archive.restore_if_empty,
+            is_required: args.archive.archive_required,
+            mark: args.dir.join(ARCHIVED),
+            expects_archive: args.leader_addr.is_some() || args.dir.join(ARCHIVED).exists(),
+            interval: args.archive.archive_interval,
+            member,
+            ..Self::default()
+        })
     }
 
     /// The step of `--restore-if-empty` that keeps the server from serving, with its progress.
@@ -115,7 +141,9 @@ impl Archiving {
     /// Returns a function that sets [`Archiving::restoring`], and logs it at intervals.
     pub fn report(&self) -> Report {
         let (shown, logged) = (Arc::clone(&self.step), Mutex::new(Instant::now()));
+        let began_empty = Arc::clone(&self.began_empty);
         Arc::new(move |step| {
+            began_empty.fetch_or(step == BEGINS_EMPTY, Ordering::Relaxed);
             *shown.lock() = Some(step.to_owned());
             let mut logged = logged.lock();
             if logged.elapsed() >= LOG_EVERY {
@@ -180,10 +208,16 @@ impl Archiving {
     /// Asks the archive before a leader creates a store in `dir`, so that a refusal leaves `dir` ready for a restore.
     ///
     /// # Errors
-    /// If `dir` has no store, and the archive has a writer.
+    /// If `dir` has no store, and the archive has a writer or is required.
     fn check_new(&self, dir: &Path) -> Result<(), Failure> {
         let is_new = !dir.join(slotcask_format::file_name::SUPERBLOCK).exists();
         let Some(options) = self.options.as_ref().filter(|_| is_new) else { return Ok(()) };
+        if self.is_required {
+            return Err(Failure::usage(
+                format!("{} has no store, and --archive-required creates none", dir.display()),
+                "after a lost disk, add --restore-if-empty. For a new store, start once without --archive-required",
+            ));
+        }
         self.is_on_trial.store(true, Ordering::Relaxed);
         let archive = slotcask::archive::Archive::open(options)?;
         let (url, (sender, answer)) = (archive.url().to_owned(), std::sync::mpsc::channel());
@@ -237,6 +271,10 @@ impl Archiving {
     /// If the archive refuses the store at the start of the server. Later refusals only show in the status, because a
     /// promoted server must go on serving.
     pub fn play(&self, store: &Store, startup: &mut Startup<'_>) -> Result<(), Failure> {
+        // A follower may be replacing its files. Without the mark, only the log reports a new archive.
+        if self.options.is_some() && !store.is_copy() {
+            drop(std::fs::File::create(&self.mark));
+        }
         let (Some(options), None) = (&self.options, &self.member) else { return Ok(()) };
         let archiver = match Archiver::start(store, options) {
             // The follower has replaced its copy meanwhile.
@@ -281,14 +319,21 @@ impl Archiving {
     /// Uploads the rest, for at most `within`. Drop the result after the store is closed, so that the store keeps the log
     /// that was not uploaded.
     pub fn stop(&self, within: Duration) -> Option<Arc<Archiver>> {
-        let archiver = self.current.lock().take()?;
-        match archiver.stop(within) {
-            Err(error) if !error.is_refusal() => {
-                tracing::warn!(%error, "the next leader, or the next start, uploads the rest")
-            }
-            _ => {}
+        let archiver = self.current.lock().take();
+        let unsent = archiver.as_ref().and_then(|archiver| archiver.stop(within).err());
+        if let Some(error) = unsent.as_ref().filter(|error| !error.is_refusal()) {
+            tracing::warn!(%error, "the next leader, or the next start, uploads the rest");
         }
-        Some(archiver)
+        *self.unsent.lock() = unsent;
+        archiver
+    }
+
+    /// Checks the last [`Archiving::stop`].
+    ///
+    /// # Errors
+    /// If the archive is required, and lacks writes.
+    pub fn check_stop(&self) -> Result<(), Failure> {
+        self.unsent.lock().take().filter(|_| self.is_required).map_or(Ok(()), |it| Err(it.into()))
     }
 
     fn with<T>(&self, f: impl FnOnce(&Archiver) -> T) -> Option<T> {
@@ -296,9 +341,12 @@ impl Archiving {
         own.as_deref().or_else(|| self.member.as_ref()?.cluster()?.archiver()).map(f)
     }
 
-    /// The status of the archiver, if there is one.
+    /// The status of the archiver, if there is one. Its archive counts as new only where an older one was likely.
     pub fn status(&self) -> Option<Status> {
-        self.with(Archiver::status)
+        let mut status = self.with(Archiver::status)?;
+        status.is_new =
+            status.is_new && self.expects_archive || self.began_empty.load(Ordering::Relaxed);
+        Some(status)
     }
 
     /// Asks for a new base if `url` is the server's archive. Returns the time that the base must reach.
@@ -332,6 +380,7 @@ impl From<Status> for Archive {
             backlog_bytes: status.backlog_bytes,
             uploaded_bytes: status.uploaded_bytes,
             gaps: status.gaps,
+            new: status.is_new,
             error: status.error.map(|error| error.to_string()),
         }
     }

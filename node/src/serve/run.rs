@@ -66,7 +66,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     descriptors::plan(args);
     let archive = args.archive.options()?;
     let member = Member::of(args, archive.as_ref())?;
-    let archiving = Archiving::new(&args.archive, archive, member.clone());
+    let archiving = Archiving::new(args, archive, member.clone());
     if args.sync_replicas > 0 && args.replicate.is_none() {
         return Err(Failure::usage(
             "--sync-replicas waits for followers, and none can connect",
@@ -256,7 +256,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         member.stop()?;
     }
     role.end()?;
-    ended.map(|()| Exit::Done)
+    ended.and_then(|()| archiving.check_stop()).map(|()| Exit::Done)
 }
 
 /// Refuses keys that the protocol of Redis Cluster would hide.

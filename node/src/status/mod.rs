@@ -151,6 +151,9 @@ pub struct Archive {
     pub uploaded_bytes: u64,
     /// How often the archive could not continue its log in this role.
     pub gaps: u64,
+    /// The server has expected an archive, has found none, and has begun a new one.
+    #[serde(default)]
+    pub new: bool,
     /// The error that still persists.
     pub error: Option<String>,
 }

@@ -6,6 +6,7 @@ mod addresses;
 mod alone;
 mod answer_memory;
 mod archive_by_hand;
+mod archive_missing;
 mod archive_starts;
 mod archives;
 mod backup_status;

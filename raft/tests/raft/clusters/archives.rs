@@ -175,9 +175,10 @@ impl Single {
 enum Mount {
     Whole,
     Broken,
+    Bare,
 }
 
-/// Makes `archive` in `dir` a link to the real archive, or to a place in which all requests fail.
+/// Makes `archive` in `dir` a link to the real archive, to a place in which all requests fail, or to an empty one.
 fn mount(dir: &Path, mount: Mount) {
     let place = dir.join(format!("{mount:?}"));
     std::fs::create_dir_all(&place).unwrap();
@@ -328,6 +329,33 @@ fn a_member_that_once_had_a_gap_continues_the_archive_of_its_successor() {
     trio.lead(first);
     flush(&trio);
     assert_eq!(archive.list().unwrap().spans.len(), spans);
+}
+
+#[test]
+fn a_new_leader_waits_for_the_archive_that_it_has_seen() {
+    let mut trio = Trio::unstarted();
+    mount(trio.dir.path(), Mount::Whole);
+    archived(&mut trio);
+    let mut trio = trio.started();
+    flush(&trio);
+    let next = trio.roles()[1];
+    trio.stop(next);
+    // The end of an error shows that the member has read the archive.
+    mount(trio.dir.path(), Mount::Broken);
+    trio.start(next);
+    let status = || trio.member(next).archiver().map(|archiver| archiver.status());
+    wait_for("a failed check", || status()?.error);
+    mount(trio.dir.path(), Mount::Whole);
+    wait_for("a check", || status()?.error.is_none().then_some(()));
+    mount(trio.dir.path(), Mount::Bare);
+    wait_for("a stall", || {
+        trio.lead(next);
+        let status = status()?;
+        assert!(!status.is_new);
+        status
+            .error
+            .filter(|it| status.phase == Phase::Stalled && it.to_string().contains("is gone"))
+    });
 }
 
 planted::searches! {

@@ -6,7 +6,7 @@
 
 use crate::archives::backend::Operation;
 use crate::archives::node::Verdict;
-use crate::archives::steps::put;
+use crate::archives::steps::{put, rot_bases};
 use crate::archives::trial::{Trial, ensure};
 use crate::random::Random;
 use slotcask::archive::Phase;
@@ -18,7 +18,7 @@ use std::time::Duration;
 pub struct Mishap(&'static str, fn(&mut Trial) -> Verdict);
 
 /// All mishaps.
-pub const MISHAPS: [Mishap; 13] = [
+pub const MISHAPS: [Mishap; 14] = [
     Mishap("a clock that is ahead", |trial| wrong_clock(trial, 1)),
     Mishap("a clock that is behind", |trial| wrong_clock(trial, -1)),
     Mishap("a short time to keep", short_keep),
@@ -32,6 +32,7 @@ pub const MISHAPS: [Mishap; 13] = [
     Mishap("a silent request", silent_request),
     Mishap("cut listings", cut_listings),
     Mishap("unreadable old objects", unreadable_objects),
+    Mishap("rotten bases", rotten_bases),
 ];
 
 /// Runs two mishaps. Consecutive seeds cover all of them.
@@ -237,4 +238,32 @@ fn unreadable_objects(trial: &mut Trial) -> Verdict {
     trial.archive()?;
     trial.site.memory.state().unreadable.clear();
     Ok(())
+}
+
+/// The newest bases rot, before or after retention has retired the others. It must keep the last state that can be
+/// restored, raise the alarm, and get a new base.
+fn rotten_bases(trial: &mut Trial) -> Verdict {
+    trial.add_bases(3)?;
+    let (count, is_retired) = (trial.one_of(&[1, 2, 2, 3]), trial.one_of(&[false, true]));
+    let newest = trial.node().status().base;
+    with_short_keep(trial, |trial| {
+        trial.pass(if is_retired { 3000 } else { 0 });
+        rot_bases(&trial.site, 0..count);
+        let mut has_alarm = false;
+        for _ in 0..10 {
+            trial.pass(4000);
+            has_alarm |= trial.node().status().error.is_some_and(|error| error.is_loss());
+            // Restores ignore retired bases, until the pass that would delete them brings them back.
+            if has_alarm || !is_retired {
+                trial.check_newest()?;
+            }
+        }
+        trial.check_newest()?;
+        ensure(has_alarm, "the status hides the damage")?;
+        ensure(trial.node().status().base > newest, "no base replaces the damaged one")?;
+        trial.add_bases(2)?;
+        trial.pass(40_000);
+        trial.give_up_history();
+        Ok(())
+    })
 }

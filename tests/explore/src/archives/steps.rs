@@ -67,3 +67,12 @@ pub fn take_over(site: &mut Site, node: &mut Node) {
     site.archive().unwrap().take_over(id).unwrap();
     site.flush(node).unwrap();
 }
+
+/// Flips a bit in the first part of each base in `newest`, which counts from the newest one.
+pub fn rot_bases(site: &Site, newest: std::ops::Range<usize>) {
+    let names = site.memory.names("base/");
+    let bases = Vec::from_iter(names.iter().rev().filter_map(|it| it.strip_suffix("done")));
+    for base in &bases[newest] {
+        site.memory.state().objects.get_mut(&format!("{base}00000000")).unwrap()[30] ^= 1;
+    }
+}

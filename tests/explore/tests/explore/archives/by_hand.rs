@@ -261,9 +261,12 @@ fn an_archiver_keeps_the_base_before_those_with_empty_parts() {
     let (mut site, node, _) = aged();
     cut_bases(&site, 0..2, 0);
     site.settings.keep = Duration::from_secs(1);
+    // Under a clock that stands, the first new base would end before the time at which it was wanted.
+    site.tick = Duration::from_micros(300);
     let mut node = site.open(node.close().unwrap()).unwrap();
     site.pass(10_000, &mut [&mut node]);
-    assert_eq!(site.memory.names("base/").iter().filter(|it| it.ends_with("done")).count(), 3);
+    // The last whole base, the two damaged ones, and a new one.
+    assert_eq!(site.memory.names("base/").iter().filter(|it| it.ends_with("done")).count(), 4);
     assert_eq!((value_at(&mut site, None).unwrap().as_str(), node.status().gaps), ("1", 0));
 }
 

@@ -4,6 +4,7 @@ mod by_hand;
 mod losses;
 mod mishaps;
 mod outages;
+mod retention;
 mod successors;
 mod writers;
 

@@ -1,6 +1,8 @@
 //! Who may write to an archive.
 
 use super::{DAY, archived, put, refusal, refused, take_over, value_at};
+use slotcask::archive::parts::writer::{BaseWriter, LogWriter};
+use slotcask::archive::parts::writer_of;
 use slotcask::archive::{Error, Phase, RestoreOptions};
 use slotcask_explore::archives::Site;
 use std::time::Duration;
@@ -239,4 +241,35 @@ fn a_flush_notices_a_take_over_between_its_uploads() {
         assert!(!node.writer.has_reached(&request), "a restore lacks these writes");
     }
     assert_eq!(node.status().phase, Phase::Refused);
+}
+
+#[test]
+fn a_take_over_from_a_machine_whose_clock_is_ahead_refuses_no_promotion() {
+    let (mut site, _, first) = archived(1);
+    let mut new = site.restore(Some(first)).unwrap();
+    let (id, now_ms) = (refused(&site, &mut new, "restored"), site.now().ms());
+    site.clock.set_wall_ms(now_ms + 86_400_000);
+    site.archive().unwrap().take_over(id).unwrap();
+    site.clock.set_wall_ms(now_ms);
+    site.flush(&mut new).unwrap();
+    let mut promoted = site.promote_follower_of(&new).unwrap();
+    site.flush(&mut promoted).unwrap();
+}
+
+#[test]
+fn a_required_archive_is_never_begun() {
+    let (mut site, mut node, _) = archived(1);
+    let hidden = std::mem::take(&mut site.memory.state().objects);
+    node.writer = writer_of(&node.store, &site.archive_options().required(true)).unwrap();
+    (node.log, node.bases) =
+        (LogWriter::new(node.writer.clone()), BaseWriter::new(node.writer.clone()));
+    put(&node, "k", "second");
+    site.pass(5000, &mut [&mut node]);
+    assert_eq!((node.status().phase, site.memory.names("").len()), (Phase::Stalled, 0));
+    site.memory.state().objects = hidden;
+    site.flush(&mut node).unwrap();
+    assert_eq!(
+        (value_at(&mut site, None).unwrap().as_str(), node.status().is_new),
+        ("second", false)
+    );
 }
