@@ -155,10 +155,10 @@ pub enum Error {
         /// The leader, if it is known.
         leader: Option<u64>,
     },
-    /// This member has lost an earlier log, with its votes and entries. Under its old id it could help elect a leader
+    /// This member has lost an earlier log, or runs on an old copy of it. Under its old id it could help elect a leader
     /// that lacks acknowledged writes.
     #[error(
-        "node {id} had another log before, and its votes and entries are lost with it: start this directory as a new node, with an id that was never used, add it with `add_learner` and \
+        "node {id} had another log before, or this is an old copy of it, so it lacks votes and entries: start an empty directory as a new node, with an id that was never used, add it with `add_learner` and \
          `set_voters`, and leave node {id} out of the voters"
     )]
     LostLog {

@@ -264,6 +264,10 @@ pub const CONSENSUS: &[(&str, &str)] = &[
         "a heartbeat fails if its answer comes after the next is due",
     ),
     ("vote_takes_two_round_trips", "a candidate exchanges rosters before it asks for a vote"),
+    ("full_log_hides_conflict", "a follower with a full log does not compare it with the leader's"),
+    ("full_follower_keeps_entries", "a follower with a full log does not purge it"),
+    ("lost_request_stalls_copy", "a lost request delays a snapshot by a minute"),
+    ("old_copy_takes_part", "a node goes on although it lacks entries that it had acknowledged"),
 ];
 
 /// Planted bugs of a member's store and reads. The model in `raft/tests/raft/clusters/reads.rs` catches them.

@@ -4,6 +4,7 @@
 use crate::cluster::member::Member;
 use crate::cluster::options::SHARED;
 use crate::cluster::wire::message::{Answer, ClusterId, Message, Probed};
+use crate::consensus::roster::OLD_COPY;
 use crate::error::Error;
 use slotcask_format::feature::Feature;
 use slotcask_format::mutants;
@@ -44,6 +45,10 @@ const TROUBLE: &str = "raft-trouble";
 const NO_WAY_BACK: &str = "raft-no-way-back";
 /// Internal label with the text of [`Cluster::report_with`](crate::Cluster::report_with).
 pub(super) const REPORT: &str = "raft-report";
+
+fn old_copy() -> String {
+    format!("{OLD_COPY}: start it with an empty directory")
+}
 
 /// The source of this member's report.
 pub(crate) struct Reporter(pub Box<dyn Fn() -> String + Send + Sync>);
@@ -168,12 +173,11 @@ impl Member {
 
     async fn ask(self: Arc<Self>, cluster: ClusterId, id: u64, address: String) {
         let (message, began) = (Message::Probe { cluster, from: self.node.id() }, Instant::now());
-        let matched = self.node.state().matched.get(&id).copied();
         let answer = self.peers.ask_within(&address, &message, PROBE_TIME).await;
         let (is_occupied, is_refused) = (answer.is_ok(), matches!(answer, Ok(Answer::Refused(_))));
         let (why, occupant) = match answer {
             Ok(Answer::Probed(probed)) if probed.id == id => {
-                return self.note_answer(&address, probed, began.elapsed(), matched);
+                return self.note_answer(&address, probed, began.elapsed());
             }
             // A new, empty member answered at this address, and is waiting to replace the old one.
             Ok(Answer::Probed(probed)) => {
@@ -181,6 +185,7 @@ impl Member {
             }
             Ok(Answer::Refused(why)) => (why, None),
             Ok(_) => ("it sent an unexpected answer".to_owned(), None),
+            Err(_) if self.node.has_lost_log(id) => (old_copy(), None),
             Err(error) => (error.to_string(), None),
         };
         if is_refused {
@@ -207,13 +212,13 @@ impl Member {
         }
     }
 
-    /// Records the answer to a probe, which `took` this long. The member had acknowledged the entry `matched` before.
-    fn note_answer(&self, address: &str, mut probed: Probed, took: Duration, matched: Option<u64>) {
+    /// Records the answer to a probe, which `took` this long.
+    fn note_answer(&self, address: &str, mut probed: Probed, took: Duration) {
         // Ignore a late answer: if this process was paused, the reported time is stale.
         if took <= ASK_EVERY {
             self.clocks.note(probed.id, probed.wall_ms);
         }
-        let last = probed.labels.remove(LAST_INDEX).and_then(|last| last.parse().ok());
+        probed.labels.remove(LAST_INDEX);
         let no_way_back = probed.labels.remove(NO_WAY_BACK);
         let mut heard = self.heard.lock();
         let heard = heard.entry(probed.id).or_default();
@@ -239,8 +244,8 @@ impl Member {
         if heard.verdicts >= VERDICTS {
             self.end_as_stranger();
         }
-        let why = if last.is_some() && last < matched {
-            "it lacks entries that it had acknowledged, as an old copy of its directory does: start it with an empty directory".to_owned()
+        let why = if self.node.has_lost_log(probed.id) {
+            old_copy()
         } else if let Some(why) = self.difference(&heard.labels) {
             why
         } else if let Some(why) = no_way_back.filter(|_| heard.one_way_answers >= ONE_WAY_ANSWERS) {

@@ -56,6 +56,7 @@ pub async fn run<M: StateMachine>(
         std::future::pending().await
     };
     tokio::select! {
+        biased;
         reason = stop_of(node) => reason,
         never = work => never,
     }
@@ -156,7 +157,7 @@ impl Member {
 
     /// Adds the remedy to the reason why the node has stopped.
     fn explain_stop(&self, mut reason: String) -> Error {
-        if self.node.has_lost_log() {
+        if self.node.has_lost_log(self.node.id()) {
             return lost_log();
         }
         if !self.node.has_panicked() {
@@ -210,6 +211,6 @@ fn names_full_disk(reason: &str) -> bool {
 
 /// [`Error::LostLog`] with the remedy for a member of a cluster.
 pub(crate) fn lost_log() -> Error {
-    let reason = "its directory has lost the Raft log, with its votes: start it with an empty directory, and the other members bring it up to date";
+    let reason = "its directory has lost the Raft log, or is an old copy, and so lacks votes: start it with an empty directory, and the other members bring it up to date";
     Error::Founding { reason: reason.to_owned() }
 }

@@ -2,7 +2,7 @@
 
 use crate::consensus::adapter::{SnapshotBody, TypeConfig};
 use crate::consensus::field::Field;
-use crate::consensus::roster::{Logs, Roster};
+use crate::consensus::roster::{LOST, Logs, OLD_COPY, Roster};
 use crate::consensus::vitals::{PanicGuard, Vitals};
 use crate::consensus::wire::{Appended, Request, Response, introduced, unreadable};
 use crate::machine::Images;
@@ -41,6 +41,8 @@ pub(crate) struct Network<T> {
     pub vitals: Arc<Vitals>,
     /// See [`super::NodeConfig::sync_time`].
     pub sync_time: Duration,
+    /// First timeout of the requests that send a snapshot.
+    pub patience: Duration,
     /// Set if snapshots get their images on demand.
     pub images: Option<Arc<dyn Images>>,
 }
@@ -54,6 +56,9 @@ pub(crate) struct Peer<T> {
     target: u64,
     pub(super) address: String,
     sync_time: Duration,
+    pub(super) patience: Duration,
+    /// Duration of the last attempt to send an offer or a chunk.
+    pub(super) took: Duration,
     pub(super) images: Option<Arc<dyn Images>>,
     /// The roster as last sent to the target.
     told: Option<Logs>,
@@ -72,6 +77,8 @@ impl<T: Transport> RaftNetworkFactory<TypeConfig> for Network<T> {
             target,
             address: node.addr.clone(),
             sync_time: self.sync_time,
+            patience: self.patience,
+            took: Duration::ZERO,
             images: self.images.clone(),
             told: None,
         }
@@ -168,6 +175,11 @@ impl<T: Transport> Peer<T> {
         request: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Result<Appended, RPCError<TypeConfig>> {
+        let (term, last) = (request.vote.leader_id.term, request.last_log_id());
+        // Only an answer that has arrived before this request proves what the target must have.
+        let must_match = request.prev_log_id.is_some_and(|previous| {
+            self.roster.has_acknowledged(self.target, term, previous.index())
+        });
         let (request, was_told) = (Request::Append(request), self.told.is_some());
         let mut answer = self.ask(&request, option).await?;
         if was_told && matches!(answer, Response::Append(Appended::Conflict)) {
@@ -176,10 +188,21 @@ impl<T: Transport> Peer<T> {
             self.told = None;
             answer = self.ask(&request, option).await?;
         }
-        match answer {
-            Response::Append(response) => Ok(response),
-            _ => Err(wrong("append")),
+        let Response::Append(answer) = answer else { return Err(wrong("append")) };
+        match (&answer, last) {
+            (Appended::Success, Some(id)) | (&Appended::PartialSuccess(Some(id)), _) => {
+                self.roster.note_acknowledged(self.target, term, id.index());
+            }
+            (Appended::Conflict, _) if must_match && !mutants::active("old_copy_takes_part") => {
+                // The next request carries the roster, and stops the target.
+                tracing::error!(address = self.address, "a node must be replaced: {OLD_COPY}");
+                let noted = self.roster.learn(&Logs::from([(self.target, LOST)]));
+                noted.map_err(|error| NetworkError::new(&error))?;
+                return Err(NetworkError::from_string(OLD_COPY).into());
+            }
+            _ => {}
         }
+        Ok(answer)
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! openraft's deeply nested futures are boxed, so that callers stay below the compiler's recursion limit.
 
+mod room;
+
 use crate::consensus::adapter::{
     Answer, LogStore, Machine, Proposal, TypeConfig, id_from, off_thread,
 };
@@ -25,12 +27,12 @@ use openraft::metrics::WaitError;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{InstantOf, OneshotSenderOf};
 use openraft::type_config::async_runtime::watch::WatchReceiver;
-use openraft::{BasicNode, ChangeMembers, EntryPayload, Raft, RaftMetrics, ReadPolicy};
+use openraft::{BasicNode, ChangeMembers, Raft, RaftMetrics, ReadPolicy};
 use parking_lot::Mutex;
-use slotcask_format::mutants;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 #[cfg(feature = "cluster")]
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -46,9 +48,6 @@ pub(crate) const FILL_URGENT: u32 = 680;
 /// openraft's own entries.
 #[cfg(feature = "cluster")]
 const FILL_MAX: u32 = 800;
-
-/// Log usage in thousandths above which a node refuses commands. A full log would stop the node.
-const FILL_LAST: u32 = 950;
 
 /// Time without an answer after which the wait for a new learner fails.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
@@ -150,6 +149,8 @@ pub struct Node<M: StateMachine> {
     /// Time of the last request that this node accepted from a leader.
     heard: Mutex<Option<InstantOf<TypeConfig>>>,
     syncs: Arc<Mutex<(u64, Duration)>>,
+    /// Bytes of the log that the running proposals may take. openraft may not have appended them yet.
+    proposed: AtomicU64,
     vitals: Arc<Vitals>,
     receiver: Arc<Receiver<M>>,
     /// True if another node leads, and has reported a full log.
@@ -204,15 +205,17 @@ impl<M: StateMachine> Node<M> {
         });
         prepared.await.map_err(|error| failed(action, error))?;
         let (vitals, syncs, sync_time) = (Vitals::new(), Arc::default(), config.sync_time);
-        let machine = Machine::guarded(Arc::clone(&handler), vitals.guard());
+        let patience = config.lease() + sync_time;
         let network = Network {
             transport,
             roster: Arc::clone(&roster),
             vitals: Arc::clone(&vitals),
             sync_time,
+            patience,
             images: handler.is_on_demand().then(|| Arc::clone(&handler) as Arc<dyn Images>),
         };
         let store = LogStore::of_node(log.clone(), Arc::clone(&syncs), vitals.guard());
+        let machine = Machine::of_node(Arc::clone(&handler), store.clone(), vitals.guard());
         let raft = Box::pin(Raft::new(id, of_openraft, network, store, machine));
         let raft = raft.await.map_err(|error| failed(action, error))?;
         let receiver = Arc::new(Receiver {
@@ -220,7 +223,7 @@ impl<M: StateMachine> Node<M> {
             log: log.clone(),
             handler: Arc::clone(&handler),
             vitals: Arc::clone(&vitals),
-            patience: config.lease() + sync_time,
+            patience,
             installing: TypeConfig::mutex(()),
         });
         let pulse = Pulse {
@@ -238,6 +241,7 @@ impl<M: StateMachine> Node<M> {
             handler,
             heard: Mutex::default(),
             syncs,
+            proposed: AtomicU64::new(0),
             vitals,
             receiver,
             #[cfg(feature = "cluster")]
@@ -303,22 +307,12 @@ impl<M: StateMachine> Node<M> {
                 self.raft.pre_vote(request).await.map_err(|error| failed(action, error))?,
             ),
             Request::Append(request) => {
-                // Refuse an entry that is too large for this log, which happens if the leader uses larger segments.
-                // Storing it would fail and stop this node.
-                for entry in &request.entries {
-                    if let EntryPayload::Normal(Proposal(command)) = &entry.payload {
-                        self.check_len("an entry of the leader", command.len())?;
-                        if self.fill() + self.fill_of(command.len()) > FILL_LAST {
-                            return Err(failed(action, "its log is full until it has a snapshot"));
-                        }
-                    }
-                }
                 // Noted before the answer, which may have to wait for the installation of a snapshot.
                 if request.vote.leader_id.term >= self.raft.metrics().borrow_watched().current_term
                 {
                     *self.heard.lock() = Some(TypeConfig::now());
                 }
-                Response::Append(self.receiver.append(request, len).await?)
+                Response::Append(self.take(request, len).await?)
             }
             Request::Offer { vote, meta } => self.receiver.offer(vote, meta).await?,
             Request::Chunk(chunk) => self.receiver.chunk(chunk).await?,
@@ -340,18 +334,10 @@ impl<M: StateMachine> Node<M> {
         if size > max { Err(Error::TooLarge { what, size, max }) } else { Ok(()) }
     }
 
-    /// Maximum log usage, in thousandths, that an entry of `len` bytes adds. The length counts twice, because the entry
-    /// may leave the rest of a segment unused. The result is capped, so that a log of few segments still takes its
-    /// largest entry.
-    fn fill_of(&self, len: usize) -> u32 {
-        let (_, capacity) = self.log.log().geometry();
-        (2000 * len as u64 / capacity).min(250) as u32
-    }
-
-    /// Returns whether the node has learned that it had another log before.
+    /// Returns whether the member `id` is known to have lost its log, or a part of it.
     #[cfg(feature = "cluster")]
-    pub(crate) fn has_lost_log(&self) -> bool {
-        matches!(self.roster.check(), Err(Error::LostLog { .. }))
+    pub(crate) fn has_lost_log(&self, id: u64) -> bool {
+        self.roster.has_lost_log(id)
     }
 
     /// Usage of the log in thousandths of its size limit.
@@ -434,12 +420,7 @@ impl<M: StateMachine> Node<M> {
     pub(crate) async fn propose_valid(&self, command: Bytes) -> Result<Bytes> {
         self.check_len("a command", command.len())?;
         self.roster.check()?;
-        if self.fill() > FILL_LAST
-            && self.raft.is_leader()
-            && !mutants::active("full_log_stops_node")
-        {
-            return Err(Error::LogFull);
-        }
+        let _share = self.reserve(command.len())?;
         let written = Box::pin(self.raft.client_write(Proposal(command))).await;
         let Answer(reply) = written.map_err(|error| of_write("write", &error))?.data;
         Ok(reply)

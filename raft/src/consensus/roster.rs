@@ -3,6 +3,9 @@
 //! A member that returns with a different log has lost its votes and entries. Under its old id it could help elect a
 //! leader that lacks acknowledged writes. Members exchange rosters before every vote, so such a member learns of its
 //! loss from the first candidate. From then on it refuses all requests.
+//!
+//! An old copy of a member's directory has the right log, but lacks votes and entries too. A leader that misses an entry
+//! which the member has acknowledged lists its log as [`LOST`], with the same effect.
 
 use crate::consensus::field::Field;
 use crate::error::{Error, Result};
@@ -20,6 +23,12 @@ const MAGIC: u32 = u32::from_le_bytes(*b"SCRM");
 /// Name of the file, beside the snapshots.
 const FILE: &str = "members";
 
+/// Replaces the id of a log that has lost entries. Older builds take it for another log, and stop too.
+pub(crate) const LOST: [u8; 16] = [0xff; 16];
+/// The reason for [`LOST`].
+pub(crate) const OLD_COPY: &str =
+    "it lacks entries that it had acknowledged, as an old copy of its directory does";
+
 /// Ids of logs by member.
 pub(crate) type Logs = BTreeMap<u64, [u8; 16]>;
 
@@ -31,6 +40,8 @@ pub(crate) struct Roster {
     id: u64,
     own: [u8; 16],
     known: Mutex<Logs>,
+    /// By member, the last term in which this node led it, and the highest index that it has acknowledged then.
+    acknowledged: Mutex<BTreeMap<u64, (u64, u64)>>,
 }
 
 impl Roster {
@@ -48,7 +59,8 @@ impl Roster {
         }
         known.entry(id).or_insert(own);
         let (env, dir) = (env.clone(), dir.to_owned());
-        let roster = Self { env, dir, id, own, known: Mutex::new(known) };
+        let roster =
+            Self { env, dir, id, own, known: Mutex::new(known), acknowledged: Mutex::default() };
         roster.check().map(|()| roster)
     }
 
@@ -60,20 +72,43 @@ impl Roster {
         }
     }
 
+    /// Returns whether the member `id` is known to have lost its log, or a part of it.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn has_lost_log(&self, id: u64) -> bool {
+        if id == self.id {
+            self.check().is_err()
+        } else {
+            self.known.lock().get(&id) == Some(&LOST)
+        }
+    }
+
+    /// Notes that the member `id` has the entries up to `index` durably, as this node has sent them in `term`.
+    pub(crate) fn note_acknowledged(&self, id: u64, term: u64, index: u64) {
+        let mut acknowledged = self.acknowledged.lock();
+        let last = acknowledged.entry(id).or_default();
+        *last = (term, index).max(*last);
+    }
+
+    /// Returns whether the member `id` has acknowledged the entry at `index` in `term`. Only the leader of a later term
+    /// can remove that entry.
+    pub(crate) fn has_acknowledged(&self, id: u64, term: u64, index: u64) -> bool {
+        self.acknowledged.lock().get(&id).is_some_and(|last| last.0 == term && last.1 >= index)
+    }
+
     pub(crate) fn known(&self) -> Logs {
         self.known.lock().clone()
     }
 
     /// Merges the roster of another member. For each member, the first known log id is kept. For this member's own
-    /// entry, the other roster wins, because the local roster may have been lost with the log.
+    /// entry, the other roster wins, because the local roster may have been lost with the log. [`LOST`] always wins.
     pub(crate) fn learn(&self, told: &Logs) -> Result<()> {
         let mut known = self.known.lock();
         let before = known.clone();
         for (id, log) in told {
-            known.entry(*id).or_insert(*log);
-        }
-        if let Some(first) = told.get(&self.id) {
-            known.insert(self.id, *first);
+            let kept = known.entry(*id).or_insert(*log);
+            if *kept != LOST && (*log == LOST || *id == self.id) {
+                *kept = *log;
+            }
         }
         if *known != before { self.save(&known) } else { Ok(()) }
     }

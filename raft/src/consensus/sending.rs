@@ -6,6 +6,7 @@ use crate::consensus::wire::{Appended, Request, Response, probe};
 use crate::error::Error;
 use crate::ids::LogId;
 use crate::machine::{Images, SnapshotReader};
+use openraft::Instant;
 use openraft::errors::{NetworkError, RPCError, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::SnapshotResponse;
@@ -65,7 +66,8 @@ impl<T: Transport> Peer<T> {
         last: Option<LogId>,
         option: &RPCOption,
     ) -> Sent<Option<SnapshotResponse<TypeConfig>>> {
-        match self.append(probe(vote, last), option).await {
+        let option = self.limited(Duration::ZERO, option);
+        match self.append(probe(vote, last), &option).await {
             Ok(Appended::Success) => Ok(Some(SnapshotResponse::new(vote))),
             Ok(Appended::HigherVote(higher)) if higher > vote => {
                 Ok(Some(SnapshotResponse::new(higher)))
@@ -74,6 +76,32 @@ impl<T: Transport> Peer<T> {
             Ok(_) => Err(wrong("snapshot").into()),
             // openraft pauses before it retries an unreachable node.
             Err(error) => Err(Unreachable::new(&error).into()),
+        }
+    }
+
+    /// Shortens openraft's timeout for a request that should take `time`. A lost request delays the transfer by its
+    /// timeout, and openraft sends no entries meanwhile.
+    fn limited(&self, time: Duration, option: &RPCOption) -> RPCOption {
+        let is_long = mutants::active("lost_request_stalls_copy");
+        let limit = option.hard_ttl();
+        RPCOption::new(if is_long { limit } else { limit.min(self.patience + time) })
+    }
+
+    /// Sends a request that is safe to repeat. A timeout may also mean a slow link or disk, so each further attempt gets
+    /// more than twice the time, up to openraft's timeout.
+    async fn ask_again(
+        &mut self,
+        request: &Request,
+        option: &RPCOption,
+    ) -> Result<Response, RPCError<TypeConfig>> {
+        loop {
+            let (began, attempt) = (TypeConfig::now(), self.limited(2 * self.took, option));
+            let answer = self.ask(request, &attempt).await;
+            self.took = began.elapsed();
+            let is_late = matches!(answer, Err(RPCError::Unreachable(_)));
+            if !is_late || !(attempt.hard_ttl()..option.hard_ttl()).contains(&self.took) {
+                return answer;
+            }
         }
     }
 
@@ -111,7 +139,7 @@ impl<T: Transport> Peer<T> {
     ) -> Sent {
         let reader = reader.with_term(vote.leader_id.term);
         let offer = Request::Offer { vote, meta: reader.meta().clone() };
-        let mut answer = match self.ask(&offer, option).await {
+        let mut answer = match self.ask_again(&offer, option).await {
             // The image is not at fault, so it is kept for the next offer.
             Err(error @ RPCError::Network(_)) => {
                 tracing::warn!(address = self.address, %error, "a node refuses its copy of the state");
@@ -122,21 +150,25 @@ impl<T: Transport> Peer<T> {
             answer => answer?,
         };
         loop {
-            let request = match answer {
+            answer = match answer {
                 Response::Installed(higher) if higher > vote => {
                     return Ok(SnapshotResponse::new(higher));
                 }
                 Response::Installed(_) => break,
-                Response::Ack(ack) if ack.complete => Request::Install { vote },
+                Response::Ack(ack) if ack.complete => {
+                    // An installation gets one second per megabyte, and goes on after a timeout.
+                    let option = self.limited(Duration::from_micros(reader.meta().size()), option);
+                    self.ask(&Request::Install { vote }, &option).await?
+                }
                 Response::Ack(ack) => {
                     let chunk = reader
                         .chunk(ack.next)
                         .and_then(|chunk| chunk.ok_or(Error::UnknownSnapshot));
-                    Request::Chunk(chunk.map_err(|error| NetworkError::new(&error))?)
+                    let chunk = chunk.map_err(|error| NetworkError::new(&error))?;
+                    self.ask_again(&Request::Chunk(chunk), option).await?
                 }
                 _ => return Err(wrong("snapshot").into()),
             };
-            answer = self.ask(&request, option).await?;
         }
         if mutants::active("offer_answered_without_openraft") {
             return Ok(SnapshotResponse::new(vote));

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// A new node counts as caught up when it lacks at most this number of entries.
 const LAG_MAX: u64 = 1000;
 
-/// Timeout in milliseconds for each request of a snapshot's transfer.
+/// Longest timeout in milliseconds for a request of a snapshot's transfer.
 const SNAPSHOT_REQUEST_MS: u64 = 60_000;
 
 fn ms(time: Duration) -> u64 {

@@ -35,7 +35,7 @@ pub(crate) struct Core {
     pub flushes: flushes::Shared,
     /// Locked while space is freed.
     pub upkeep: Mutex<()>,
-    /// True if entries were purged since space was last freed.
+    /// True if entries were purged or truncated since space was last freed.
     pub purged: AtomicBool,
     pub accesses: AccessCounters,
     pub flush_bell: Arc<Bell>,

@@ -306,6 +306,9 @@ impl Group {
         group.entries.truncate(from);
         group.state.last = last;
         logs.cache.truncate(self.id, from);
+        drop(guard);
+        core.purged.store(true, Ordering::Release);
+        core.upkeep_bell.ring(false);
         Ok(written)
     }
 

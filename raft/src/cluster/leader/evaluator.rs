@@ -465,6 +465,7 @@ fn beside(work: impl Future<Output = Outcome> + Send + 'static) -> oneshot::Rece
     let (mut answer, receiver) = oneshot::channel();
     tokio::spawn(async move {
         tokio::select! {
+            biased;
             // The client may have left.
             outcome = work => drop(answer.send(outcome)),
             () = answer.closed() => {}

@@ -1,19 +1,20 @@
 //! A group of the Raft log as openraft's log storage.
 
 use crate::consensus::adapter::types::{
-    TypeConfig, entry_from, entry_of, id_from, id_of, to_io, vote_from, vote_of,
+    Proposal, TypeConfig, entry_from, entry_of, id_from, id_of, to_io, vote_from, vote_of,
 };
 use crate::consensus::vitals::PanicGuard;
 use crate::error::Error;
 use crate::ids::Entry;
 use crate::log::{Group, size_of_entry};
-use futures_util::{Stream, StreamExt, stream};
+use bytes::Bytes;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
-use openraft::{Instant, OptionalSend, RaftLogReader};
+use openraft::{EntryPayload, Instant, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 use slotcask_format::mutants;
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
@@ -22,6 +23,10 @@ use std::time::Duration;
 
 /// Maximum bytes of entries in one read for a follower or for the state machine.
 pub(super) const READ_LEN: usize = 1 << 20;
+
+/// Bytes of one read after which a node's log store leaves commands empty. openraft holds all entries that wait to be
+/// applied, which may be the whole log. [`LogStore::refill`] reads these commands again when their turn comes.
+const HELD_LEN: usize = 4 << 20;
 
 /// The log of one group. Appends return at once, and the callback reports when they are durable. Many may be in flight, and share syncs with the other groups of the log.
 ///
@@ -78,6 +83,24 @@ impl LogStore {
         }
     }
 
+    /// Converts a committed entry, and reads its command again if that was left empty. `ahead` keeps the rest of the read
+    /// for the next entries, which must be committed by now.
+    pub(super) fn refill(
+        &self,
+        entry: &EntryOf<TypeConfig>,
+        ahead: &mut VecDeque<Entry>,
+    ) -> io::Result<Entry> {
+        if !matches!(&entry.payload, EntryPayload::Normal(Proposal(it)) if it.is_empty()) {
+            return Ok(entry_from(entry));
+        }
+        let id = id_from(&entry.log_id);
+        if ahead.back().is_none_or(|last| last.id.index < id.index) {
+            *ahead = self.read_present(&(id.index..), READ_LEN)?.into();
+        }
+        let found = std::iter::from_fn(|| ahead.pop_front()).find(|it| it.id == id);
+        found.ok_or_else(|| io::Error::other(format!("the log lacks the committed entry {id}")))
+    }
+
     /// Waits until all earlier writes are durable.
     async fn flushed(&self) -> io::Result<()> {
         let (sender, receiver) = TypeConfig::oneshot();
@@ -87,37 +110,29 @@ impl LogStore {
     }
 }
 
-fn entries_of(entries: &[Entry]) -> io::Result<Vec<EntryOf<TypeConfig>>> {
-    entries.iter().map(|entry| entry_of(entry).map_err(to_io)).collect()
-}
-
 impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<EntryOf<TypeConfig>>>
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        entries_of(&self.read_present(&range, usize::MAX)?)
-    }
-
-    /// Reads the entries in parts, because a backlog may be as large as the log.
-    async fn entries_stream<RB>(
-        &mut self,
-        range: RB,
-    ) -> impl Stream<Item = io::Result<EntryOf<TypeConfig>>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        let (group, mut left) = (self.0.clone(), self.present(&range));
-        let max = if mutants::active("backlog_read_at_once") { usize::MAX } else { READ_LEN };
-        let parts = std::iter::from_fn(move || {
-            let read = (!left.is_empty()).then(|| group.read_up_to(left.clone(), max))?;
-            left.start = read.as_ref().map_or(left.end, |read| left.start + read.len() as u64);
-            Some(match read {
-                Ok(read) => read.iter().map(|entry| entry_of(entry).map_err(to_io)).collect(),
-                Err(error) => vec![Err(to_io(error))],
-            })
-        });
-        stream::iter(parts).flat_map(stream::iter)
+        let (mut left, mut entries, mut len) = (self.present(&range), Vec::new(), 0);
+        let is_limited = self.1.is_some() && !mutants::active("backlog_read_at_once");
+        while !left.is_empty() {
+            let part = self.read_present(&left, READ_LEN)?;
+            left.start = part.last().map_or(left.end, |last| last.id.index + 1);
+            for stored in &part {
+                let mut entry = entry_of(stored).map_err(to_io)?;
+                if is_limited
+                    && len >= HELD_LEN
+                    && let EntryPayload::Normal(Proposal(command)) = &mut entry.payload
+                {
+                    *command = Bytes::new();
+                }
+                len += stored.payload.len();
+                entries.push(entry);
+            }
+        }
+        Ok(entries)
     }
 
     async fn limited_get_log_entries(
@@ -130,7 +145,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if entries.first().is_some_and(|first| first.id.index != start) {
             entries.clear();
         }
-        entries_of(&entries)
+        entries.iter().map(|entry| entry_of(entry).map_err(to_io)).collect()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<TypeConfig>>> {

@@ -1,6 +1,6 @@
 //! A [`Handler`] as openraft's state machine.
 
-use crate::consensus::adapter::log_store::READ_LEN;
+use crate::consensus::adapter::log_store::{LogStore, READ_LEN};
 use crate::consensus::adapter::members::decode_members;
 use crate::consensus::adapter::types::{Answer, TypeConfig, entry_from, id_of, to_io};
 use crate::consensus::vitals::PanicGuard;
@@ -11,6 +11,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot, SnapshotMeta
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
+use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ pub enum SnapshotBody {
 }
 
 /// The state machine of one group.
-pub struct Machine<M>(Arc<Handler<M>>, Option<PanicGuard>);
+pub struct Machine<M>(Arc<Handler<M>>, Option<PanicGuard>, Option<LogStore>);
 
 /// Makes snapshots while the machine applies entries.
 pub struct SnapshotMaker<M>(Arc<Handler<M>>, Option<PanicGuard>);
@@ -37,12 +38,16 @@ impl<M> Machine<M> {
     /// Creates the state machine over a handler.
     #[must_use]
     pub const fn new(handler: Arc<Handler<M>>) -> Self {
-        Self(handler, None)
+        Self(handler, None, None)
     }
 
-    /// Creates the state machine of a node.
-    pub(crate) const fn guarded(handler: Arc<Handler<M>>, guard: PanicGuard) -> Self {
-        Self(handler, Some(guard))
+    /// Creates the state machine of a node, whose entries come from `log`.
+    pub(crate) const fn of_node(
+        handler: Arc<Handler<M>>,
+        log: LogStore,
+        guard: PanicGuard,
+    ) -> Self {
+        Self(handler, Some(guard), Some(log))
     }
 }
 
@@ -101,12 +106,15 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Machine<M> {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut stream = entries.fuse();
+        let (mut stream, mut ahead) = (entries.fuse(), VecDeque::new());
         while let Some(first) = stream.next().await {
             let (mut entries, mut responders, mut len) = (Vec::new(), Vec::new(), 0);
             let mut next = Some(first);
             while let Some((entry, responder)) = next.transpose()? {
-                let entry = entry_from(&entry);
+                let entry = match &self.2 {
+                    Some(log) => log.refill(&entry, &mut ahead)?,
+                    None => entry_from(&entry),
+                };
                 len += entry.payload.len();
                 entries.push(entry);
                 responders.push(responder);

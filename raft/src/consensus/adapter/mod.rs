@@ -3,6 +3,9 @@
 mod log_store;
 mod machine;
 mod members;
+#[cfg(feature = "sim")]
+#[doc(hidden)]
+pub mod sim;
 mod types;
 
 pub use log_store::LogStore;

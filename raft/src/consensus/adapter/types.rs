@@ -1,10 +1,14 @@
 //! Conversions between openraft's types and ours.
 
 use crate::consensus::adapter::members::{decode_members, encode_members};
+#[cfg(feature = "sim")]
+use crate::consensus::adapter::sim::Runtime;
 use crate::error::{Error, Result};
 use crate::ids::{Entry, LogId, Vote};
 use crate::store::Payload;
 use bytes::Bytes;
+#[cfg(not(feature = "sim"))]
+use openraft::TokioRuntime as Runtime;
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use std::{fmt, io};
 
@@ -28,6 +32,7 @@ openraft::declare_raft_types!(
         D = Proposal,
         R = Answer,
         LeaderId = openraft::impls::leader_id_std::LeaderId<Self::Term, Self::NodeId>,
+        AsyncRuntime = Runtime,
 );
 
 pub(crate) fn id_from(id: &LogIdOf<TypeConfig>) -> LogId {

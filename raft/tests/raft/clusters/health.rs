@@ -1,11 +1,12 @@
-//! A member notices that its store is damaged, or that one of its tasks has panicked.
+//! A member notices that its store is damaged, that its directory is an old copy, or that one of its tasks has panicked.
 
-use super::trio::{PATIENCE, Trio, addresses, options, wait_for};
+use super::trio::{PATIENCE, Trio, addresses, ask, options, settled, wait_for};
 use slotcask::Options;
+use slotcask_io::{Env, OsOptions};
 use slotcask_raft::Cluster;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Changes the first byte of each occurrence of `text` in the files below `dir`.
 fn damage(dir: &Path, text: &[u8]) {
@@ -46,6 +47,75 @@ fn a_leader_with_a_damaged_record_hands_over_and_is_named() {
         let warns = || trio.member(at).status().warnings.concat().contains(&warning);
         wait_for("a warning", || warns().then_some(()));
     }
+}
+
+/// Reads all files below `dir`.
+fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let read = |path: PathBuf| {
+        if path.is_dir() {
+            return files(&path);
+        }
+        let mut bytes = Vec::new();
+        std::fs::File::options().read(true).open(&path).unwrap().read_to_end(&mut bytes).unwrap();
+        vec![(path, bytes)]
+    };
+    paths.flat_map(read).collect()
+}
+
+#[test]
+fn a_member_on_an_old_copy_ends_and_is_named() {
+    let mut trio = Trio::new();
+    let old = trio.roles()[1];
+    trio.stop(old);
+    let copy = files(&trio.dir_of(old));
+    // Only the leader that has sent the later entries misses them, and a loaded machine may elect another one.
+    let trouble = wait_for("a leader that stays", || {
+        trio.start(old);
+        let leader = trio.leader();
+        let term = trio.member(leader).status().term;
+        settled(|| ask(trio.member(leader), "count")).unwrap();
+        let stays = |trio: &Trio| {
+            let status = trio.members[leader].as_ref().map(Cluster::status);
+            status.is_some_and(|it| it.is_leader() && it.term == term)
+        };
+        wait_for("an acknowledgement", || {
+            let status = trio.member(leader).status();
+            let applied = status.applied.map(|last| last.index);
+            (!stays(&trio) || status.members.iter().all(|it| it.matched >= applied)).then_some(())
+        });
+        trio.stop(old);
+        // The files keep their places, as when a disk returns to a snapshot.
+        for (path, _) in files(&trio.dir_of(old)) {
+            if !copy.iter().any(|(kept, _)| *kept == path) {
+                Env::system(OsOptions::default()).disk.remove(&path).unwrap();
+            }
+        }
+        for (path, bytes) in &copy {
+            let file = std::fs::File::options().write(true).create(true).truncate(true).open(path);
+            file.unwrap().write_all_at(bytes, 0).unwrap();
+        }
+        trio.start(old);
+        let trouble = wait_for("the end of the member", || {
+            let trouble = trio.member(old).status().trouble;
+            (trouble.is_some() || !stays(&trio)).then_some(trouble)
+        });
+        trio.members[old] = None;
+        trouble
+    });
+    assert!(trouble.contains("old copy") && trouble.contains("empty directory"), "{trouble}");
+    for at in (0..3).filter(|at| *at != old) {
+        wait_for("a warning", || {
+            let members = trio.member(at).status().members;
+            let member = members.iter().find(|it| it.address == trio.addresses[old])?;
+            (!member.is_reachable && member.warnings.first()?.contains("old copy")).then_some(())
+        });
+    }
+    std::fs::remove_dir_all(trio.dir_of(old)).unwrap();
+    trio.start(old);
+    trio.member(old).wait_ready(PATIENCE).unwrap();
+    let values = trio.values("count");
+    assert!(values.iter().all(|value| *value > 0 && *value == values[0]), "{values:?}");
 }
 
 #[test]

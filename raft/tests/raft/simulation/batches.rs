@@ -309,12 +309,12 @@ async fn stuck_leader(seed: u64) -> Result<(), String> {
 
 #[test]
 pub fn a_leader_that_cannot_commit_refuses_requests() {
-    super::for_seeds(1, |seed| super::simulate(stuck_leader(seed)));
+    super::for_seeds(1, |seed| super::simulate(seed, stuck_leader(seed)));
 }
 
 #[test]
 fn no_addition_is_lost_or_done_twice() {
-    let sums = super::for_seeds(6, |seed| super::simulate(live(seed)));
+    let sums = super::for_seeds(6, |seed| super::simulate(seed, live(seed)));
     let (seeds, all) = (sums.len() as u64, sums.iter().sum::<u64>());
     println!("{seeds} clusters: {all} additions");
     assert!(all > 100 * seeds, "clients got through: {all}");

@@ -11,7 +11,7 @@ impl Cluster {
     /// Begins or ends a random fault.
     pub async fn step(&mut self) -> Result<(), String> {
         let number = self.random.below(MACHINES) as usize;
-        match self.random.below(14) {
+        match self.random.below(15) {
             0 | 1 => {
                 self.tally.deaths += u64::from(self.machines[number].is_up());
                 self.note(&format!("node {} is killed", number + 1));
@@ -56,6 +56,12 @@ impl Cluster {
                 wires.rates.insert(number as u64 + 1, 5000 + rate);
                 wires.distance_ms = distance_ms;
             }
+            13 => {
+                self.note("the logs fill");
+                if let Some(leader) = self.leader() {
+                    super::troubles::stuff(&leader, 10 + self.random.below(30)).await;
+                }
+            }
             _ => self.change_members().await,
         }
         Ok(())
@@ -69,6 +75,22 @@ impl Cluster {
                 let started = self.machines[at].start().await;
                 let with = started.map_err(|error| format!("node {id} does not start: {error}"))?;
                 self.note(&format!("node {id} starts with {with}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Restarts each node with a larger log that has stopped because elections have used up the room of a full one.
+    /// Each vote takes at least a block, so the small segments of the simulation last for only a few elections.
+    pub async fn enlarge_spent_logs(&mut self) -> Result<(), String> {
+        for machine in &mut self.machines {
+            let Some(node) = self.network.wires().nodes.get(&machine.id).cloned() else { continue };
+            let (state, last) = (node.state(), node.log().state().last.unwrap_or_default());
+            let is_spent = state.stopped.is_some_and(|reason| reason.contains("raise `size_max`"));
+            if is_spent && state.term >= last.term + 4 {
+                machine.die(None).await;
+                machine.setup.log_size *= 2;
+                machine.start().await.map_err(|error| error.to_string())?;
             }
         }
         Ok(())

@@ -7,11 +7,14 @@ use super::network::Network;
 use crate::common::Random;
 use slotcask_raft::consensus::Members;
 use slotcask_raft::machine::StateMachine;
+use std::hash::Hasher;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
 pub const MACHINES: u64 = 5;
+/// Size of a log that about 25 large entries fill.
+pub const SMALL_LOG: u64 = 1 << 20;
 const CLIENTS: u64 = 4;
 /// Number of faults and repairs.
 const STEPS: u64 = 40;
@@ -147,6 +150,7 @@ impl Cluster {
                 return Err(format!("not healed after {HEALED_WITHIN:?}: {stands:?}"));
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
+            self.enlarge_spent_logs().await?;
             let Some(leader) = self.leader() else { continue };
             let question = query(SHARED, 0);
             let read = tokio::time::timeout(Duration::from_secs(1), leader.read(&question)).await;
@@ -168,18 +172,31 @@ impl Cluster {
 
 /// Runs the simulation for one seed.
 pub async fn live(seed: u64) -> Result<Tally, String> {
-    let setup = if seed.is_multiple_of(2) { Setup::members(MACHINES, 3) } else { Setup::NODES };
-    let mut cluster = Cluster::new(seed, setup);
-    let lived = play(&mut cluster).await;
-    lived.map_err(|what| format!("{what}\n{}", cluster.story.join("\n")))?;
-    Ok(cluster.tally)
+    Ok(live_for(seed, STEPS).await?.tally)
 }
 
-async fn play(cluster: &mut Cluster) -> Result<(), String> {
+/// Runs a short simulation. Returns its events, and the hash of its messages.
+pub async fn history(seed: u64) -> Result<Vec<String>, String> {
+    let mut cluster = live_for(seed, STEPS / 4).await?;
+    cluster.story.push(format!("messages: {:x}", cluster.network.wires().trace.finish()));
+    Ok(cluster.story)
+}
+
+async fn live_for(seed: u64, steps: u64) -> Result<Cluster, String> {
+    let setup = if seed.is_multiple_of(2) { Setup::members(MACHINES, 3) } else { Setup::NODES };
+    let mut cluster = Cluster::new(seed, setup);
+    // This log fills before the others are purged.
+    cluster.machines[1].setup.log_size = SMALL_LOG;
+    let lived = play(&mut cluster, steps).await;
+    lived.map_err(|what| format!("{what}\n{}", cluster.story.join("\n")))?;
+    Ok(cluster)
+}
+
+async fn play(cluster: &mut Cluster, steps: u64) -> Result<(), String> {
     cluster.found().await?;
     cluster.start_clients();
     tokio::time::sleep(Duration::from_secs(1)).await;
-    for _ in 0..STEPS {
+    for _ in 0..steps {
         cluster.step().await?;
         let pause = cluster.random.below(800);
         tokio::time::sleep(Duration::from_millis(pause)).await;

@@ -62,8 +62,9 @@ pub struct Machine {
     pub quirks: Arc<Quirks>,
     /// The task of the upkeep. It ends with the reason why the node has stopped.
     pub upkeep: Option<JoinHandle<String>>,
+    /// Applies from the next start on.
+    pub setup: Setup,
     options: SimOptions,
-    setup: Setup,
     node: Option<Arc<Member>>,
     network: Arc<Network>,
     ledger: Arc<Ledger>,

@@ -5,8 +5,10 @@
 //! must survive, and all voters must agree soon after the last fault. Links also get slow and distant, and partitions
 //! one-way or partial. With even seeds, nodes run the upkeep of real members, which purges their logs.
 //!
-//! A seed decides the faults and the requests. openraft's election timeouts are random, so two runs of a seed can differ.
+//! A seed decides the faults, the requests, the election timeouts and the time that the disk takes, so a run repeats
+//! exactly. Only the two troubles in which a store hangs use real threads.
 
+mod backlog;
 mod batches;
 mod client;
 mod fault;
@@ -15,10 +17,12 @@ mod life;
 mod machine;
 mod network;
 mod planted;
+mod runtime;
 mod troubles;
 mod witness;
 
 use life::{Tally, live};
+use runtime::simulate;
 use std::ops::Range;
 use std::sync::Mutex;
 
@@ -30,12 +34,6 @@ fn number(name: &str, default: u64) -> u64 {
 fn seeds(count: u64) -> Range<u64> {
     let first = number("SLOTCASK_SEED", 1);
     first..first + number("SLOTCASK_SEEDS", count)
-}
-
-/// Runs a future with simulated time.
-fn simulate<T>(life: impl Future<Output = T>) -> T {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.enable_time().start_paused(true).build().unwrap().block_on(life)
 }
 
 /// Simulates a life for each seed, and returns their results. Panics if one fails.
@@ -60,10 +58,20 @@ fn clusters_are_linearizable_and_heal() {
         PANICS.lock().unwrap().push(info.to_string());
         usual(info);
     }));
-    let tallies = for_seeds(6, |seed| simulate(live(seed)));
+    let tallies = for_seeds(6, |seed| simulate(seed, live(seed)));
     tallies.iter().for_each(|tally| all.add(tally));
     let seeds = tallies.len() as u64;
     println!("{seeds} clusters: {all:?}");
     assert!(all.writes > 100 * seeds, "clients got through: {all:?}");
     assert!(all.reads > 0 && all.deaths > 0 && all.power_losses > 0, "{all:?}");
+}
+
+#[test]
+fn a_seed_gives_the_same_history_twice() {
+    for_seeds(2, |seed| {
+        let [first, second] = [(); 2].map(|()| simulate(seed, life::history(seed)));
+        let (first, second) = (first?, second?);
+        let differs = first.iter().zip(&second).find(|(one, other)| one != other);
+        differs.map_or(Ok(()), |lines| Err(format!("two runs differ: {lines:#?}")))
+    });
 }

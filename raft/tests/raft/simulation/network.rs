@@ -6,14 +6,18 @@ use bytes::Bytes;
 use slotcask_raft::consensus::{Call, Node, Transport};
 use slotcask_raft::machine::StateMachine;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The first bytes of messages between nodes.
 pub mod kind {
     pub const APPEND: u8 = 3;
     pub const OFFER: u8 = 4;
+    pub const CHUNK: u8 = 5;
+    pub const INSTALL: u8 = 6;
     /// A roster alone, which costs a round trip of its own.
     pub const ROSTER: u8 = 7;
     /// The request begins with a roster.
@@ -47,7 +51,7 @@ pub struct Wires<M: StateMachine> {
     pub nodes: BTreeMap<u64, Arc<Node<M>>>,
     /// Cut connections, as sender and receiver.
     pub cut: BTreeSet<(u64, u64)>,
-    /// Lost messages per thousand. Half as many are duplicated.
+    /// Lost messages per thousand. Half of them vanish without an error, and half as many are duplicated.
     pub loss: u64,
     /// Maximum delay of a message.
     pub delay_ms: u64,
@@ -58,10 +62,16 @@ pub struct Wires<M: StateMachine> {
     pub loses_heartbeats_of: Option<u64>,
     /// Votes and heartbeats arrive, but entries do not.
     pub loses_entries: bool,
+    /// The next request of each of these kinds vanishes without an error. Of appends, only the question before a snapshot
+    /// counts.
+    pub swallows: BTreeSet<u8>,
     /// The next call of this node panics.
     pub panics_in: Option<u64>,
     /// Number of delivered requests, by kind.
     delivered: BTreeMap<u8, u64>,
+    /// Hash of the times, ends and bytes of all delivered requests.
+    pub trace: DefaultHasher,
+    since: Instant,
     random: Random,
 }
 
@@ -85,8 +95,11 @@ impl<M: StateMachine> Network<M> {
             rates: BTreeMap::new(),
             loses_heartbeats_of: None,
             loses_entries: false,
+            swallows: BTreeSet::new(),
             panics_in: None,
             delivered: BTreeMap::new(),
+            trace: DefaultHasher::new(),
+            since: Instant::now(),
             random: Random(seed),
         })))
     }
@@ -95,21 +108,34 @@ impl<M: StateMachine> Network<M> {
         self.0.lock().unwrap()
     }
 
-    /// Returns the delay of a message; `None` if it is lost.
-    fn fate(&self, from: u64, to: u64) -> Option<Duration> {
-        let mut wires = self.wires();
-        let is_lost = wires.random.below(1000) < wires.loss;
-        let delay = wires.delay_ms;
-        let delay = Duration::from_micros(
-            100 + 1000 * wires.distance_ms + wires.random.below(delay * 1000),
-        );
-        (!is_lost && !wires.cut.contains(&(from, to))).then_some(delay)
+    /// Delays a message. A lost one fails at once, as on a connection that is reset, or never arrives.
+    async fn travel(&self, from: u64, to: u64) -> io::Result<()> {
+        let (delay, vanishes) = {
+            let mut wires = self.wires();
+            let (luck, delay) = (wires.random.below(1000), wires.delay_ms);
+            if wires.cut.contains(&(from, to)) || (wires.loss / 2..wires.loss).contains(&luck) {
+                return Err(io::ErrorKind::ConnectionReset.into());
+            }
+            (100 + 1000 * wires.distance_ms + wires.random.below(delay * 1000), luck < wires.loss)
+        };
+        if vanishes {
+            return std::future::pending().await;
+        }
+        tokio::time::sleep(Duration::from_micros(delay)).await;
+        Ok(())
+    }
+
+    fn swallows(&self, request: &[u8]) -> bool {
+        !is_heartbeat(request) && !has_entries(request) && self.wires().swallows.remove(&request[0])
     }
 
     /// Delivers a request to the target, and returns its answer unless the node has stopped by then.
     async fn ask(&self, from: u64, to: u64, request: &Bytes) -> io::Result<Bytes> {
         let lost = || io::Error::from(io::ErrorKind::ConnectionReset);
-        tokio::time::sleep(self.fate(from, to).ok_or_else(lost)?).await;
+        self.travel(from, to).await?;
+        if self.swallows(without_roster(request)) {
+            return std::future::pending().await;
+        }
         let rate = self.wires().rates.get(&to).copied();
         if let Some(rate) = rate {
             tokio::time::sleep(Duration::from_micros(request.len() as u64 * 1_000_000 / rate))
@@ -124,6 +150,7 @@ impl<M: StateMachine> Network<M> {
             }
             let node = wires.nodes.get(&to).cloned().ok_or_else(lost)?;
             *wires.delivered.entry(request[0]).or_default() += 1;
+            (wires.since.elapsed(), from, to, request).hash(&mut wires.trace);
             node
         };
         let answer = node.handle(request).await;
@@ -132,7 +159,7 @@ impl<M: StateMachine> Network<M> {
         if !is_up(&self.wires()) {
             return Err(lost());
         }
-        tokio::time::sleep(self.fate(to, from).ok_or_else(lost)?).await;
+        self.travel(to, from).await?;
         Ok(answer)
     }
 }

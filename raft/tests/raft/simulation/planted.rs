@@ -1,6 +1,6 @@
 //! The simulation catches every planted bug of Raft nodes.
 
-use super::{batches, troubles};
+use super::{backlog, batches, troubles};
 use crate::planted;
 
 planted::searches! {
@@ -10,8 +10,23 @@ planted::searches! {
     troubles::a_panic_stops_its_node {
         "node_ignores_panics" => "a panic went unnoticed",
     }
-    troubles::a_backlog_is_read_in_parts {
-        "backlog_read_at_once" => "the whole backlog was read at once",
+    backlog::a_backlog_is_applied_in_bounded_memory {
+        "backlog_read_at_once" => "bytes were held",
+    }
+    troubles::lost_requests_do_not_stall_a_copy {
+        "lost_request_stalls_copy" => "not healed",
+    }
+    troubles::a_full_follower_makes_room {
+        "full_follower_keeps_entries" => "no answer in time",
+    }
+    troubles::a_full_former_leader_drops_its_entries {
+        "full_log_hides_conflict" => "not healed",
+    }
+    troubles::a_full_former_leader_gets_a_snapshot {
+        "full_log_hides_conflict" => "not healed",
+    }
+    troubles::a_node_on_an_old_copy_stops {
+        "old_copy_takes_part" => "it takes part",
     }
     troubles::a_slow_member_stops_no_write {
         "purge_waits_for_slow_member" => "the Raft log of the leader is full",

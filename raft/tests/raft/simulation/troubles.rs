@@ -4,11 +4,11 @@
 //! victim and its severity. After the trouble, the cluster is checked as after random faults.
 
 use super::client::{SHARED, query};
-use super::life::{Cluster, finish};
+use super::life::{Cluster, SMALL_LOG, finish};
 use super::machine::{Member, Setup};
 use super::network::kind;
+use super::runtime::WORK_BLOCKS;
 use bytes::Bytes;
-use futures_util::StreamExt;
 use openraft::RaftLogReader;
 use slotcask_io::OpenMode;
 use slotcask_io::sim::env_of;
@@ -51,7 +51,13 @@ enum Trouble {
     AbsentLearner,
     NoRoomForCopy,
     Panic,
-    Backlog,
+    Gap,
+    LostRequests,
+    SlowLink,
+    FullFollower,
+    FullLeader,
+    FullLeaderBehindPurge,
+    OldCopy,
 }
 
 impl Trouble {
@@ -62,22 +68,28 @@ impl Trouble {
             Self::StalledLeader => {
                 tokio::runtime::Runtime::new().unwrap().block_on(self.live(seed))
             }
-            _ => super::simulate(self.live(seed)),
+            _ => super::simulate(seed, self.live(seed)),
         }
     }
 
     async fn live(self, seed: u64) -> Checked {
         let setup = match self {
-            Self::SlowMember | Self::LostDisk | Self::EarlySnapshot | Self::AbsentLearner => {
-                Setup::members(4, 3)
-            }
+            Self::SlowMember
+            | Self::LostDisk
+            | Self::OldCopy
+            | Self::EarlySnapshot
+            | Self::AbsentLearner => Setup::members(4, 3),
             Self::PartialPartition => Setup::members(5, 5),
             Self::SmallDisk => {
                 Setup { log_size: 64 << 20, disk_size: Some(6 << 20), ..Setup::members(3, 3) }
             }
             Self::NoRoomForCopy => Setup { disk_size: Some(24 << 20), ..Setup::members(3, 3) },
             Self::FullLog => Setup::members(1, 1),
-            Self::Backlog => Setup { log_size: 64 << 20, ..Setup::members(1, 1) },
+            Self::Gap => Setup::members(1, 1),
+            Self::FullFollower => Setup { machines: 3, ..Setup::NODES },
+            Self::FullLeader | Self::FullLeaderBehindPurge => {
+                Setup { machines: 3, log_size: SMALL_LOG, ..Setup::NODES }
+            }
             _ => Setup::members(3, 3),
         };
         let mut cluster = Cluster::new(seed, setup);
@@ -123,7 +135,13 @@ impl Trouble {
             Self::AbsentLearner => cluster.absent_learner(&leader).await,
             Self::NoRoomForCopy => cluster.no_room_for_copy(&leader, others[0]).await,
             Self::Panic => cluster.panic(&leader).await,
-            Self::Backlog => backlog(&leader).await,
+            Self::Gap => gap(&leader).await,
+            Self::LostRequests => cluster.lost_requests(&leader, others[0], others[1]).await,
+            Self::SlowLink => cluster.slow_link(&leader, others[0]).await,
+            Self::FullFollower => cluster.full_follower(&leader, others[0]).await,
+            Self::FullLeader => cluster.full_leader(&leader, &others, false).await,
+            Self::FullLeaderBehindPurge => cluster.full_leader(&leader, &others, true).await,
+            Self::OldCopy => cluster.old_copy(&leader, others[0], others[1]).await,
         };
         drop(leader);
         cluster.note(&format!("{self:?} ends"));
@@ -168,23 +186,20 @@ async fn flood(leader: &Member, bytes: usize) -> Checked {
     Ok(())
 }
 
+/// Proposes large entries, which may fail or stay uncommitted.
+pub async fn stuff(leader: &Member, count: u64) {
+    for _ in 0..count {
+        drop(timeout(Duration::from_millis(10), write(leader, ballast())).await);
+    }
+}
+
 async fn read(node: &Member) -> Option<Option<Bytes>> {
     timeout(PATIENCE, node.read(&query(SHARED, KEY))).await.ok()?.ok()
 }
 
-/// The state machine gets a backlog in parts, and a follower gets no entries after a gap.
-async fn backlog(leader: &Member) -> Checked {
-    flood(leader, 3 << 20).await?;
-    let (log, mut store) = (leader.log().log(), LogStore::new(leader.log().clone()));
-    let count = || log.accesses().hits + log.accesses().misses;
-    let (before, end) = (count(), leader.log().state().last.ok_or("no entry")?.index + 1);
-    {
-        let mut entries = std::pin::pin!(store.entries_stream(..end).await);
-        entries.next().await;
-        ensure(count() - before < end, "the whole backlog was read at once")?;
-        let indexes: Vec<_> = entries.map(|entry| entry.unwrap().log_id.index()).collect().await;
-        ensure(indexes.into_iter().eq(1..end), "the stream lacks entries")?;
-    }
+/// A follower gets no entries after a gap.
+async fn gap(leader: &Member) -> Checked {
+    let mut store = LogStore::new(leader.log().clone());
     purge_all(leader).await?;
     write(leader, put("later")).await.map_err(text)?;
     let entries = store.limited_get_log_entries(1, u64::MAX).await;
@@ -297,6 +312,12 @@ impl Cluster {
     /// No upkeep purges the log.
     async fn full_log(&mut self, leader: &Member) -> Checked {
         self.machine(leader.id()).upkeep.take().inspect(tokio::task::JoinHandle::abort);
+        // Together, these commands are larger than the log.
+        let burst =
+            futures_util::future::join_all((0..120).map(|_| write(leader, ballast()))).await;
+        for error in burst.into_iter().filter_map(Result::err) {
+            ensure(matches!(error, Error::LogFull), text(error))?;
+        }
         let error = loop {
             if let Err(error) = write(leader, ballast()).await {
                 break error;
@@ -354,6 +375,7 @@ impl Cluster {
         let quirks = self.machine(late).quirks.clone();
         let (release, released) = std::sync::mpsc::channel::<()>();
         *quirks.install_waits_for.lock().unwrap() = Some(released);
+        WORK_BLOCKS.set(true);
         self.mend();
         timeout(PATIENCE, quirks.installs.notified()).await.map_err(|_| "no copy has arrived")?;
         // The simulated time stands still while a thread blocks.
@@ -395,6 +417,101 @@ impl Cluster {
         heir.set_voters([leader.id(), late, 4].into()).await.map_err(text)?;
         self.machine(wiped).lose_disk().await;
         Ok(())
+    }
+
+    /// A voter returns with an old copy of its disk. Later it does so again, while the leader is down.
+    async fn old_copy(&mut self, leader: &Member, old: u64, other: u64) -> Checked {
+        self.machine(old).die(None).await;
+        let copy = self.machine(old).disk.after_kill();
+        self.start_all().await?;
+        write(leader, put("later")).await.map_err(text)?;
+        self.heal().await?;
+        for is_leader_down in [false, true] {
+            self.machine(old).die(None).await;
+            if is_leader_down {
+                self.machine(leader.id()).die(None).await;
+            }
+            self.machine(old).disk = copy.after_kill();
+            self.machine(old).start().await.map_err(text)?;
+            let upkeep = self.machine(old).upkeep.take().ok_or("no upkeep")?;
+            let reason = timeout(ELECTED_WITHIN, upkeep).await.map_err(|_| "it takes part")?;
+            ensure(reason.as_ref().is_ok_and(|it| it.contains("old copy")), format!("{reason:?}"))?;
+            // The other voter learns of it from the next heartbeats.
+            sleep(Duration::from_secs(1)).await;
+        }
+        self.machine(old).die(None).await;
+        let restarted = self.machine(old).start().await;
+        ensure(matches!(restarted, Err(Error::LostLog { .. })), "it starts again")?;
+        self.machine(leader.id()).start().await.map_err(text)?;
+        let heir = self.leader_among(&[leader.id(), other]).await?;
+        heir.add_learner(4, "node-4").await.map_err(text)?;
+        heir.set_voters([leader.id(), other, 4].into()).await.map_err(text)?;
+        self.machine(old).lose_disk().await;
+        Ok(())
+    }
+
+    /// A node needs a copy from a new leader, and the first request of each kind vanishes.
+    async fn lost_requests(&mut self, old: &Member, new: u64, late: u64) -> Checked {
+        (1..=3).for_each(|id| self.cut(id, late));
+        self.leave_behind(old, late).await?;
+        purge_all(&self.node(new)).await?;
+        old.hand_over(new).await.map_err(text)?;
+        self.leader_among(&[new]).await?;
+        self.stop_clients().await?;
+        self.network.wires().swallows =
+            [kind::APPEND, kind::OFFER, kind::CHUNK, kind::INSTALL].into();
+        self.mend();
+        self.heal().await?;
+        ensure(self.network.wires().swallows.is_empty(), "a request was not lost")
+    }
+
+    /// A chunk takes several times as long as its first timeout.
+    async fn slow_link(&mut self, leader: &Member, late: u64) -> Checked {
+        (1..=3).for_each(|id| self.cut(id, late));
+        self.stop_clients().await?;
+        let (table, key) = (SHARED.to_owned(), query(SHARED, KEY + 1).key);
+        let value = vec![7; BALLAST].into();
+        write(leader, Operation::Put { table, key, value, expires_ms: None })
+            .await
+            .map_err(text)?;
+        self.leave_behind(leader, late).await?;
+        let (node, applied) = (self.node(late), leader.state().applied);
+        self.mend();
+        self.network.wires().rates.insert(late, BALLAST as u64 / 8);
+        let copied = node.wait_until(Duration::from_secs(120), |state| state.applied >= applied);
+        copied.await.map(drop).map_err(text)
+    }
+
+    /// A follower's log fills long before its leader purges, and the commits depend on that follower.
+    async fn full_follower(&mut self, leader: &Member, small: u64) -> Checked {
+        self.stop_clients().await?;
+        self.machine(small).die(None).await;
+        self.machine(small).setup.log_size = SMALL_LOG;
+        self.start_all().await?;
+        self.heal().await?;
+        self.machine(6 - leader.id() - small).die(None).await;
+        flood(leader, 2 << 20).await
+    }
+
+    /// A leader is cut off, and fills its log with entries that are never committed.
+    async fn full_leader(&mut self, old: &Member, others: &[u64], purges: bool) -> Checked {
+        self.stop_clients().await?;
+        purge_all(old).await?;
+        others.iter().for_each(|id| self.cut(old.id(), *id));
+        stuff(old, 40).await;
+        ensure(matches!(write(old, ballast()).await, Err(Error::LogFull)), "the log has room")?;
+        let heir = self.leader_among(others).await?;
+        if purges {
+            purge_all(&heir).await?;
+        }
+        write(&heir, ballast()).await.map_err(text)?;
+        // A new leader begins with a probe that carries entries.
+        let next = others.iter().find(|id| **id != heir.id()).ok_or("no other node")?;
+        if purges {
+            purge_all(&self.node(*next)).await?;
+        }
+        heir.hand_over(*next).await.map_err(text)?;
+        self.leader_among(&[*next]).await.map(drop)
     }
 
     /// A new node takes a snapshot before it has any entry, and then joins behind a purged log.
@@ -506,5 +623,11 @@ tests! {
     the_wait_for_an_absent_learner_ends: AbsentLearner,
     a_node_without_room_refuses_a_copy: NoRoomForCopy,
     a_panic_stops_its_node: Panic,
-    a_backlog_is_read_in_parts: Backlog,
+    a_follower_gets_no_entries_after_a_gap: Gap,
+    lost_requests_do_not_stall_a_copy: LostRequests,
+    a_copy_passes_a_slow_link: SlowLink,
+    a_full_follower_makes_room: FullFollower,
+    a_full_former_leader_drops_its_entries: FullLeader,
+    a_full_former_leader_gets_a_snapshot: FullLeaderBehindPurge,
+    a_node_on_an_old_copy_stops: OldCopy,
 }

@@ -1,0 +1,154 @@
+//! A node applies a large backlog with little memory, both at its start and after a commit.
+
+use super::network::{Network, Port};
+use bytes::Bytes;
+use slotcask_io::sim::env_of;
+use slotcask_io::{SimDisk, SimOptions};
+use slotcask_raft::consensus::{Members, Node, NodeConfig};
+use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
+use slotcask_raft::store::Payload;
+use slotcask_raft::{Entry, GroupId, LogId, RaftLog, RaftLogConfig, Result};
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Number and length of the commands of the backlog.
+const COMMANDS: u8 = 64;
+const COMMAND_LEN: usize = 400 << 10;
+/// Half of the backlog.
+const HELD_MAX: isize = 12 << 20;
+
+thread_local! {
+    /// Bytes that this thread has allocated and not freed, and their maximum.
+    static HELD: Cell<(isize, isize)> = const { Cell::new((0, 0)) };
+}
+
+struct Counting;
+
+#[global_allocator]
+static HEAP: Counting = Counting;
+
+fn count(bytes: isize) {
+    let (now, peak) = HELD.get();
+    HELD.set((now + bytes, peak.max(now + bytes)));
+}
+
+// SAFETY: each call is passed on to the system's allocator, and the counter allocates nothing.
+unsafe impl GlobalAlloc for Counting {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        count(layout.size() as isize);
+        // SAFETY: the caller keeps the same contract.
+        unsafe { System.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        count(layout.size() as isize);
+        // SAFETY: the caller keeps the same contract.
+        unsafe { System.alloc_zeroed(layout) }
+    }
+
+    unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        count(size as isize - layout.size() as isize);
+        // SAFETY: the caller keeps the same contract, and `at` is from the system's allocator.
+        unsafe { System.realloc(at, layout, size) }
+    }
+
+    unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
+        count(-(layout.size() as isize));
+        // SAFETY: the caller keeps the same contract, and `at` is from the system's allocator.
+        unsafe { System.dealloc(at, layout) }
+    }
+}
+
+/// Keeps its position, and the first byte and the length of each command.
+#[derive(Default)]
+struct Notes(Mutex<Applied>, Mutex<Vec<(Option<u8>, usize)>>);
+
+impl StateMachine for Notes {
+    type Ready = ();
+
+    fn applied(&self) -> Result<Applied> {
+        Ok(self.0.lock().unwrap().clone())
+    }
+
+    fn apply(&self, entries: &[Entry]) -> Result<Vec<Bytes>> {
+        for entry in entries {
+            match Payload::decode(&entry.payload)? {
+                Payload::Command(it) => {
+                    self.1.lock().unwrap().push((it.first().copied(), it.len()))
+                }
+                Payload::Members(it) => self.0.lock().unwrap().members = Some((entry.id, it)),
+                _ => {}
+            }
+            self.0.lock().unwrap().last = Some(entry.id);
+        }
+        Ok(vec![Bytes::new(); entries.len()])
+    }
+
+    fn read(&self, _: &[u8]) -> Result<Option<Bytes>> {
+        Ok(None)
+    }
+
+    fn image(&self, _: &Path) -> Result<Applied> {
+        self.applied()
+    }
+
+    fn prepare(&self, _: &Path) -> Result<()> {
+        Ok(())
+    }
+
+    fn install(&self, (): ()) -> Result<Applied> {
+        self.applied()
+    }
+}
+
+/// Starts a sole voter on a log with a backlog. Returns the most bytes that it has held until all was applied.
+async fn apply_backlog(is_committed: bool) -> Result<isize> {
+    let env = env_of(1, &SimDisk::new(SimOptions::default()));
+    let config = RaftLogConfig::default().segment_size(1 << 20).cache(2, 4096).background(false);
+    let log = RaftLog::open_in(env.clone(), "/log", config)?;
+    let (group, flushed) = (log.group(GroupId(1)), log.clone());
+    tokio::spawn(async move {
+        while flushed.poll().is_ok() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    });
+    let start = async || {
+        let handler = Handler::new(&env, Notes::default(), "/copies", SnapshotPolicy::default())?;
+        let port = Arc::new(Port::<Notes> { from: 1, network: Network::new(1) });
+        Node::start(1, group.clone(), Arc::new(handler), port, &NodeConfig::default()).await
+    };
+    let node = start().await?;
+    node.initialize(&Members::from([(1, "one".to_owned())])).await?;
+    let founded = node.wait_until(PATIENCE, |state| state.applied.is_some()).await?;
+    node.stop().await?;
+
+    let (mut last, mut expected) = (group.state().last.unwrap(), Vec::new());
+    for number in 0..COMMANDS {
+        // An empty command looks like one that is still in the log.
+        let command = vec![number; if number % 31 == 0 { 0 } else { COMMAND_LEN }];
+        expected.push((command.first().copied(), command.len()));
+        last = LogId::new(founded.term, last.index + 1);
+        group.append(&[Entry::new(last, Payload::Command(command.into()).encode())])?;
+        log.sync()?;
+    }
+    if is_committed {
+        group.commit(last)?;
+    }
+    HELD.set((0, 0));
+    let node = start().await?;
+    node.wait_until(PATIENCE, |state| state.applied >= Some(last)).await?;
+    assert_eq!(*node.handler().machine().1.lock().unwrap(), expected);
+    Ok(HELD.get().1)
+}
+
+#[test]
+pub fn a_backlog_is_applied_in_bounded_memory() {
+    for is_committed in [false, true] {
+        let held = super::simulate(1, apply_backlog(is_committed)).unwrap();
+        assert!(held < HELD_MAX, "{held} bytes were held; committed before: {is_committed}");
+    }
+}
