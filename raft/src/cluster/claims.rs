@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | is empty | never founds a cluster, also after a restart, and waits for the leader to replace the old member |
 //! | has a store, and has not served it in this cluster | ends if a leader claims: the old cluster still runs |
-//! | serves a cluster that was made from the store of the claimant's cluster | ends the claimant |
+//! | serves a cluster that was made from the store of the claimant's cluster | ends the claimant, which then refuses to start |
 //! | serves a cluster that was founded empty | ends if a leader claims, or if it is the only voter |
 //! | serves any other cluster | logs a warning |
 
@@ -27,6 +27,8 @@ use tokio::time::{Instant, sleep};
 
 /// An empty file that exists while another cluster may own the address of the member.
 const FILE: &str = "unconfirmed";
+/// An empty file that exists once the member has met the successor of its cluster.
+const REPLACED: &str = "replaced";
 
 /// Claims of members without a leader count as one series unless they are this far apart. A series must last as long
 /// before it ends a member, because a claimant that has just started may have an old list of members.
@@ -59,6 +61,21 @@ impl Claims {
     }
 }
 
+/// Refuses the member in `dir` if it has met the successor of its cluster.
+pub(crate) fn check_not_replaced(env: &Env, dir: &Path) -> Result<()> {
+    match env.disk.stat(&dir.join(REPLACED))? {
+        Some(_) => Err(Error::Founding { reason: replaced(dir, "a member that it has met") }),
+        None => Ok(()),
+    }
+}
+
+fn replaced(dir: &Path, by: &str) -> String {
+    format!(
+        "its cluster was replaced: {by} belongs to a cluster that was made from its data. Start this one with an empty directory and run `slotcask cluster add`; `slotcask cluster leave` copies the data in {}. To give up the new cluster instead, stop its members, and remove the file `{REPLACED}` there",
+        dir.display()
+    )
+}
+
 /// Makes the member in `dir` listen for claims before it serves.
 pub(crate) fn mark_unconfirmed(env: &Env, dir: &Path) -> Result<()> {
     files::replace_small(env, dir, FILE, &[0])
@@ -72,10 +89,11 @@ impl Member {
         let claim = Message::Claim(Claim { cluster, from, address: own, leads });
         // Earlier releases refuse the message.
         if let Ok(Answer::Replaced) = self.peers.ask_within(address, &claim, ANSWER_TIME).await {
-            self.end_with(format!(
-                "its cluster was replaced: the member at {address} belongs to a cluster that was made from its data. Start this one with an empty directory and run `slotcask cluster add`; `slotcask cluster leave` copies the data in {}",
-                self.dir.display()
-            ));
+            // Without the file, the old members would serve again whenever the new cluster is out of their reach.
+            if let Err(error) = files::replace_small(&self.env, &self.dir, REPLACED, &[0]) {
+                tracing::warn!(%error, "the end of this member's cluster could not be recorded");
+            }
+            self.end_with(replaced(&self.dir, &format!("the member at {address}")));
         }
     }
 

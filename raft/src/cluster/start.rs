@@ -1,7 +1,7 @@
 //! Opens the files of a member, and starts its tasks.
 
 use crate::cluster::address::Listening;
-use crate::cluster::claims::Claims;
+use crate::cluster::claims::{Claims, check_not_replaced};
 use crate::cluster::clocks::Clocks;
 use crate::cluster::copies::COUNTS_MAX;
 use crate::cluster::embedded::link::Link;
@@ -108,6 +108,7 @@ pub(crate) fn start(
     let env = options.env();
     let dir = env.disk.absolute(dir)?;
     let (log, identity, Listening { listener, is_unresolved, .. }) = open(&env, &dir, options)?;
+    check_not_replaced(&env, &dir)?;
     let claims = Mutex::new(Claims::read(&env, &dir)?);
     let guarded = slotcask::driven::guarded(options.store.clone());
     let machine = TableMachine::open(&env, dir.join("data"), guarded);

@@ -183,6 +183,13 @@ impl World {
                 self.reset(one);
                 others.into_iter().for_each(|at| self.start(at, LONG));
                 others.into_iter().for_each(|at| self.ends(at, "its cluster was replaced"));
+                // They remember it, so a service manager cannot bring the old cluster back.
+                for at in others {
+                    self.trio.members[at] = None;
+                    let options = options(&self.trio.addresses, &self.trio.addresses[at]);
+                    let error = Cluster::open(self.trio.dir_of(at), &options).unwrap_err();
+                    assert!(error.to_string().contains("its cluster was replaced"), "{error}");
+                }
                 others.into_iter().for_each(|at| self.lose(at));
                 for at in others {
                     self.start_with(at, &self.trio.addresses.clone(), LONG);
