@@ -502,6 +502,12 @@ pub const GROUPS: &[(&str, &str)] = &[
     ("no_move_id", "the target accepts the steps of another move"),
     ("no_chunk_number", "the target accepts chunks in any order"),
     ("restored_group_serves", "a restored group serves the hash slots that it had at that time"),
+    ("empty_group_serves", "a group without a state serves all hash slots as soon as it starts"),
+    ("old_files_serve", "a group serves by its stored state as soon as it starts"),
+    (
+        "lone_reads_never_end",
+        "a simulated member without a leader answers `READONLY` reads for ever",
+    ),
 ];
 
 /// All lists of planted bugs.

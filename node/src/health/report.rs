@@ -57,6 +57,9 @@ pub struct Facts {
     pub servers: Vec<Server>,
     /// Set on a member.
     pub cluster: Option<Cluster>,
+    /// The reason why the asked member does not answer for the hash slots of its group yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<String>,
     /// Number of followers that must confirm each write.
     pub sync_replicas: usize,
     /// The time for which a write waits for them.

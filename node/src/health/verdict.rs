@@ -26,6 +26,10 @@ pub fn judge(facts: Facts) -> Report {
     found.of_group(&facts);
     found.of_hash_slots(&facts.groups);
     found.of_setups(&facts);
+    if let Some(what) = &facts.doubt {
+        let next = "wait a few seconds. If it lasts, add this group, or start another: see docs/operating/GROUPS.md";
+        found.add(Failing, "group_unconfirmed", what, next);
+    }
     for server in &facts.servers {
         found.server = Some(server);
         found.of_link(server, &facts);

@@ -134,6 +134,9 @@ pub struct ServeArgs {
     /// `slotcask group`
     #[arg(long, env = "SLOTCASK_REDIS_CLUSTER")]
     pub redis_cluster: bool,
+    /// Own no hash slots until `slotcask group add`, and serve after a restart only once another group has answered
+    #[arg(long, env = "SLOTCASK_REDIS_CLUSTER_JOIN")]
+    pub redis_cluster_join: bool,
     /// Address to which cluster clients are sent, behind a NAT or a mapped port; default: that of --listen
     #[arg(long, env = "SLOTCASK_REDIS_CLUSTER_ANNOUNCE", value_name = "HOST:PORT", value_parser = parse_announced)]
     pub redis_cluster_announce: Option<String>,

@@ -185,6 +185,7 @@ impl Page {
             .or_else(|| is_restored().then(|| RESTORED.to_owned()))
             .or_else(|| host.failure())
             .or_else(|| host.role.failure())
+            .or_else(|| self.monitor.doubt())
             .or_else(|| {
                 (self.monitor.vitals().stuck_seconds >= STUCK_SECONDS).then(|| HANGS.to_owned())
             })

@@ -48,6 +48,12 @@ impl Member {
         args: &ServeArgs,
         archive: Option<&ArchiveOptions>,
     ) -> Result<Option<Arc<Self>>, Failure> {
+        if args.redis_cluster_join && (args.cluster.is_empty() || !args.redis_cluster) {
+            return Err(Failure::usage(
+                "--redis-cluster-join is for the members of a group",
+                "give --redis-cluster and --cluster too",
+            ));
+        }
         if args.cluster.is_empty() {
             if crate::opening::is_of_member(&args.dir) {
                 let dir = args.dir.display();

@@ -7,9 +7,11 @@
 //! 2. Only the owner's log gives a hash slot away, and with a higher epoch. Among hints, the higher epoch wins.
 //! 3. A state belongs to one Raft cluster. A restore makes a new cluster, so the group serves nothing until a [`recovery`]
 //!    has compared the epochs of all groups.
+//! 4. A member that has started serves no hash slot until its [`Doubt`] is over.
 
 #![forbid(unsafe_code)]
 
+mod doubt;
 pub mod hash_slot;
 mod hash_slots;
 mod map;
@@ -21,6 +23,7 @@ mod state;
 mod step;
 mod wire;
 
+pub use doubt::Doubt;
 pub use hash_slots::HashSlots;
 pub use map::{GroupId, Map, Owner};
 pub use moves::{Ended, Ending, Incoming, MoveId, Outgoing, Stage};

@@ -64,6 +64,15 @@ pub struct Outgoing {
     pub changed_ms: u64,
 }
 
+impl Outgoing {
+    /// The time that the target must reach before it takes the hash slots, so that no expired key returns. No key has expired
+    /// during the move if the source's time has stood still, as it does after a clock that was ahead.
+    #[must_use]
+    pub const fn given_ms(&self) -> u64 {
+        if self.changed_ms == self.began_ms { 0 } else { self.changed_ms }
+    }
+}
+
 /// A move on its target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Incoming {

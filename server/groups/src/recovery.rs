@@ -57,7 +57,7 @@ fn origin(reports: &[Report]) -> u64 {
 /// Returns the groups that the reports name, and that have not reported. Those in `lost` are among them.
 ///
 /// # Errors
-/// If the reports do not belong together, or contradict `lost`.
+/// If the reports do not belong together, contradict `lost`, or have keys that no finding would mention.
 pub fn missing(reports: &[Report], lost: &[GroupId]) -> Result<Vec<Group>, Refusal> {
     let (mut all, origin) = (Known::default(), origin(reports));
     for known in knowledge(reports) {
@@ -76,6 +76,11 @@ pub fn missing(reports: &[Report], lost: &[GroupId]) -> Result<Vec<Group>, Refus
         } else if all.removed.contains(&own.id) {
             return Err(Refusal::Removed(own.id));
         }
+    }
+    // Only a claim leaves a map without owners.
+    let is_blank = |known: &Known| !known.map.of_group(GroupId::NONE).is_empty();
+    if let Some(it) = reports.iter().find(|it| !it.is_empty && it.known.iter().any(is_blank)) {
+        return Err(Refusal::LoneWrites(it.own.id));
     }
     all.groups.retain(|group| reports.iter().all(|report| report.own.id != group.id));
     Ok(all.groups)

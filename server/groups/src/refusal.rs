@@ -46,7 +46,7 @@ pub enum Refusal {
     #[error("the chunk {found} has come instead of {expected}")]
     Chunk { expected: u64, found: u64 },
     #[error(
-        "the clocks of the two groups differ by {0} ms: synchronize them. If one was ahead, wait as long, because the time of a group never goes back"
+        "the clocks of the two groups differ by {0} ms: synchronize them. If the target's was ahead, wait as long, or replace that group: its time never goes back, so keys would expire early"
     )]
     Clocks(u64),
     #[error("the group still deletes its earlier rows of these hash slots")]
@@ -59,12 +59,22 @@ pub enum Refusal {
     Twins(GroupId),
     #[error("the group {0} answers, so it is not lost: stop its members, or leave out --without")]
     NotLost(GroupId),
+    #[error("the member has started, and waits for other groups to confirm its hash slots")]
+    Unconfirmed,
+    #[error(
+        "the group has --redis-cluster-join, and owns no hash slots: name it as NEW_ADDR in `slotcask group add ADDR NEW_ADDR`. Only the first group starts without that option"
+    )]
+    Joining,
+    #[error(
+        "the group {0} has taken writes as a single group, and a recovery would delete them: stop its members, save the keys with `slotcask cluster leave DIR COPY`, start the members on empty directories, and run the command again"
+    )]
+    LoneWrites(GroupId),
 }
 
 impl Refusal {
     /// Returns whether the same step may succeed later, without an operator.
     #[must_use]
     pub const fn is_temporary(&self) -> bool {
-        matches!(self, Self::Purging | Self::Early | Self::Busy)
+        matches!(self, Self::Purging | Self::Early | Self::Busy | Self::Unconfirmed)
     }
 }

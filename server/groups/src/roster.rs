@@ -229,13 +229,14 @@ impl State {
         }
         let groups = self.known.groups.iter_mut();
         groups.filter(|group| group.id == other.id).for_each(|group| group.clone_from(other));
+        if self.standing(cluster) == Standing::Restored {
+            // Its recovery must not leave out a group that came after its backup.
+            self.known.add(other);
+        } else if self.is_outdated_by(report) {
+            self.cluster = None;
+        }
         let both_serve = [self.standing(cluster), other.standing] == [Standing::Serving; 2];
         if !both_serve || report.generation < self.generation {
-            return Ok(());
-        }
-        if report.generation > self.generation {
-            // A recovery has left this group out, and has given its hash slots to others.
-            self.cluster = None;
             return Ok(());
         }
         self.known.add(other);
@@ -251,11 +252,48 @@ impl State {
         Ok(())
     }
 
+    /// Returns whether a recovery has left this group out, or the report shows a move that this group's log lacks. Unlike a
+    /// hint, that counts also while one of the two groups awaits a recovery.
+    fn is_outdated_by(&self, report: &Report) -> bool {
+        let (own, id) = (&self.known.map, self.id);
+        let has_lost = |Known { map, .. }: &Known| {
+            hash_slot::pieces(own.starts().chain(map.starts())).into_iter().any(|(at, _)| {
+                let (known, heard) = (own.owner(at), map.owner(at));
+                known.group == id && heard.group != id && heard.epoch > known.epoch
+            })
+        };
+        // This group would use the epoch again, and the target would mix the chunks of two moves.
+        let is_requested = self.outgoing.as_ref().is_some_and(|it| it.stage == Stage::Requested);
+        let begun = self.last_epoch.saturating_sub(is_requested.into());
+        let is_forgotten = |it: &Incoming| it.id.source == id && it.id.epoch > begun;
+        report.generation > self.generation && report.own.standing == Standing::Serving
+            || report.generation >= self.generation
+                && (report.known.iter().any(has_lost) || report.incoming.iter().any(is_forgotten))
+    }
+
+    /// Returns whether a group needs this one's report, because it has lost track of this one or was restored without it.
+    #[must_use]
+    pub fn must_tell(&self, cluster: u128, report: &Report) -> bool {
+        let has_forgotten = |known: &Known| known.group(self.id).is_none() && !self.is_removed();
+        // A restored copy must not displace its original, which may only be silent. A recovery compares the two.
+        report.silent.contains(&self.id) && self.standing(cluster) != Standing::Restored
+            || report.own.standing == Standing::Restored && report.known.iter().any(has_forgotten)
+    }
+
+    /// Returns whether to send [`Step::Claim`] to a group that answers at the addresses of a known one. A restored group may
+    /// know addresses that were reused since, so it stops no group that serves keys.
+    #[must_use]
+    pub fn may_claim(&self, cluster: u128, report: &Report) -> bool {
+        let serves_keys = !report.is_empty && report.own.standing != Standing::Restored;
+        report.origin == 0 && !(serves_keys && self.standing(cluster) == Standing::Restored)
+    }
+
     /// Takes the newer hints. One that contradicts this group's own log shows that the group runs on old copies of its files.
     fn learn(&mut self, other: &Known) {
         let (own, id) = (&self.known.map, self.id);
         let starts = || own.starts().chain(other.map.starts());
-        let is_expected = |epoch| self.incoming.as_ref().is_some_and(|it| it.id.epoch == epoch);
+        let received = self.incoming.as_ref().filter(|it| it.is_complete);
+        let is_expected = |epoch| received.is_some_and(|it| it.id.epoch == epoch);
         let is_outdated = hash_slot::pieces(starts()).into_iter().any(|(at, _)| {
             let (known, heard) = (own.owner(at), other.map.owner(at));
             heard.epoch > known.epoch

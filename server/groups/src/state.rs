@@ -63,8 +63,8 @@ pub enum Access {
 }
 
 impl State {
-    /// The state of a group that has committed none: it owns all hash slots. A restored one has no `cluster`, because it may
-    /// have given them away since.
+    /// The state of a group that has committed none: it owns all hash slots, once its [`Doubt`](crate::Doubt) is over. A
+    /// restored one has no `cluster`, because it may have given them away since.
     #[must_use]
     pub fn first(cluster: Option<u128>) -> Self {
         Self {
@@ -100,6 +100,15 @@ impl State {
     #[must_use]
     pub fn owned(&self) -> HashSlots {
         self.known.map.of_group(self.id)
+    }
+
+    /// The hash slots whose rows here are arriving, or have left.
+    #[must_use]
+    pub fn foreign(&self) -> HashSlots {
+        let given = self.outgoing.iter().filter(|it| it.stage == Stage::Given);
+        let arriving = self.incoming.iter().map(|it| &it.hash_slots);
+        let moving = given.map(|it| &it.hash_slots).chain(arriving);
+        moving.fold(self.strays.clone(), |all, more| all.union(more))
     }
 
     /// Returns whether this group has left the others.

@@ -60,8 +60,10 @@ pub enum CommandError {
     /// The command has to wait for the end of `CLIENT PAUSE`. Never sent to a client.
     #[error("ERR commands are paused")]
     Paused,
-    /// The command has to wait for the end of a move of its hash slot. Sent only if that takes too long.
-    #[error("TRYAGAIN the hash slot moves to another group, and the command did not run")]
+    /// The command has to wait for the end of a move of its hash slot, or of the member's doubt. Sent only if that takes too long.
+    #[error(
+        "TRYAGAIN the hash slot moves, or other groups must confirm its owner after a start. The command did not run"
+    )]
     Held,
     /// An attempt of a blocking command must have no effect. Never sent to a client.
     #[error("ERR the lists are empty")]

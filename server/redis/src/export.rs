@@ -11,7 +11,7 @@ use crate::types::items::{Any, Opener};
 use crate::types::value::lifetime;
 use slotcask::{CaskTable, Error, TableView};
 use slotcask_collections::{self as collections, Collection, Source};
-use slotcask_groups::HashSlots;
+use slotcask_groups::{HashSlots, hash_slot};
 use slotcask_rdb::{Dialect, Key, Version, Writer};
 use std::io::{self, Write};
 use std::rc::Rc;
@@ -23,8 +23,8 @@ pub struct Export {
     parts: Parts,
     /// The table with the timer rows, if there may be any, and the map for their tables.
     timers: Option<(TableView<CaskTable>, Mapping)>,
-    /// The hash slots of a group.
-    owned: Option<HashSlots>,
+    /// The hash slots whose keys belong to other groups.
+    foreign: HashSlots,
     dialect: Dialect,
     now_ms: u64,
 }
@@ -83,13 +83,16 @@ impl Export {
                     meta.filter(|_| keyspace.may_have_timed_hashes()).map(|it| (it, mapping));
                 let now_ms =
                     keyspace.feature.cluster.as_ref().map_or(snapshot.now_ms(), |it| it.time_ms());
-                let state = || keyspace.ownership_in(|table, key| table.at(&snapshot).get(key));
-                let owned = keyspace.has_hash_slots().then(state).transpose()?.map(|it| it.owned());
+                let state = keyspace.ownership_in(|table, key| table.at(&snapshot).get(key))?;
+                let foreign = match keyspace.has_hash_slots() {
+                    true => state.known.map.select(|owner| owner.group != state.id),
+                    false => state.foreign(),
+                };
                 return Ok(Self {
                     databases,
                     parts,
                     timers,
-                    owned,
+                    foreign,
                     dialect: Dialect::Redis,
                     now_ms,
                 });
@@ -106,7 +109,9 @@ impl Export {
     /// Leaves out the keys of other hash slots.
     #[must_use]
     pub fn only(self, hash_slots: Option<HashSlots>) -> Self {
-        Self { owned: hash_slots.or(self.owned), ..self }
+        let all = HashSlots::new([(0, hash_slot::COUNT - 1)]).zip(hash_slots);
+        let others = all.map(|(all, own)| all.without(&own)).unwrap_or_default();
+        Self { foreign: self.foreign.union(&others), ..self }
     }
 
     /// Returns whether a chosen key has fields with expiry times.
@@ -165,7 +170,7 @@ impl Export {
                 seen(name, name.len() + stored.len());
                 let lifetime = lifetime(stored);
                 if !selection.has(database, name)
-                    || self.owned.as_ref().is_some_and(|owned| !owned.has_key(name))
+                    || !self.foreign.is_empty() && self.foreign.has_key(name)
                     || lifetime.is_some_and(|it| it.is_over(self.now_ms))
                 {
                     return Ok(());

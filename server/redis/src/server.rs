@@ -116,9 +116,7 @@ impl Server {
         keyspace.feature.cluster.clone_from(&cluster);
         keyspace.ownership =
             Ownership::new(clients.has_hash_slots.load(Ordering::Relaxed), cluster.as_deref())?;
-        if keyspace.has_hash_slots() {
-            lanes::run(|| keyspace.current_ownership()).map_err(std::io::Error::other)?;
-        }
+        lanes::run(|| keyspace.load_ownership(&clients.doubt)).map_err(std::io::Error::other)?;
         let server = Arc::new(Self {
             syncer: Arc::new(Syncer::new(keyspace.store())),
             rounds: Rounds::default(),

@@ -165,7 +165,7 @@ impl Monitor {
     /// Returns the verdict with its facts. Takes no lock of the store.
     pub fn report(&self) -> Report {
         let facts = match self.member.as_ref().and_then(|member| member.status()) {
-            Some(status) => members::facts(&status, self.vitals()),
+            Some(status) => Facts { doubt: self.doubt(), ..members::facts(&status, self.vitals()) },
             None => self.facts_of_server(),
         };
         let group = self.scene().running.and_then(|(server, _)| server.group());
@@ -173,6 +173,11 @@ impl Monitor {
         let groups =
             group.map(|(state, own)| groups::facts(&state, &own, has_leader)).unwrap_or_default();
         judge(Facts { time_ms: crate::archive::now().ms(), groups, ..facts })
+    }
+
+    /// The reason why this member does not answer for the hash slots of its group yet.
+    pub fn doubt(&self) -> Option<String> {
+        Some(self.scene().running?.0.doubt()?.to_string())
     }
 
     fn facts_of_server(&self) -> Facts {

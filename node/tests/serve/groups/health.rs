@@ -1,16 +1,14 @@
 //! The verdict and the probes of groups.
 
 use super::Groups;
-use crate::common::{FOUND_AT_ONCE, Server, run, serve, slotcask, wait_for};
+use crate::common::{FOUND_AT_ONCE, run, slotcask, wait_for};
 use crate::pages::{get, pages_of};
 
 impl Groups {
     /// Starts a stopped group on the directory `name`, with further options.
-    fn start_with(&mut self, at: usize, name: &str, options: &[&str]) {
-        let mut command = serve(&self.dir(name), options);
-        command.args(["--redis-cluster", "--cluster", &self.members[at]]).args(FOUND_AT_ONCE);
-        let secret = self.place.path("secret");
-        self.servers[at] = Server::of(command.arg("--cluster-secret-file").arg(secret));
+    fn restart_with(&mut self, at: usize, name: &str, options: &[&str]) {
+        self.servers[at] =
+            self.start_with(at, &self.dir(name), &[&FOUND_AT_ONCE, options].concat());
     }
 }
 
@@ -19,7 +17,7 @@ fn a_group_without_the_archive_and_the_key_of_another_is_a_problem() {
     let mut groups = Groups::apart(2);
     let (archive, key) = (groups.dir("archive"), groups.place.file("key", &"5a".repeat(32)));
     groups.stop(0);
-    groups.start_with(0, "protected", &["--archive", &archive, "--key-file", &key]);
+    groups.restart_with(0, "protected", &["--archive", &archive, "--key-file", &key]);
     groups.await_answer(0, "SET a 1", "OK");
     let add = || slotcask(&["group", "add", &groups.address(0), &groups.address(1)]).output();
     let added = wait_for("the second group", || add().ok().filter(|it| it.status.success()));
@@ -32,7 +30,7 @@ fn a_group_without_the_archive_and_the_key_of_another_is_a_problem() {
         assert_eq!(report["problems"][0]["group"], report["groups"][row]["id"]);
     }
     groups.stop(1);
-    groups.start_with(1, "1", &["--archive", &groups.dir("second archive")]);
+    groups.restart_with(1, "1", &["--archive", &groups.dir("second archive")]);
     groups.await_problems(0, &["group_key"]);
 }
 
@@ -42,7 +40,7 @@ fn a_restored_group_is_not_ready_until_its_recovery() {
     groups.await_answer(0, "SET a 1", "OK");
     groups.stop(0);
     run(&["cluster", "reset", &groups.dir(0), &groups.dir("restored"), &groups.members[0]], 0);
-    groups.start_with(0, "restored", &["--metrics", "0"]);
+    groups.restart_with(0, "restored", &["--metrics", "0"]);
     let pages = pages_of(&mut groups.servers[0]);
     let answer = wait_for("the reason", || {
         let answer = get(&pages, "/readyz");

@@ -6,6 +6,7 @@ mod moves;
 mod one;
 mod recovery;
 mod several;
+mod starts;
 mod verbs;
 
 use crate::addresses::free_address;
@@ -44,8 +45,12 @@ impl Groups {
     }
 
     fn start(&self, at: usize, dir: &str) -> Server {
+        self.start_with(at, dir, &FOUND_AT_ONCE)
+    }
+
+    fn start_with(&self, at: usize, dir: &str, more: &[&str]) -> Server {
         let options = ["--redis-cluster", "--cluster", &self.members[at], "--cluster-secret-file"];
-        Server::of(serve(dir, &options).arg(self.place.path("secret")).args(FOUND_AT_ONCE))
+        Server::of(serve(dir, &options).arg(self.place.path("secret")).args(more))
     }
 
     fn add(&self, at: usize) {

@@ -158,8 +158,9 @@ pub(super) fn stall(groups: &Groups) -> Client {
     slow.send("GET {a}long");
     slow.send("BLPOP {a}jobs 0");
     groups.await_answer(0, "LLEN {a}jobs", ":1");
+    let before: u64 = groups.ask(1, "DBSIZE")[1..].parse().unwrap();
     groups.begin_move(0, 1, (A, A));
-    groups.await_answer(1, "DBSIZE", ":3");
+    groups.await_answer(1, "DBSIZE", &format!(":{}", before + 3));
     slow
 }
 

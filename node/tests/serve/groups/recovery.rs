@@ -2,7 +2,7 @@
 
 use super::{A, B, Groups};
 use crate::addresses::free_address;
-use crate::common::{Server, json, run, slotcask};
+use crate::common::{Server, json, run, slotcask, wait_for};
 use serde_json::{Value, json};
 
 const MAPS: [&str; 3] = ["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"];
@@ -29,12 +29,12 @@ impl Groups {
         self.servers.push(self.start(at, &self.dir(at)));
     }
 
-    fn recover(&self, at: usize, options: &[&str], code: i32) -> Value {
+    pub(super) fn recover(&self, at: usize, options: &[&str], code: i32) -> Value {
         json(&[&["group", "recover", &self.address(at)], options].concat(), code)["findings"]
             .clone()
     }
 
-    fn id(&self, at: usize) -> String {
+    pub(super) fn id(&self, at: usize) -> String {
         self.ask(at, "CLUSTER MYSHARDID")[1..17].to_owned()
     }
 }
@@ -153,6 +153,45 @@ fn a_group_that_was_recovered_alone_does_not_outrank_the_others() {
     let findings = groups.recover(2, &[&groups.address(1), "--assign"], 0);
     assert_eq!([&findings[0]["fault"], &findings[0]["owner"]], ["two_owners", &groups.id(1)]);
     assert_eq!([groups.ask(1, "GET a"), groups.ask(2, "GET a")], ["'new'", &groups.moved(A, 1)]);
+}
+
+#[test]
+fn a_recovery_does_not_leave_out_a_group_that_came_after_the_backup() {
+    let mut groups = Groups::apart(3);
+    groups.add(1);
+    groups.back_up(0);
+    groups.add(2);
+    groups.shift(0, 2, (A, A));
+    assert_eq!(groups.ask(2, "SET a new"), "OK");
+    let lost = groups.id(1);
+    groups.stop(1);
+    groups.restore(0);
+    wait_for("the third group", || {
+        let report = groups.await_problems(0, &["group_restored", "group_unreachable"]);
+        (report["groups"].as_array()?.len() == 3).then_some(())
+    });
+    let findings = groups.recover(0, &["--without", &lost, "--assign"], 0);
+    assert_eq!([&findings[0]["fault"], &findings[0]["owner"]], ["two_owners", &groups.id(2)]);
+    assert_eq!([groups.ask(2, "GET a"), groups.ask(0, "GET a")], ["'new'", &groups.moved(A, 2)]);
+}
+
+#[test]
+fn a_plain_copy_shows_no_key_that_was_arriving() {
+    let mut groups = Groups::new(2);
+    groups.shift(0, 1, (B, B));
+    assert_eq!(groups.ask(1, "SET b own"), "OK");
+    let _slow = super::moves::stall(&groups);
+    groups.stop(1);
+    let (copy, file) = (groups.dir("copy"), groups.dir("copy.rdb"));
+    run(&["cluster", "leave", &groups.dir(1), &copy], 0);
+    assert_eq!(json(&["redis", "export", &copy, &file], 0)["keys"], 1);
+    let server = Server::start(&copy, &[]);
+    let mut client = server.client();
+    assert_eq!([client.ask("KEYS *"), client.ask("GET b")], ["['b']", "'own'"]);
+    for line in ["GET {a}key", "EVAL return~redis.call('get','{a}key') 0"] {
+        let answer = client.ask(line);
+        assert!(answer.contains("this key was arriving or had left"), "{line}: {answer}");
+    }
 }
 
 #[test]

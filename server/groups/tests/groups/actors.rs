@@ -44,7 +44,8 @@ impl Member {
         step: Step,
         rows: Vec<Row>,
     ) -> Option<Option<Box<Report>>> {
-        let site = self.world.borrow().site_of(group)?;
+        let is_cut_off = self.world.borrow().sites[self.site].is_cut_off;
+        let site = self.world.borrow().site_of(group).filter(|_| !is_cut_off)?;
         done(ask(&self.world, (site, None), step, rows).await)
     }
 
@@ -68,7 +69,10 @@ impl Member {
 
     /// The next job of a leader.
     pub async fn lead(self) -> Option<()> {
-        let state = self.state();
+        let state = {
+            let site = &self.world.borrow().sites[self.site];
+            Some(self.state()).filter(|state| site.members[site.leader].trusts(state))?
+        };
         match state.outgoing.clone() {
             Some(outgoing) if outgoing.stage == Stage::Given => self.hand_over(outgoing).await,
             Some(outgoing) => {
@@ -119,24 +123,43 @@ impl Member {
         self.own(end, Vec::new()).await
     }
 
-    /// Asks one other group for its report.
+    /// Asks a random other group for its report.
     pub async fn poll(self) -> Option<()> {
         let state = self.state();
         let group = self.world.borrow_mut().rng.choice(&state.known.groups)?.id;
-        let report =
-            self.other(group, Step::Look { digest: Some(state.digest()) }, Vec::new()).await;
-        if let Some(Some(single)) = report.as_ref().filter(|it| it.iter().all(|it| it.origin == 0))
-        {
-            let own = self.other(state.id, Step::Look { digest: None }, Vec::new()).await??;
-            let claim = Step::Claim { cluster: single.own.cluster, id: group, report: own };
-            return self.other(group, claim, Vec::new()).await.map(drop);
+        self.poll_group(group).await
+    }
+
+    /// Asks a group for its report, if this one knows it.
+    pub async fn poll_group(self, group: GroupId) -> Option<()> {
+        let state = self.state();
+        state.known.group(group)?;
+        let look = || Step::Look { digest: Some(state.digest()) };
+        let own = async || {
+            done(ask(&self.world, (self.site, Some(self.cluster)), look(), Vec::new()).await)?
+        };
+        let report = self.other(group, look(), Vec::new()).await.flatten();
+        let is_it = |it: &Report| (it.origin, it.own.id) == (state.origin, group);
+        match &report {
+            Some(it) if is_it(it) && state.must_tell(self.cluster, it) => {
+                self.other(group, Step::Hear { report: own().await? }, Vec::new()).await;
+            }
+            Some(it) if state.may_claim(self.cluster, it) => {
+                let claim =
+                    Step::Claim { cluster: it.own.cluster, id: group, report: own().await? };
+                self.other(group, claim, Vec::new()).await;
+            }
+            _ => {}
         }
         let is_healed = self.world.borrow().is_healed;
-        let step = match report.flatten().filter(|_| is_healed || !self.has_chance(6)) {
-            Some(report) => Step::Hear { report },
-            None => Step::Silence { group },
+        let Some(report) = report.filter(|it| is_it(it) && (is_healed || !self.has_chance(6)))
+        else {
+            return self.own(Step::Silence { group }, Vec::new()).await;
         };
-        self.own(step, Vec::new()).await
+        self.own(Step::Hear { report: report.clone() }, Vec::new()).await?;
+        let site = &mut self.world.borrow_mut().sites[self.site];
+        site.members[site.leader].doubt.note(&site.store.state, &report, site.listened_ms);
+        Some(())
     }
 
     /// An operator recovers all groups, and accepts the loss of rows. Removed groups are stopped first.
@@ -145,7 +168,7 @@ impl Member {
         let (mut reports, mut sites, mut lost) = (Vec::new(), Vec::new(), Vec::new());
         for site in 0..3 {
             if world.borrow().sites[site].is_lost {
-                lost.push(world.borrow().sites[site].store.state.id);
+                lost.push(world.borrow().sites[site].id);
                 continue;
             }
             let look = Step::Look { digest: None };
@@ -157,6 +180,7 @@ impl Member {
             world.borrow_mut().restore(site, true);
             return None;
         }
+        recovery::missing(&reports, &lost).ok()?;
         let generation = recovery::generation(&reports, world.borrow().now_ms);
         for (site, report) in sites.iter().zip(&mut reports) {
             let hold = Step::Hold { cluster: report.own.cluster, generation };

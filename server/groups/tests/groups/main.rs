@@ -6,6 +6,7 @@ mod alone;
 mod planted;
 
 mod actors;
+mod members;
 mod rules;
 mod simulation;
 mod world;

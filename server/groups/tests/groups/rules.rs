@@ -2,7 +2,7 @@
 
 use slotcask_groups::recovery::{self, Fault, Finding};
 use slotcask_groups::{
-    Access, Context, GroupId, HashSlots, Outcome, Refusal, Report, Stage, State, Step, Use,
+    Access, Context, Doubt, GroupId, HashSlots, Outcome, Refusal, Report, Stage, State, Step, Use,
     hash_slot,
 };
 
@@ -139,6 +139,50 @@ fn a_group_on_old_files_stops_when_it_hears_of_a_later_owner() {
     second.run(take).unwrap();
     old.run(Step::Hear { report: second.report() }).unwrap();
     assert_eq!(old.0.cluster, None);
+}
+
+#[test]
+fn the_target_does_not_wait_for_a_time_that_stands_still() {
+    let (mut first, mut second) = pair();
+    give(&mut first, &mut second);
+    assert_eq!(first.0.outgoing.unwrap().given_ms(), 0);
+    let (mut first, mut second) = pair();
+    first.1.now_ms += 1;
+    give(&mut first, &mut second);
+    assert_eq!(first.0.outgoing.unwrap().given_ms(), first.1.now_ms);
+}
+
+#[test]
+fn only_a_group_that_may_have_others_listens_for_them() {
+    let (first, _) = pair();
+    let (new, restored) = (State::first(Some(10)), State::first(None));
+    // The state, whether it has no keys and whether it joins; then whether its doubt is over at first, and after silence.
+    for (state, is_empty, joins, expected) in [
+        (&new, true, false, [false, true]),
+        (&new, false, false, [true, true]),
+        (&new, true, true, [false, false]),
+        (&new, false, true, [false, false]),
+        (&restored, false, true, [false, true]),
+        (&first.0, false, false, [false, true]),
+        (&first.0, false, true, [false, false]),
+    ] {
+        let at = |now_ms| Context { now_ms, is_empty, ..first.1.clone() };
+        let found = [0, 3000].map(|now_ms| Doubt::new(3000, joins).is_over(state, &at(now_ms)));
+        assert_eq!(found, expected, "{is_empty} {joins} {state:?}");
+    }
+}
+
+#[test]
+fn a_restored_group_learns_of_one_that_came_after_its_backup() {
+    let (mut first, _) = pair();
+    let mut restored = Site(first.0.clone(), Site::new(20).1);
+    let mut third = Site::new(12);
+    third.run(Step::Join { cluster: 12, report: first.report() }).unwrap();
+    assert!(third.0.must_tell(12, &restored.report()));
+    restored.run(Step::Hear { report: third.report() }).unwrap();
+    assert!(!third.0.must_tell(12, &restored.report()));
+    let missing = recovery::missing(&[*restored.report()], &[]).unwrap();
+    assert!(missing.iter().any(|group| group.id == third.0.id));
 }
 
 #[test]

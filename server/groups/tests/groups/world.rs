@@ -1,8 +1,9 @@
 //! Three groups, and a network that loses, delays and repeats all requests and answers. A group commits one request at a time.
 
+use crate::members::Process;
 use fastrand::Rng;
 use slotcask_groups::{
-    Access, Answer, Context, Outcome, Report, Request, Row, Stage, State, Step, Use,
+    Access, Answer, Context, GroupId, Outcome, Report, Request, Row, Stage, State, Step, Use,
 };
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -21,11 +22,45 @@ pub struct Store {
 }
 
 pub struct Site {
+    /// The group that the others expect at these addresses.
+    pub id: GroupId,
     pub cluster: u128,
     pub store: Store,
     /// Earlier stores, to which the group can be restored.
     pub archive: Vec<Store>,
     pub is_lost: bool,
+    pub members: [Process; 3],
+    pub leader: usize,
+    /// The member that is cut off from the other two.
+    pub alone: Option<usize>,
+    /// No other group reaches this one.
+    pub is_cut_off: bool,
+    /// It has not been cut off all the time since all its members have started.
+    pub was_reachable: bool,
+    /// Its members have `--redis-cluster-join`.
+    pub joins: bool,
+    /// The clock of its members' doubts.
+    pub listened_ms: u64,
+    /// It has started on old files, and still doubts.
+    pub has_old_files: bool,
+    was_rolled_back: bool,
+}
+
+impl Site {
+    /// Returns whether it has started on empty directories, and does not know its id.
+    pub fn is_blank(&self) -> bool {
+        self.store.state.version == 0 && self.store.state.cluster == Some(self.cluster)
+    }
+}
+
+/// Shows that the faults have left something to check.
+#[derive(Debug, Default)]
+pub struct Counts {
+    pub moves: u64,
+    pub empty_starts: u64,
+    pub old_starts: u64,
+    /// Answers of members that were cut off.
+    pub lone_reads: u64,
 }
 
 /// The last acknowledged write to a hash slot.
@@ -36,9 +71,25 @@ pub struct Truth {
     keepers: Vec<usize>,
     /// A keeper was restored or lost, so the next owner may have an earlier value.
     may_be_lost: bool,
+    /// The earlier values, each with the time of its replacement.
+    earlier: Vec<(u64, Option<u64>)>,
 }
 
-struct Message {
+impl Truth {
+    pub fn set(&mut self, value: Option<u64>, now_ms: u64) {
+        if value != self.value {
+            self.earlier.push((now_ms, std::mem::replace(&mut self.value, value)));
+        }
+    }
+
+    /// Returns whether the hash slot has had a value at any time after `since_ms`.
+    pub fn had_since(&self, value: Option<u64>, since_ms: u64) -> bool {
+        let mut recent = self.earlier.iter().rev().take_while(|it| it.0 > since_ms);
+        value == self.value || recent.any(|it| it.1 == value)
+    }
+}
+
+pub struct Message {
     number: u64,
     site: usize,
     /// The Raft cluster of a member that asks its own leader.
@@ -52,10 +103,10 @@ pub struct World {
     pub sites: Vec<Site>,
     /// Messages are delivered at once and in order.
     pub is_healed: bool,
-    pub moves: u64,
-    truths: Vec<Truth>,
-    numbers: u64,
-    flying: Vec<Message>,
+    pub counts: Counts,
+    pub truths: Vec<Truth>,
+    pub numbers: u64,
+    pub flying: Vec<Message>,
     /// Copies of delivered messages, which may come at any later time.
     late: Vec<Message>,
     answers: BTreeMap<u64, Vec<u8>>,
@@ -69,16 +120,32 @@ pub fn row_slot(row: &Row) -> u16 {
 
 impl World {
     pub fn new(seed: u64) -> Self {
+        let mut rng = Rng::with_seed(seed);
         let site = |cluster| {
             let store = Store { state: State::first(Some(cluster)), rows: BTreeMap::new() };
-            Site { cluster, store, archive: Vec::new(), is_lost: false }
+            Site {
+                id: GroupId::FIRST,
+                cluster,
+                store,
+                archive: Vec::new(),
+                is_lost: false,
+                members: [(); 3].map(|()| Process::trusting()),
+                leader: 0,
+                alone: None,
+                is_cut_off: false,
+                was_reachable: true,
+                joins: rng.bool(),
+                listened_ms: 0,
+                has_old_files: false,
+                was_rolled_back: false,
+            }
         };
         let mut world = Self {
-            rng: Rng::with_seed(seed),
-            now_ms: 1_000_000,
             sites: (10..13).map(site).collect(),
+            rng,
+            now_ms: 1_000_000,
             is_healed: false,
-            moves: 0,
+            counts: Counts::default(),
             truths: vec![Truth::default(); SLOTS.into()],
             numbers: 100,
             flying: Vec::new(),
@@ -90,6 +157,7 @@ impl World {
         for at in 1..3 {
             let report = world.report(0, Step::Found { cluster: 10 });
             let report = world.report(at, Step::Join { cluster: 10 + at as u128, report });
+            world.sites[at].id = report.own.id;
             for other in 0..at {
                 let step = Step::Hear { report: report.clone() };
                 world.commit(other, &Request { step, rows: Vec::new() });
@@ -106,15 +174,20 @@ impl World {
         }
     }
 
-    fn commit(&mut self, at: usize, request: &Request) -> Answer {
-        let Site { cluster, store, .. } = &mut self.sites[at];
+    pub fn commit(&mut self, at: usize, request: &Request) -> Answer {
+        let Site { cluster, store, members, leader, .. } = &mut self.sites[at];
         let (cluster, now_ms, is_empty) = (*cluster, self.now_ms, store.rows.is_empty());
         let context = Context { cluster, now_ms, is_empty, ..Context::default() };
-        let (outcome, next) = match store.state.apply(&request.step, &context) {
-            Ok(applied) => applied,
-            Err(why) if why.is_temporary() => return Answer::Later { reason: why.to_string() },
-            Err(why) => return Answer::Refused { reason: why.to_string() },
+        let admitted = match members[*leader].trusts(&store.state) {
+            true => Ok(()),
+            false => members[*leader].doubt.admit(&store.state, &request.step, cluster),
         };
+        let (outcome, next) =
+            match admitted.and_then(|()| store.state.apply(&request.step, &context)) {
+                Ok(applied) => applied,
+                Err(why) if why.is_temporary() => return Answer::Later { reason: why.to_string() },
+                Err(why) => return Answer::Refused { reason: why.to_string() },
+            };
         let has_changed = next.is_some();
         if let Some(next) = next {
             store.state = State::decode(&next.encode()).unwrap();
@@ -134,21 +207,28 @@ impl World {
                 let truth = &mut self.truths[usize::from(slot)];
                 truth.keepers = vec![at, target];
                 // The source cannot know that its target was restored after the last chunk.
-                let Site { cluster, store, is_lost, .. } = &self.sites[target];
+                let Site { cluster, store, is_lost, was_rolled_back, .. } = &self.sites[target];
+                let has_all = store
+                    .state
+                    .incoming
+                    .as_ref()
+                    .is_some_and(|it| it.id == outgoing.id && it.is_complete);
                 truth.may_be_lost |= *is_lost || store.state.cluster != Some(*cluster);
+                truth.may_be_lost |=
+                    !has_all && (*was_rolled_back || self.sites[target].is_blank());
             }
-            self.moves += 1;
+            self.counts.moves += 1;
         }
         Answer::Done { report: if let Outcome::Report(it) = outcome { Some(it) } else { None } }
     }
 
-    pub fn site_of(&self, group: slotcask_groups::GroupId) -> Option<usize> {
-        self.sites.iter().position(|site| site.store.state.id == group)
+    pub fn site_of(&self, group: GroupId) -> Option<usize> {
+        self.sites.iter().position(|site| site.id == group)
     }
 
     pub fn archive(&mut self, at: usize) {
         let store = self.sites[at].store.clone();
-        self.sites[at].archive.push(store);
+        self.sites[at].archive.extend(Some(store).filter(|it| it.state.version > 0));
     }
 
     /// Restores a group to a random earlier time, or loses it for good.
@@ -157,36 +237,50 @@ impl World {
         let site = &mut self.sites[at];
         site.store = self.rng.choice(&site.archive).unwrap().clone();
         (site.cluster, site.is_lost) = (self.numbers.into(), is_lost);
+        self.lose_writes(at);
+    }
+
+    /// Starts all members of a group on empty directories, at their addresses.
+    pub fn empty(&mut self, at: usize) {
+        self.numbers += 1;
+        let (site, cluster) = (&mut self.sites[at], self.numbers.into());
+        site.cluster = cluster;
+        site.store = Store { state: State::first(Some(cluster)), rows: BTreeMap::new() };
+        self.lose_writes(at);
+        self.counts.empty_starts += 1;
+    }
+
+    /// Starts all members of a group on old copies of their directories. That takes longer than any message lives.
+    pub fn roll_back(&mut self, at: usize) {
+        let site = &mut self.sites[at];
+        let copies = site.archive.iter().filter(|it| it.state.cluster == Some(site.cluster));
+        if let Some(copy) = self.rng.choice(Vec::from_iter(copies)) {
+            site.store = copy.clone();
+        }
+        (site.has_old_files, site.was_rolled_back, site.is_lost) = (true, true, false);
+        (self.flying, self.late) = (Vec::new(), Vec::new());
+        self.lose_writes(at);
+        self.counts.old_starts += 1;
+    }
+
+    pub fn lose_writes(&mut self, at: usize) {
+        self.sites[at].restart_all();
         self.truths.iter_mut().for_each(|truth| truth.may_be_lost |= truth.keepers.contains(&at));
     }
 
-    pub fn access(&self, at: usize, slot: u16, wanted: Use) -> Access {
-        let site = &self.sites[at];
-        if site.is_lost {
-            Access::Down
-        } else {
-            site.store.state.access(site.cluster, slot, wanted)
-        }
+    /// Returns whether another running group asks at the addresses of this one.
+    pub fn is_known(&self, at: usize) -> bool {
+        let knows = |it: &Site| it.store.state.known.group(self.sites[at].id).is_some();
+        self.sites.iter().any(|it| knows(it) && !it.is_lost && !it.is_cut_off)
     }
 
-    /// A client puts or deletes a row on a random group.
-    pub fn write(&mut self) {
-        let (at, slot) = (self.rng.usize(..3), self.rng.u16(..SLOTS));
-        if self.access(at, slot, Use::Write) == Access::Here {
-            self.numbers += 1;
-            let (value, rows) =
-                ((self.rng.u8(..4) > 0).then_some(self.numbers), &mut self.sites[at].store.rows);
-            rows.remove(&slot);
-            rows.extend(value.map(|value| (slot, value)));
-            self.truths[usize::from(slot)].value = value;
-        }
-    }
-
-    /// Reads each hash slot from all groups. Returns whether each has an owner.
+    /// Reads each hash slot from all members. Returns whether each has an owner.
     pub fn check(&mut self) -> bool {
         let mut are_owned = true;
         for slot in 0..SLOTS {
-            let serves = |at: &usize| self.access(*at, slot, Use::Read) == Access::Here;
+            let serves = |at: &usize| {
+                (0..3).any(|member| self.sites[*at].access(member, slot, Use::Read) == Access::Here)
+            };
             let owners = Vec::from_iter((0..3).filter(serves));
             assert!(owners.len() <= 1, "two owners of {slot}: {owners:?}");
             let Some(&owner) = owners.first() else {
@@ -196,8 +290,10 @@ impl World {
             let found = self.sites[owner].store.rows.get(&slot).copied();
             let truth = &mut self.truths[usize::from(slot)];
             assert!(truth.may_be_lost || found == truth.value, "a lost write in {slot} on {owner}");
-            *truth = Truth { value: found, keepers: owners, may_be_lost: false };
+            truth.set(found, self.now_ms);
+            (truth.keepers, truth.may_be_lost) = (owners, false);
         }
+        self.check_lone_reads();
         are_owned
     }
 
@@ -213,7 +309,8 @@ impl World {
         let message =
             pool.remove(if self.is_healed { 0 } else { self.rng.usize(oldest..pool.len()) });
         let site = &self.sites[message.site];
-        let arrives = !site.is_lost && message.cluster.is_none_or(|it| it == site.cluster);
+        let arrives =
+            !site.is_lost && message.cluster.map_or(!site.is_cut_off, |it| it == site.cluster);
         if arrives && (self.is_healed || self.rng.u8(..10) > 0) {
             let answer = self.commit(message.site, &Request::decode(&message.bytes).unwrap());
             if self.is_healed || self.rng.u8(..10) > 0 {

@@ -212,7 +212,7 @@ pub fn take(
                 }));
                 return Taken::Later;
             }
-            Special::Groups if !is_queued => {
+            Special::Groups if !is_queued && !groups::gate::asks_for_map(command, arguments) => {
                 session.asked.deferred = groups::operations::defer(server, client, arguments);
                 return if session.asked.deferred.is_some() { Taken::Yes } else { Taken::No };
             }

@@ -291,6 +291,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
     }
     let is_rejected = checked.is_err();
     let result = checked.and_then(|command| {
+        groups::gate::admit_to_copy(&context.server.keyspace, command, arguments)?;
         context.view.join_transaction(command.is_write());
         if !may_block() && command.lane(|| false).is_some() {
             return Err(Error::WouldBlock.into());
@@ -479,6 +480,7 @@ fn check(
         // A worker on a follower would otherwise wait as for an empty queue.
         check_role(context, command)?;
     }
+    groups::gate::admit_to_copy(&context.server.keyspace, command, arguments)?;
     if transaction::needs_memory(context.session, command) {
         if context.server.stays_out_of_memory()? {
             return Err(CommandError::OutOfMemory);

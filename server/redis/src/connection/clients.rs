@@ -23,6 +23,7 @@ use crate::tracking::registry::KEYS_MAX_DEFAULT;
 use crate::waiters::{Hold, Waiters};
 use bytes::BytesMut;
 use parking_lot::Mutex;
+use slotcask_groups::Doubt;
 use slotcask_lua::Library;
 use slotcask_net::tls::Tls;
 use slotcask_net::{Accepting, Address, Loops, Secret, Stream, socket};
@@ -99,6 +100,8 @@ pub struct Clients {
     pub notifications: Notifications,
     /// The setting `timeout`, which replaces the one in `settings`.
     pub(crate) idle_timeout: Mutex<Duration>,
+    /// The doubt with which a member of a group starts.
+    pub(crate) doubt: Doubt,
     /// The name of the server in `HELLO`.
     pub(crate) server_name: String,
     /// The server has `--redis-cluster`.
@@ -147,6 +150,7 @@ impl Clients {
             transfers: Mutex::default(),
             bell: Notify::new(),
             notifications: Notifications::default(),
+            doubt: Doubt::default(),
             idle_timeout: settings.patience.idle.into(),
             server_name: "slotcask".to_owned(),
             has_hash_slots: AtomicBool::new(false),
@@ -188,6 +192,12 @@ impl Clients {
     #[must_use]
     pub fn with_hash_slots(self, has_hash_slots: bool) -> Self {
         Self { has_hash_slots: has_hash_slots.into(), ..self }
+    }
+
+    /// Makes a member of a group listen for other groups before it serves. If it `joins` them, it waits until it meets one.
+    #[must_use]
+    pub fn listening(self, time: Duration, joins: bool) -> Self {
+        Self { doubt: Doubt::new(time.as_millis() as u64, joins), ..self }
     }
 
     /// The mode that `HELLO` and `INFO` report.

@@ -8,6 +8,7 @@ use crate::lanes::may_block;
 use crate::words::{integer, is, text};
 use slotcask_groups::{Ending, HashSlots, MoveId, Stage, Standing, hash_slot};
 use slotcask_resp::{Arguments, Replies};
+use std::sync::Arc;
 
 /// Subcommands of `CLUSTER`.
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
@@ -90,7 +91,13 @@ pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let Some(word) = subcommands::find(context, "CLUSTER", SUBCOMMANDS, arguments)? else {
         return Ok(());
     };
-    let (server, state) = (context.server, context.view.ownership()?);
+    let (server, mut state) = (context.server, context.view.ownership()?);
+    if matches!(word, "NODES" | "SLOTS" | "SHARDS") {
+        gate::expect_no_doubt(&server.keyspace, &state)?;
+    } else if word == "INFO" && server.keyspace.ownership.doubts(&state) {
+        // Like a restored group, it reports the state `fail`.
+        Arc::make_mut(&mut state).cluster = None;
+    }
     // Clients take the first map that they get. After an error, they ask a node of another group.
     if matches!(word, "NODES" | "SLOTS" | "SHARDS")
         && state.standing(server.keyspace.ownership.cluster) == Standing::Restored

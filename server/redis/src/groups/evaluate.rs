@@ -44,18 +44,20 @@ fn apply(
         )));
     }
     keyspace.check_names().map_err(refused)?;
-    // `is_empty` would read the disk.
-    let has_keys = |table: &slotcask::CaskTable| matches!(table.len(), 1..);
-    let used = Vec::from_iter(keyspace.databases().filter(|it| has_keys(it.1)).map(|it| it.0));
+    let used = keyspace.used_databases();
     if let (Step::Found { .. }, Some(db)) = (step, used.iter().find(|db| **db != 0)) {
         return Err(refused(format!(
             "the database {db} has keys, and groups serve only database 0"
         )));
     }
     let context = Context { now_ms, is_empty: used.is_empty(), ..server.group_facts() };
-    state.apply(step, &context).map_err(|refusal: Refusal| match refusal.is_temporary() {
-        true => Answer::Later { reason: refusal.to_string() },
-        false => refused(refusal),
+    let doubt = keyspace.ownership.doubts(state).then(|| keyspace.ownership.doubt.lock().clone());
+    let admitted = doubt.map_or(Ok(()), |doubt| doubt.admit(state, step, context.cluster));
+    admitted.and_then(|()| state.apply(step, &context)).map_err(|refusal| {
+        match refusal.is_temporary() {
+            true => Answer::Later { reason: refusal.to_string() },
+            false => refused(refusal),
+        }
     })
 }
 

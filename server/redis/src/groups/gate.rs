@@ -56,16 +56,42 @@ pub fn admit_all<'a>(
     hash_slot.map_or(Ok(()), |hash_slot| admit_hash_slot(context, hash_slot, Use::Read))
 }
 
-/// Returns a test of whether a read or a shard channel on this member must still wait for its hash slot, if it must now.
+/// Checks a call on a server without the protocol, whose store may be the copy of a group during a move.
+#[inline]
+pub fn admit_to_copy(keyspace: &Keyspace, command: &Command, arguments: Arguments<'_>) -> Done {
+    let foreign = &keyspace.ownership.foreign;
+    if foreign.is_empty() || !command.keys_of(arguments).any(|key| foreign.has_key(key)) {
+        return Ok(());
+    }
+    Err(CommandError::text(
+        "ERR the store is a copy of one group, and this key was arriving or had left: use a copy of its owner, or of another time",
+    ))
+}
+
+/// Returns whether a call of `CLUSTER` asks for the owners of hash slots.
+pub fn asks_for_map(command: &Command, arguments: Arguments<'_>) -> bool {
+    command.special == Special::Groups
+        && ["NODES", "SLOTS", "SHARDS"].iter().any(|word| is(arguments.get(1), word))
+}
+
+/// Returns a test of whether a read, a shard channel or the map on this member must still wait, if it must now.
 pub fn held(
     server: &Arc<Server>,
     command: &Command,
     arguments: Arguments<'_>,
 ) -> Option<impl Fn() -> bool + use<>> {
-    let hash_slot = common(None, command, arguments).ok()??;
+    let hash_slot = common(None, command, arguments).ok()?;
+    if hash_slot.is_none() && !asks_for_map(command, arguments) {
+        return None;
+    }
     let is_held = move |keyspace: &Keyspace| {
-        keyspace.ownership.access(&keyspace.recent_ownership(), hash_slot, Use::Read)
-            == Access::Wait
+        let (ownership, state) = (&keyspace.ownership, keyspace.recent_ownership());
+        match hash_slot.map(|hash_slot| ownership.access(&state, hash_slot, Use::Read)) {
+            None | Some(Access::Here) => {
+                matches!(expect_no_doubt(keyspace, &state), Err(CommandError::Held))
+            }
+            access => access == Some(Access::Wait),
+        }
     };
     let server = is_held(&server.keyspace).then(|| Arc::clone(server))?;
     Some(move || is_held(&server.keyspace))
@@ -117,6 +143,9 @@ fn check_reach(command: &Command, arguments: Arguments<'_>) -> Done {
 
 fn admit_hash_slot(context: &mut Context<'_>, hash_slot: u16, wanted: Use) -> Done {
     let (state, ownership) = (context.view.ownership()?, &context.server.keyspace.ownership);
+    if ownership.doubts(&state) && ownership.access(&state, hash_slot, wanted) == Access::Here {
+        expect_no_doubt(&context.server.keyspace, &state)?;
+    }
     let now_ms = || context.view.now_ms().unwrap_or(0);
     match ownership.access(&state, hash_slot, wanted) {
         Access::Here if wanted == Use::Read || !ownership.slows(&state, hash_slot, now_ms) => {
@@ -170,7 +199,16 @@ fn admit_keyless(context: &mut Context<'_>, command: &Command) -> Done {
         State { outgoing: Some(it), .. } if flushes && it.stage >= Stage::Frozen => {
             Err(CommandError::Held)
         }
-        _ => Ok(()),
+        _ => expect_no_doubt(&context.server.keyspace, &state),
+    }
+}
+
+/// Holds a command while the member doubts `state`. A group that waits for an operator refuses it at once.
+pub(super) fn expect_no_doubt(keyspace: &Keyspace, state: &State) -> Done {
+    match keyspace.ownership.reason_of_doubt(state) {
+        None => Ok(()),
+        Some(reason) if reason.is_temporary() => Err(CommandError::Held),
+        Some(reason) => Err(CommandError::Text(format!("CLUSTERDOWN {reason}"))),
     }
 }
 

@@ -7,10 +7,13 @@ use slotcask_raft::cluster::Running;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 /// Maximum wait for one member of another group. It covers an election there.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// Maximum wait for a group that listens for others after its start, and the pause between the attempts.
+const LISTENED_WITHIN: Duration = Duration::from_secs(15);
+const AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// Why a step is not known to be committed.
 #[derive(Debug, thiserror::Error)]
@@ -44,6 +47,17 @@ pub fn addresses(group: &Group) -> Vec<String> {
 /// Takes the report from the answer to a step that asks for one.
 pub fn report(asked: Asked) -> Result<Box<Report>, Failure> {
     asked?.ok_or_else(|| Failure::Refused("the answer lacks a report".to_owned()))
+}
+
+/// Repeats a step while its group has just started, and listens for others.
+pub async fn insist<F: Future<Output = Asked>>(ask: impl Fn() -> F) -> Asked {
+    let began = Instant::now();
+    loop {
+        match ask().await {
+            Err(Failure::Later(_)) if began.elapsed() < LISTENED_WITHIN => sleep(AGAIN_AFTER).await,
+            asked => return asked,
+        }
+    }
 }
 
 async fn answer(running: Running) -> Asked {

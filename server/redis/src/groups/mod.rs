@@ -8,11 +8,13 @@
 //! | `operations`, `recovery` | the requests of operators |
 //! | `link` | sends steps to this group and to others |
 //! | `evaluate` | commits a step on the leader |
+//! | `confirm` | ends the doubt of a member that has started |
 //! | `upkeep` | asks the other groups for reports, and tells clients of lost hash slots |
 //! | `mover`, `changes`, `rows` | sends the rows of a move, and deletes those of other groups |
 
 mod changes;
 pub mod command;
+mod confirm;
 pub mod evaluate;
 pub mod gate;
 mod link;

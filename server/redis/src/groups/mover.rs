@@ -9,7 +9,7 @@ use slotcask::CaskTable;
 use slotcask_groups::{Ending, MoveId, Outgoing, Row, Stage, Standing, State, Step, Table};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use tokio::runtime::Handle;
 
 /// A move fails after this much silence of its target.
@@ -146,14 +146,19 @@ impl Mover {
         Copy { mover: self, id, changes, chunk, sent, frozen_at }.run()
     }
 
-    fn begin(&self, Outgoing { id, hash_slots, .. }: &Outgoing) -> Done {
-        let (began, mut heard) = (Instant::now(), Instant::now());
+    fn begin(&self, Outgoing { id, hash_slots, began_ms, .. }: &Outgoing) -> Done {
+        let (began, mut heard, mut sends_clock) = (Instant::now(), Instant::now(), false);
         loop {
-            let (hash_slots, now_ms) = (hash_slots.clone(), self.link.0.time_ms());
+            let (hash_slots, time_ms) = (hash_slots.clone(), self.link.0.time_ms());
+            // After a clock that was ahead, the group's time stands still, and the target need not reach it.
+            let clock_ms = UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as u64);
+            let stands = time_ms == *began_ms;
+            let now_ms = if sends_clock && stands { clock_ms } else { time_ms };
             let request = link::encode(Step::Begin { id: *id, hash_slots, now_ms }, Vec::new());
             let asked = Instant::now();
             match self.ask_target(*id, &request, ANSWER_WITHIN) {
                 Ok(_) => return Ok(()),
+                Err(Failure::Refused(_)) if stands && !sends_clock => sends_clock = true,
                 // To the target, a late request looks like a wrong clock.
                 Err(Failure::Refused(_))
                     if asked.elapsed() > PROMPT && heard.elapsed() < SILENCE_MAX => {}
@@ -172,7 +177,8 @@ impl Mover {
     /// Repeats the decision until the target has it, or for a while.
     fn hand_over(&self, id: MoveId) -> Done {
         let given = self.state_of(id)?.outgoing.clone().filter(|it| it.stage == Stage::Given);
-        let Some(Outgoing { hash_slots, changed_ms: given_ms, .. }) = given else { return Ok(()) };
+        let Some(given) = given else { return Ok(()) };
+        let (given_ms, hash_slots) = (given.given_ms(), given.hash_slots);
         let (request, began) =
             (link::encode(Step::Take { id, hash_slots, given_ms }, Vec::new()), Instant::now());
         loop {

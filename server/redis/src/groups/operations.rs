@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::commands::CommandError;
 use crate::commands::subcommands;
 use crate::groups::command::{SUBCOMMANDS, hash_slot_of, unknown_node};
-use crate::groups::link::{ANSWER_WITHIN, Failure, Link, addresses, report};
+use crate::groups::link::{ANSWER_WITHIN, Failure, Link, addresses, insist, report};
 use crate::groups::topology::Topology;
 use crate::host::Deferred;
 use crate::lanes;
@@ -112,7 +112,10 @@ async fn carry_out(link: &Link, operation: Operation) -> Result<(), Failure> {
             let leave = Step::Leave { cluster: group.cluster };
             announce(link, report(link.other(&addresses(&group), leave).await)?).await
         }
-        Operation::Own(step) => link.own(step, Vec::new()).await.map(drop),
+        Operation::Own(step) => {
+            insist(|| link.own(Step::PROBE, Vec::new())).await?;
+            link.own(step, Vec::new()).await.map(drop)
+        }
     }
 }
 
@@ -133,7 +136,8 @@ async fn meet(link: &Link, address: String) -> Result<(), Failure> {
         (0, _) | (_, 0) => return refused(Refusal::NotEmpty),
         _ => return refused(Refusal::Stranger),
     };
-    let founded = report(link.other(&old.1, Step::Found { cluster: old.0.own.cluster }).await)?;
+    let founded =
+        report(insist(|| link.other(&old.1, Step::Found { cluster: old.0.own.cluster })).await)?;
     let join = Step::Join { cluster: new.0.own.cluster, report: founded.clone() };
     let joined = report(link.other(&new.1, join).await)?;
     announce(link, joined).await?;

@@ -1,6 +1,6 @@
 //! Carries out a [recovery](slotcask_groups::recovery) of all groups, from any member.
 
-use crate::groups::link::{Failure, Link, addresses, report};
+use crate::groups::link::{Failure, Link, addresses, insist, report};
 use slotcask_groups::recovery::{self, Plan};
 use slotcask_groups::{Group, GroupId, Refusal, Report, Standing, Step};
 use slotcask_raft::Cluster;
@@ -61,11 +61,21 @@ impl Recovery {
     pub async fn run(self, cluster: Arc<Cluster>) -> Result<(Plan, bool), RecoveryError> {
         let link = Link(cluster);
         let mut reports = self.gather(&link).await?;
+        let is_restored = |it: &&Report| it.own.standing == Standing::Restored;
+        if reports.iter().any(|it| is_restored(&it)) {
+            // The groups that these have forgotten report while they listen.
+            for Report { own, .. } in reports.iter().filter(is_restored) {
+                let members = addresses(own);
+                insist(|| link.other(&members, Step::PROBE)).await.map_err(interrupted(own))?;
+            }
+            reports = self.gather(&link).await?;
+        }
         expect_no_twin(&link, &reports).await?;
         let generation = recovery::generation(&reports, link.0.time_ms());
         for held in &mut reports {
-            let hold = Step::Hold { cluster: held.own.cluster, generation };
-            let answer = report(link.other(&addresses(&held.own), hold).await);
+            let (cluster, members) = (held.own.cluster, addresses(&held.own));
+            let hold = || link.other(&members, Step::Hold { cluster, generation });
+            let answer = report(insist(hold).await);
             *held = *answer.map_err(interrupted(&held.own))?;
         }
         let plan = recovery::plan(&reports, &self.lost, generation)?;

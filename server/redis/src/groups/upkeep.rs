@@ -1,5 +1,6 @@
 //! The background work of a member of a group.
 
+use crate::groups::confirm;
 use crate::groups::link::{self, Link};
 use crate::groups::mover::{Mover, has_work};
 use crate::lanes;
@@ -24,6 +25,9 @@ pub async fn run(weak: Weak<Server>, cluster: Arc<slotcask_raft::Cluster>) {
     let link = Link(cluster);
     let (mut tasks, mut asking) = (JoinSet::new(), BTreeMap::<GroupId, AbortHandle>::new());
     let (mut mover, mut seen) = (None::<AbortHandle>, None);
+    if let Some(server) = weak.upgrade() {
+        tasks.spawn(confirm::run(server, link.clone()));
+    }
     while let Some(server) = weak.upgrade() {
         let has_hash_slots = server.keyspace.has_hash_slots();
         if server.keyspace.has_stored_ownership() {
@@ -53,7 +57,8 @@ pub async fn run(weak: Weak<Server>, cluster: Arc<slotcask_raft::Cluster>) {
                 let ask = || tasks.spawn(ask(Arc::clone(&server), link.clone(), group.clone()));
                 asking.entry(group.id).or_insert_with(ask);
             }
-            if has_work(&state, cluster) && mover.as_ref().is_none_or(AbortHandle::is_finished) {
+            let may_work = has_work(&state, cluster) && server.doubt().is_none();
+            if may_work && mover.as_ref().is_none_or(AbortHandle::is_finished) {
                 mover = Some(tasks.spawn(work(Arc::clone(&server), link.clone())));
             }
         }
@@ -95,17 +100,14 @@ async fn work(server: Arc<Server>, link: Link) {
 /// Asks one member of a group after another for its report. Helps a group that has lost track of this one.
 async fn look(link: &Link, state: &State, group: &Group) -> Result<Box<Report>, String> {
     let look = || Step::Look { digest: Some(state.digest()) };
-    // A restored copy must not displace its original, which may only be silent. A recovery compares the two.
-    let own = async || {
-        let report = link::report(link.own(look(), Vec::new()).await);
-        report.ok().filter(|it| it.own.standing != Standing::Restored)
-    };
+    let own = async || link::report(link.own(look(), Vec::new()).await).ok();
+    let cluster = link.0.id().unwrap_or(0);
     let (mut reasons, mut single) = (Vec::new(), None);
     for address in link::addresses(group) {
         let at = std::slice::from_ref(&address);
         match link::report(link.other(at, look()).await) {
             Ok(it) if (it.origin, it.own.id) == (state.origin, group.id) => {
-                if it.silent.contains(&state.id)
+                if state.must_tell(cluster, &it)
                     && let Some(report) = own().await
                 {
                     drop(link.other(at, Step::Hear { report }).await);
@@ -114,7 +116,7 @@ async fn look(link: &Link, state: &State, group: &Group) -> Result<Box<Report>, 
             }
             Ok(it) => {
                 reasons.push(format!("{address}: it belongs to another group"));
-                single = single.or((it.origin == 0).then_some(it.own));
+                single = single.or(state.may_claim(cluster, &it).then_some(it.own));
             }
             Err(failure) => reasons.push(failure.to_string()),
         }
@@ -140,7 +142,8 @@ async fn ask(server: Arc<Server>, link: Link, group: Group) {
         cluster: server.keyspace.ownership.cluster,
         ..Default::default()
     };
-    if let Ok((_, Some(_))) = server.keyspace.ownership.latest().apply(&step, &context) {
+    let (ownership, mut is_known) = (&server.keyspace.ownership, true);
+    if let Ok((_, Some(_))) = ownership.latest().apply(&step, &context) {
         match reason {
             Some(reason) => tracing::warn!(group = %group.id, reason, "a group does not answer"),
             None if group.standing == Standing::Silent => {
@@ -149,7 +152,10 @@ async fn ask(server: Arc<Server>, link: Link, group: Group) {
             None => {}
         }
         // After a failure, the next report has the same news.
-        drop(link.own(step, Vec::new()).await);
+        is_known = link.own(step.clone(), Vec::new()).await.is_ok();
+    }
+    if let (Step::Hear { report }, true) = (&step, is_known) {
+        ownership.doubt.lock().note(&ownership.latest(), report, ownership.age_ms());
     }
     drop(server);
     sleep(ASK_EVERY).await;

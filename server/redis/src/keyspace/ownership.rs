@@ -12,11 +12,14 @@ use crate::keyspace::tables::get_with;
 use parking_lot::Mutex;
 use slotcask::{CaskTable, Error};
 use slotcask_format::feature::Feature;
-use slotcask_groups::{Access, State, Use, hash_slot};
+use slotcask_groups::{
+    Access, Context, Doubt, HashSlots, Refusal, Standing, State, Use, hash_slot,
+};
 use slotcask_raft::Cluster;
 use slotcask_raft::store::WriteSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 const TABLE: &str = Feature::HASH_SLOTS.table.unwrap();
 const STATE: &[u8] = b"state";
@@ -39,6 +42,12 @@ pub struct Ownership {
     table: OnceLock<CaskTable>,
     /// On a leader whose move falls behind: the period in which the writers to its hash slots run once. Otherwise 0.
     pub slowed_ms: AtomicU64,
+    pub doubt: Mutex<Doubt>,
+    /// The first version of the state that this member trusts. A command may still run on the snapshot of an earlier one.
+    trusted_from: AtomicU64,
+    began: Instant,
+    /// On a server without the protocol: [`State::foreign`] of the group from which its store was copied.
+    pub foreign: HashSlots,
 }
 
 impl Default for Ownership {
@@ -52,7 +61,21 @@ impl Ownership {
         let (is_member, cluster) = (cluster.is_some(), cluster.unwrap_or(0));
         let first = Arc::new(State::first((!is_restored).then_some(cluster)));
         let (latest, table, slowed_ms) = (Arc::clone(&first).into(), OnceLock::new(), 0.into());
-        Self { is_wanted, is_member, cluster, first, latest, table, slowed_ms }
+        let (doubt, trusted_from, foreign) = Default::default();
+        let began = Instant::now();
+        Self {
+            is_wanted,
+            is_member,
+            cluster,
+            first,
+            latest,
+            table,
+            slowed_ms,
+            doubt,
+            trusted_from,
+            began,
+            foreign,
+        }
     }
 
     /// The ownership of a server, which may be a member of a cluster.
@@ -65,6 +88,22 @@ impl Ownership {
     /// The latest state that any thread has read. Takes no lock of the store.
     pub fn latest(&self) -> Arc<State> {
         Arc::clone(&self.latest.lock())
+    }
+
+    /// Returns whether this member must not serve by `state`.
+    pub fn doubts(&self, state: &State) -> bool {
+        state.version < self.trusted_from.load(Ordering::Relaxed)
+    }
+
+    /// The reason of that doubt for clients and operators. A restored group has a stronger one.
+    pub fn reason_of_doubt(&self, state: &State) -> Option<Refusal> {
+        let counts = self.doubts(state) && state.standing(self.cluster) != Standing::Restored;
+        counts.then(|| self.doubt.lock().reason(state))
+    }
+
+    /// The time for the [`Doubt`].
+    pub fn age_ms(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64
     }
 
     /// As [`State::access`].
@@ -104,6 +143,38 @@ impl Keyspace {
     #[inline]
     pub(crate) fn has_stored_ownership(&self) -> bool {
         self.store.requires(&Feature::HASH_SLOTS)
+    }
+
+    /// Reads the state when the server starts. A member of a group begins with `doubt`.
+    pub(crate) fn load_ownership(&mut self, doubt: &Doubt) -> Result<(), Error> {
+        let state = self.current_ownership()?;
+        if !self.has_hash_slots() {
+            self.ownership.foreign = state.foreign();
+        } else if self.ownership.is_member {
+            let ownership = &mut self.ownership;
+            (ownership.doubt, ownership.trusted_from) = (doubt.clone().into(), u64::MAX.into());
+            self.confirm(Some(doubt))?;
+        }
+        Ok(())
+    }
+
+    /// Trusts the current state if `doubt` is over. `None` means that the leader has no doubt.
+    pub(crate) fn confirm(&self, doubt: Option<&Doubt>) -> Result<(), Error> {
+        // The keys come first: a move brings keys only after a state.
+        let (is_empty, ownership) = (self.used_databases().is_empty(), &self.ownership);
+        let (cluster, now_ms) = (ownership.cluster, ownership.age_ms());
+        let facts = Context { cluster, now_ms, is_empty, ..Context::default() };
+        let state = self.current_ownership()?;
+        if doubt.is_none_or(|doubt| doubt.is_over(&state, &facts)) {
+            ownership.trusted_from.store(state.version, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// The numbers of the databases that have keys.
+    pub(crate) fn used_databases(&self) -> Vec<u8> {
+        // `is_empty` would read the disk.
+        self.databases().filter(|(_, table)| matches!(table.len(), 1..)).map(|it| it.0).collect()
     }
 
     /// The current state.

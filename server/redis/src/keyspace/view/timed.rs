@@ -64,7 +64,10 @@ impl<'a> View<'a> {
         };
         let ownership = keyspace.has_hash_slots().then(|| self.ownership()).transpose()?;
         Ok(move |key: &[u8]| {
-            if ownership.as_ref().is_some_and(|state| !keyspace.ownership.shows(state, key)) {
+            let foreign = &keyspace.ownership.foreign;
+            if ownership.as_ref().is_some_and(|state| !keyspace.ownership.shows(state, key))
+                || !foreign.is_empty() && foreign.has_key(key)
+            {
                 return true;
             }
             let Some((meta, table, rows, now_ms)) = &state else { return false };

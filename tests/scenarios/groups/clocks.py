@@ -1,0 +1,32 @@
+"""A group whose clock was an hour ahead gives its hash slots away, and takes none."""
+
+from contextlib import ExitStack
+from pathlib import Path
+
+from harness.groups import Router, await_move, begin_move, join, move, start_group, text
+from harness.processes import run
+from harness.servers import wait_for
+
+
+def check(stack: ExitStack, binary: str, directory: Path) -> None:
+    library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+    assert library, "install libfaketime"
+    ahead, right = groups = [start_group(stack, binary, directory / name, 1) for name in ("ahead", "right")]
+    join(binary, groups)
+    member, router = ahead.members[0], Router(groups)
+    command = member.command
+    clock = [f"LD_PRELOAD={library}", "FAKETIME=+1h", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"]
+    for prefix in (["env", *clock], []):
+        member.kill()
+        member.command = [*prefix, *command]
+        member.start()
+        member.wait()
+        router.insist("SET", "a", "kept", "EX", 600)
+    wait_for("healthy groups", lambda: "cluster_slots_ok:16384" in (member.try_ask("CLUSTER", "INFO") or ""))
+    move(ahead, right, 15495, 15495)
+    assert router.ask("GET", "a") == "kept"
+    wait_for("healthy groups", lambda: "cluster_slots_ok:16384" in (right.leader().try_ask("CLUSTER", "INFO") or ""))
+    back = await_move(right, begin_move(right, ahead, 15495, 15495))
+    assert back["state"] == "failed" and "replace that group" in back["message"], back
+    run(binary, "group", "remove", text(member))
+    assert right.leader().try_ask("GET", "a") == "kept"
