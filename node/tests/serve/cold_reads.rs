@@ -1,14 +1,22 @@
 //! After a restart, commands read about as much of the disk as their job needs.
 #![cfg(target_os = "linux")]
 
-use crate::common::{Client, Place, Server, encode};
+use crate::common::{Client, Place, Server, encode, wait_for};
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 struct Cold {
     server: Server,
     client: Client,
     place: Place,
+}
+
+/// The number of reads and their bytes, of the process or thread with this directory in `/proc`.
+fn reads_of(directory: &Path) -> [u64; 2] {
+    let text = std::fs::read_to_string(directory.join("io")).unwrap();
+    ["syscr: ", "rchar: "]
+        .map(|name| text.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap())
 }
 
 impl Cold {
@@ -34,17 +42,23 @@ impl Cold {
         answer
     }
 
-    /// Returns the result of `f`, and the server's number of reads and their bytes meanwhile.
+    /// Returns the result of `f`, and the server's number of reads and their bytes meanwhile. The threads of the shard do
+    /// not count: a second after the start, they read an old segment of the log.
     fn count<T>(&mut self, f: impl FnOnce(&mut Self) -> T) -> (T, u64, u64) {
-        let path = format!("/proc/{}/io", self.server.child.id());
+        let process = PathBuf::from(format!("/proc/{}", self.server.child.id()));
+        let of_upkeep = || {
+            let threads =
+                std::fs::read_dir(process.join("task")).unwrap().map(|it| it.unwrap().path());
+            let name =
+                |thread: &Path| std::fs::read_to_string(thread.join("comm")).unwrap_or_default();
+            let own =
+                threads.filter(|it| ["slotcask-0", "slotcask-merge0"].contains(&name(it).trim()));
+            own.map(|it| reads_of(&it)).fold([0; 2], |sum, it| [sum[0] + it[0], sum[1] + it[1]])
+        };
         let counters = || {
-            let text = std::fs::read_to_string(&path).unwrap();
-            ["syscr: ", "rchar: "].map(|name| {
-                text.lines()
-                    .find_map(|line| line.strip_prefix(name))
-                    .unwrap()
-                    .parse::<u64>()
-                    .unwrap()
+            wait_for("a moment without a read of the upkeep", || {
+                let (upkeep, all) = (of_upkeep(), reads_of(&process));
+                (upkeep == of_upkeep()).then(|| [0, 1].map(|at| all[at] - upkeep[at]))
             })
         };
         let (before, result, after) = (counters(), f(self), counters());
