@@ -265,7 +265,10 @@ impl State {
         // This group would use the epoch again, and the target would mix the chunks of two moves.
         let is_requested = self.outgoing.as_ref().is_some_and(|it| it.stage == Stage::Requested);
         let begun = self.last_epoch.saturating_sub(is_requested.into());
-        let is_forgotten = |it: &Incoming| it.id.source == id && it.id.epoch > begun;
+        // A target that a recovery still holds reports the move that this recovery ends.
+        let is_forgotten = |it: &Incoming| {
+            it.id.source == id && it.id.epoch > begun && it.id.generation >= self.generation
+        };
         report.generation > self.generation && report.own.standing == Standing::Serving
             || report.generation >= self.generation
                 && (report.known.iter().any(has_lost) || report.incoming.iter().any(is_forgotten))

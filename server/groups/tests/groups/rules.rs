@@ -186,6 +186,25 @@ fn a_restored_group_learns_of_one_that_came_after_its_backup() {
 }
 
 #[test]
+fn a_report_between_the_last_steps_of_a_recovery_stops_no_group() {
+    let (mut first, mut second) = pair();
+    let mut restored = Site(first.0.clone(), Site::new(20).1);
+    let id = first.0.outgoing.as_ref().unwrap().id;
+    first.run(Step::Advance { epoch: id.epoch, stage: Stage::Copying }).unwrap();
+    second.run(Step::Begin { id, hash_slots: ten(), now_ms: first.1.now_ms }).unwrap();
+    // The backup is from before the request.
+    (restored.0.outgoing, restored.0.last_epoch) = (None, id.epoch - 1);
+    let generation = recovery::generation(&[*restored.report(), *second.report()], 10_000);
+    restored.run(Step::Hold { cluster: 20, generation }).unwrap();
+    second.run(Step::Hold { cluster: 11, generation }).unwrap();
+    let plan = recovery::plan(&[*restored.report(), *second.report()], &[], generation).unwrap();
+    let (origin, known) = (plan.origin, plan.known);
+    restored.run(Step::Resume { cluster: 20, generation, origin, known }).unwrap();
+    restored.run(Step::Hear { report: second.report() }).unwrap();
+    assert_eq!(restored.0.cluster, Some(20));
+}
+
+#[test]
 fn the_stored_bytes_stay() {
     let (mut first, mut second) = pair();
     give(&mut first, &mut second);
