@@ -170,9 +170,11 @@ impl S3 {
             "StorageFull",
             "Insufficient Storage",
             "InsufficientStorage",
-            "cap exceeded",
+            "storage cap exceeded",
         ]) {
             "raise the quota or free some space there, or keep the archive for a shorter time. `slotcask archive prune --keep TIME --now` makes room at once"
+        } else if has(&["cap exceeded"]) {
+            "raise the account's cap on downloads or requests"
         } else if has(&["RequestTimeTooSkewed"]) {
             "correct the clock of this machine, or that of the service"
         } else if has(&["KMS."]) {

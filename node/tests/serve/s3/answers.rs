@@ -49,6 +49,7 @@ fn each_refusal_gets_its_own_advice() {
         (400, "XMinioAdminBucketQuotaExceeded", "Bucket quota exceeded", "raise the quota"),
         (507, "XMinioStorageFull", "no free drive space", "raise the quota"),
         (403, "AccessDenied", "storage cap exceeded", "raise the quota"),
+        (403, "AccessDenied", "transaction (Class B) cap exceeded", "cap on downloads"),
         (403, "AccessDenied", "Access Denied", "check the credentials"),
         (403, "RequestTimeTooSkewed", "", "correct the clock"),
         (400, "KMS.DisabledException", "", "key in KMS"),
