@@ -34,6 +34,8 @@ use tokio::runtime::Runtime;
 
 /// Time for which a group listens for other groups after its start. They ask once a second, and a command waits for five.
 const GROUPS_ASK_WITHIN: Duration = Duration::from_secs(3);
+/// A group listens at every start, and `group add` waits for it, so a long `--cluster-founding-delay` counts only up to here.
+const LISTEN_MAX: Duration = Duration::from_secs(10);
 
 /// Serves a store until a signal or `SHUTDOWN` ends it.
 ///
@@ -113,7 +115,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         .notifications
         .set(args.notify_keyspace_events.as_bytes())
         .expect("the option was checked");
-    let listen_time = args.cluster_founding_delay.unwrap_or(GROUPS_ASK_WITHIN);
+    let listen_time = args.cluster_founding_delay.unwrap_or(GROUPS_ASK_WITHIN).min(LISTEN_MAX);
     let clients = clients.listening(listen_time, args.redis_cluster_join);
     let clients = Arc::new(
         clients.named(args.server_name.clone()).with_hash_slots(args.redis_cluster).on(loops),
