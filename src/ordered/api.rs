@@ -151,7 +151,7 @@ macro_rules! ordered {
             /// Each step removes one pair, so the pairs that were not yielded stay; `take` may have seen a few hundred of
             /// them. A step waits for the requested durability; if that fails, the pair follows the error.
             /// [`for_each`](Iterator::for_each) and [`fold`](Iterator::fold) cannot stop early, so they remove a few hundred
-            /// pairs per step, which is faster.
+            /// pairs per step, which is faster; after a panic of their closure, that whole step stays removed.
             ///
             /// # Errors
             /// As `retain`.

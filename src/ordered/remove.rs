@@ -400,6 +400,8 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Extraction<T, F> {
                 removal.staged.extend(self.chosen.drain(..at_once.min(self.chosen.len())));
                 if let Err(error) = removal.remove_group() {
                     removal.failure.get_or_insert(error);
+                    // The error comes before any further removal.
+                    self.chosen.clear();
                 }
                 let removed = removal.staged.drain(..).filter(|it| it.state == State::Removed);
                 self.removed.extend(removed.map(|it| it.pair));

@@ -30,7 +30,8 @@ pub type Call = Pin<Box<dyn Future<Output = io::Result<Bytes>> + Send>>;
 /// Sends requests to nodes and returns their answers. The receiver passes a request to [`super::Node::handle`]. Encrypt
 /// and authenticate requests and answers on networks that others can reach.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a request to the node `target` at its `address`.
+    /// Sends a request to the node `target` at its `address`. No other node may handle it, even if it has that address by now:
+    /// its answer would count as that of `target`, whose log then seems to have gained or lost entries.
     fn call(&self, target: u64, address: &str, request: Bytes) -> Call;
 }
 
