@@ -36,6 +36,8 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 /// An empty file in the directory of a server that has run with an archive. The name sorts after `history`, so that all
 /// releases still recognize a store that has lost its superblock.
 const ARCHIVED: &str = "was-archived";
+/// An empty file beside it that keeps the problem `archive_new` through restarts, until one has `--archive-required`.
+const ARCHIVED_ANEW: &str = "was-archived-anew";
 
 /// Maximum wait for the last upload before a change of role, or a stop that should not wait.
 pub const BRIEFLY: Duration = Duration::from_millis(500);
@@ -101,6 +103,8 @@ pub struct Archiving {
     expects_archive: bool,
     /// `--restore-if-empty` has found nothing to restore.
     began_empty: Arc<AtomicBool>,
+    /// The file [`ARCHIVED_ANEW`] exists.
+    is_marked_new: AtomicBool,
     /// The error of the last upload before the latest stop.
     unsent: Mutex<Option<Error>>,
     interval: Duration,
@@ -121,8 +125,18 @@ impl Archiving {
         options: Option<ArchiveOptions>,
         member: Option<Arc<Member>>,
     ) -> Arc<Self> {
+        let anew = args.dir.join(ARCHIVED_ANEW);
+        if args.archive.archive_required {
+            drop(std::fs::remove_file(&anew));
+        }
+        if options.is_none() && args.dir.join(ARCHIVED).exists() {
+            tracing::warn!(
+                "this server has had an archive, and now lacks --archive; if that is intended, remove the file {ARCHIVED} from its directory"
+            );
+        }
         Arc::new(Self {
             options,
+            is_marked_new: anew.exists().into(),
             restores: args.archive.restore_if_empty,
             is_required: args.archive.archive_required,
             mark: args.dir.join(ARCHIVED),
@@ -344,8 +358,12 @@ impl Archiving {
     /// The status of the archiver, if there is one. Its archive counts as new only where an older one was likely.
     pub fn status(&self) -> Option<Status> {
         let mut status = self.with(Archiver::status)?;
-        status.is_new =
-            status.is_new && self.expects_archive || self.began_empty.load(Ordering::Relaxed);
+        if (status.is_new && self.expects_archive || self.began_empty.load(Ordering::Relaxed))
+            && !self.is_marked_new.swap(true, Ordering::Relaxed)
+        {
+            drop(std::fs::File::create(self.mark.with_file_name(ARCHIVED_ANEW)));
+        }
+        status.is_new = self.is_marked_new.load(Ordering::Relaxed);
         Some(status)
     }
 

@@ -43,6 +43,11 @@ fn a_new_archive_in_place_of_an_old_one_shows_in_the_log_and_in_health() {
         let log = read_to_string(log).unwrap();
         assert!(log.lines().any(|it| it.contains("WARN") && it.contains(words)), "{log}");
         drop(server);
+        // A restart that no operator has asked for must not end the alert.
+        await_problem(&Server::start(&db, &with(&url, more)), "archive_new");
+        let log = place.path("log without archive");
+        drop(Server::of(serve(&db, &[]).stderr(File::create(&log).unwrap())));
+        assert!(read_to_string(log).unwrap().contains("now lacks --archive"));
         let server = Server::start(&db, &with(&url, &[RESTORE, REQUIRED]));
         uploaded(&server);
         assert_eq!(status(&server)["new"], false);
