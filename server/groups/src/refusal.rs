@@ -62,7 +62,7 @@ pub enum Refusal {
     #[error("the member has started, and waits for other groups to confirm its hash slots")]
     Unconfirmed,
     #[error(
-        "the group has --redis-cluster-join, and owns no hash slots: name it as NEW_ADDR in `slotcask group add ADDR NEW_ADDR`. Only the first group starts without that option"
+        "the group has --redis-cluster-join, and owns no hash slots: name it as NEW_ADDR in `slotcask group add ADDR NEW_ADDR`. Restart the first group, or one with keys, without that option"
     )]
     Joining,
     #[error(

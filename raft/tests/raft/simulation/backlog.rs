@@ -1,6 +1,7 @@
 //! A node applies a large backlog with little memory, both at its start and after a commit.
 
 use super::network::{Network, Port};
+use crate::alone::alone;
 use bytes::Bytes;
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
@@ -8,8 +9,6 @@ use slotcask_raft::consensus::{Members, Node, NodeConfig};
 use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
 use slotcask_raft::store::Payload;
 use slotcask_raft::{Entry, GroupId, LogId, RaftLog, RaftLogConfig, Result};
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,48 +18,20 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const COMMANDS: u8 = 64;
 const COMMAND_LEN: usize = 400 << 10;
 /// Half of the backlog.
-const HELD_MAX: isize = 12 << 20;
+const HELD_MAX: u64 = 12 << 20;
 
-thread_local! {
-    /// Bytes that this thread has allocated and not freed, and their maximum.
-    static HELD: Cell<(isize, isize)> = const { Cell::new((0, 0)) };
+/// A size of this process, in bytes.
+fn bytes_of(field: &str) -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let kib = status.lines().find_map(|line| line.strip_prefix(field)?.trim().strip_suffix(" kB"));
+    kib.unwrap().parse::<u64>().unwrap() << 10
 }
 
-struct Counting;
-
-#[global_allocator]
-static HEAP: Counting = Counting;
-
-fn count(bytes: isize) {
-    let (now, peak) = HELD.get();
-    HELD.set((now + bytes, peak.max(now + bytes)));
-}
-
-// SAFETY: each call is passed on to the system's allocator, and the counter allocates nothing.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count(layout.size() as isize);
-        // SAFETY: the caller keeps the same contract.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        count(layout.size() as isize);
-        // SAFETY: the caller keeps the same contract.
-        unsafe { System.alloc_zeroed(layout) }
-    }
-
-    unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count(size as isize - layout.size() as isize);
-        // SAFETY: the caller keeps the same contract, and `at` is from the system's allocator.
-        unsafe { System.realloc(at, layout, size) }
-    }
-
-    unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
-        count(-(layout.size() as isize));
-        // SAFETY: the caller keeps the same contract, and `at` is from the system's allocator.
-        unsafe { System.dealloc(at, layout) }
-    }
+/// Returns the free heap to the system, so that no growth hides in it, and resets the peak. Returns the resident bytes.
+fn reset_peak() -> u64 {
+    slotcask_io::give_back(u64::MAX / 2);
+    std::fs::write("/proc/self/clear_refs", "5").unwrap();
+    bytes_of("VmRSS:")
 }
 
 /// Keeps its position, and the first byte and the length of each command.
@@ -106,7 +77,7 @@ impl StateMachine for Notes {
 }
 
 /// Starts a sole voter on a log with a backlog. Returns the most bytes that it has held until all was applied.
-async fn apply_backlog(is_committed: bool) -> Result<isize> {
+async fn apply_backlog(is_committed: bool) -> Result<u64> {
     let env = env_of(1, &SimDisk::new(SimOptions::default()));
     let config = RaftLogConfig::default().segment_size(1 << 20).cache(2, 4096).background(false);
     let log = RaftLog::open_in(env.clone(), "/log", config)?;
@@ -138,17 +109,23 @@ async fn apply_backlog(is_committed: bool) -> Result<isize> {
     if is_committed {
         group.commit(last)?;
     }
-    HELD.set((0, 0));
+    let before = reset_peak();
     let node = start().await?;
     node.wait_until(PATIENCE, |state| state.applied >= Some(last)).await?;
     assert_eq!(*node.handler().machine().1.lock().unwrap(), expected);
-    Ok(HELD.get().1)
+    Ok(bytes_of("VmHWM:").saturating_sub(before))
 }
 
 #[test]
 pub fn a_backlog_is_applied_in_bounded_memory() {
-    for is_committed in [false, true] {
-        let held = super::simulate(1, apply_backlog(is_committed)).unwrap();
-        assert!(held < HELD_MAX, "{held} bytes were held; committed before: {is_committed}");
+    if !cfg!(target_os = "linux") {
+        return;
     }
+    alone(|| {
+        for is_committed in [false, true] {
+            let held = super::simulate(1, apply_backlog(is_committed)).unwrap();
+            assert!(held < HELD_MAX, "{held} bytes were held; committed before: {is_committed}");
+            println!("{held} bytes");
+        }
+    });
 }
