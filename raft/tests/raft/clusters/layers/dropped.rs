@@ -30,6 +30,11 @@ fn a_request_runs_at_most_once_and_holds_up_no_other() {
             let address = trio.member((at + 1) % 3).status().address;
             assert!(!again(moment, || member.run_at(&address, "passed".into())).is_empty());
         });
+        each_moment("raft/src/cluster/neighbours.rs report_at", pool, |moment| {
+            let (id, address) = (member.id().unwrap(), trio.member((at + 1) % 3).status().address);
+            let within = std::time::Duration::from_secs(60);
+            assert!(again(moment, || member.report_at(id, &address, within)).1 > 0, "its clock");
+        });
         each_moment("raft/src/cluster/mod.rs run_read", pool, |moment| {
             assert!(!again(moment, || member.run_read("read")).is_empty());
         });
