@@ -227,3 +227,24 @@ fn the_flags_of_scripts_and_the_settings_follow_the_option() {
         assert_eq!(client.ask("CONFIG GET cluster-*"), settings);
     }
 }
+
+#[test]
+fn a_member_lists_and_exports_all_answered_writes_or_nothing() {
+    let trio = Trio::with(&["--redis-cluster"]);
+    let (leader, at) = (trio.leader(0), (trio.leader(0) + 1) % 3);
+    await_answer(trio.servers[leader].address, "SET a 1", "OK");
+    let lines =
+        ["CLUSTER COUNTKEYSINSLOT 15495", "CLUSTER GETKEYSINSLOT 15495 9", "SLOTCASK.EXPORT 11"];
+    let mut clients = lines.map(|_| trio.client(at));
+    let first = |line| {
+        wait_for(line, || Some(trio.client(at).ask(line)).filter(|it| !it.starts_with("-TRYAGAIN")))
+    };
+    assert_eq!([first(lines[0]), first(lines[1])], [":1", "['a']"]);
+    assert!(first(lines[2]).contains("REDIS0011"));
+    (0..3).filter(|other| *other != at).for_each(|other| trio.servers[other].signal("STOP"));
+    clients.iter_mut().zip(lines).for_each(|(client, line)| client.send(line));
+    for (mut client, line) in clients.into_iter().zip(lines) {
+        let answer = client.text();
+        assert!(answer.starts_with("-TRYAGAIN "), "{line}: {answer}");
+    }
+}

@@ -38,7 +38,7 @@ fn fetch(
     progress: &mut dyn Progress,
 ) -> Result<(), Error> {
     progress.begin(Stage::Download, None);
-    // A member of a cluster answers a read only when it has all acknowledged writes.
+    // A member of an earlier release exports its store even while it is cut off, but refuses this read.
     source.ask(&[b"DBSIZE"])?;
     let (version, mut done) = (version.to_string(), 0);
     loop {

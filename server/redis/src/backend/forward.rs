@@ -28,8 +28,8 @@ use slotcask_raft::{Cluster, Error};
 use slotcask_resp::{Arguments, Replies};
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -70,6 +70,9 @@ pub struct Asked {
     pub has_caught_up: bool,
     /// The command at the front of the input runs on this member, and has waited for its hash slot.
     was_held: bool,
+    /// The command at the front of the input [reads this member's store](reads_own_store), and has waited for the latest
+    /// writes. The cell has the error if that has failed.
+    pub catching_up: Option<Arc<OnceLock<Error>>>,
     /// The database that the collected transaction selects last.
     selects: Option<u8>,
     /// Where the collected commands run.
@@ -212,6 +215,18 @@ pub fn take(
                 }));
                 return Taken::Later;
             }
+            _ if !is_queued && reads_own_store(server, session, command, arguments) => {
+                let Some(failure) = &session.asked.catching_up else {
+                    let failure = Arc::clone(session.asked.catching_up.insert(Arc::default()));
+                    session.asked.deferred = Some(Box::pin(catch_up(Arc::clone(server), failure)));
+                    return Taken::Later;
+                };
+                if let Some(error) = failure.get() {
+                    replies.begin();
+                    replies.error(&format!("TRYAGAIN this member may lack writes: {error}"));
+                    return Taken::Yes;
+                }
+            }
             Special::Groups if !is_queued && !groups::gate::asks_for_map(command, arguments) => {
                 session.asked.deferred = groups::operations::defer(server, client, arguments);
                 return if session.asked.deferred.is_some() { Taken::Yes } else { Taken::No };
@@ -275,6 +290,33 @@ pub fn take(
         asked.request.push(format::NEWER_COMMANDS);
     }
     Taken::Yes
+}
+
+/// Returns whether a call lists keys that must be current, although it cannot run on the leader.
+fn reads_own_store(
+    server: &Server,
+    session: &Session,
+    command: &Command,
+    arguments: Arguments<'_>,
+) -> bool {
+    let lists = command.name == "slotcask.export" && session.exporting.is_none()
+        || command.special == Special::Groups
+            && ["COUNTKEYSINSLOT", "GETKEYSINSLOT"].iter().any(|word| is(arguments.get(1), word));
+    lists && !(session.asked.is_local && server.may_read_alone(command))
+}
+
+/// Waits until this member's store has all answered writes, or sets `failure`. Answers nothing.
+async fn catch_up(server: Arc<Server>, failure: Arc<OnceLock<Error>>) -> Vec<u8> {
+    let mut began = None;
+    while let Some(cluster) = &server.cluster
+        && let Err(error) = cluster.read().await
+    {
+        if !(matches!(error, Error::TimedOut { .. }) && pause_held(&mut began).await) {
+            failure.get_or_init(|| error);
+            break;
+        }
+    }
+    Vec::new()
 }
 
 /// Returns whether the leader could not decode the request, and ran nothing.

@@ -120,7 +120,7 @@ pub struct Session {
     /// On the leader of a cluster: the rows of users that the running command writes.
     pub(crate) changed_users: Change,
     /// The dump of `SLOTCASK.EXPORT`, until its end.
-    exporting: Option<export::Exporting>,
+    pub(crate) exporting: Option<export::Exporting>,
     /// The options of `CLIENT TRACKING`, while it is on.
     pub tracking: Option<Box<Mode>>,
     /// Commands since `MULTI`.

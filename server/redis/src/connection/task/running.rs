@@ -124,7 +124,9 @@ impl Connection {
             }
             match reader.next(&input[used..], &self.limits()) {
                 Ok(Next::Command(arguments, len)) => {
-                    match self.step(Call::new(arguments, used, len), lane, &mut tally) {
+                    let step = self.step(Call::new(arguments, used, len), lane, &mut tally);
+                    self.session.asked.catching_up.take_if(|_| !matches!(step, Step::Stay(_)));
+                    match step {
                         Step::Next => used += len,
                         Step::Then(flow) => {
                             used += len;
