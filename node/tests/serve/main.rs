@@ -32,6 +32,7 @@ mod etcd;
 mod events;
 mod evicting;
 mod expiring;
+mod fast_clock;
 mod faults;
 mod field_expiry;
 mod foreign;

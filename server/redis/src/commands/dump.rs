@@ -95,7 +95,7 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         ttl => Clock::Millis.deadline(ttl, "restore")?,
     };
     let payload = payload(arguments.get(3))?;
-    if matches!(until, Until::At(at) if at <= context.view.now_ms()?) {
+    if matches!(until, Until::At(at) if context.view.has_passed(at)?) {
         items(context, payload, |_, _| Ok(()))?;
         if context.view.delete(key)? {
             context.view.notify(b'g', "del", key);

@@ -209,7 +209,7 @@ impl View<'_> {
     pub fn expire(&mut self, key: &[u8], until: Until) -> Result<(), CommandError> {
         let (command, event) = match until {
             Until::Forever => (ListWrite::Persist, "persist"),
-            Until::At(at) if at <= self.now_ms()? => {
+            Until::At(at) if self.has_passed(at)? => {
                 if self.delete(key)? {
                     self.notify(b'g', "del", key);
                 }

@@ -34,6 +34,7 @@ pub fn set(
         (context.view.open_or_new::<Hash>(arguments.get(1))?, context.view.now_ms()?);
     let at_ms = time(arguments.get(2), clock, now_ms, name)?;
     let (condition, fields) = Condition::parse(arguments)?;
+    let has_passed = context.view.has_passed(at_ms)?;
     let (fields, mut has_changed) = (words(arguments, fields), false);
     hash.set_time(now_ms)?;
     hash.fetch(fields.clone(), true);
@@ -45,7 +46,7 @@ pub fn set(
             Some(_) => {
                 hash.set_expiry(field, Some(at_ms))?;
                 has_changed = true;
-                if at_ms <= now_ms { REMOVED } else { CHANGED }
+                if has_passed { REMOVED } else { CHANGED }
             }
         });
     }
@@ -95,6 +96,7 @@ pub fn hgetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         (context.view.open_or_new::<Hash>(arguments.get(1))?, context.view.now_ms()?);
     let Options { fields, expires_at_ms, keeps_times, .. } =
         Options::parse(arguments, now_ms, false)?;
+    expires_at_ms.map(|at_ms| context.view.has_passed(at_ms)).transpose()?;
     let (fields, mut has_changed) = (words(arguments, fields), false);
     hash.set_time(now_ms)?;
     hash.fetch(fields.clone(), true);
@@ -113,6 +115,7 @@ pub fn hgetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 pub fn hsetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (key, now_ms) = (arguments.get(1), context.view.now_ms()?);
     let options = Options::parse(arguments, now_ms, true)?;
+    options.expires_at_ms.map(|at_ms| context.view.has_passed(at_ms)).transpose()?;
     let all = words(arguments, options.fields);
     let (fields, values) = (all.clone().step_by(2), all.skip(1).step_by(2));
     let mut hash = context.view.open_or_new::<Hash>(key)?;
