@@ -48,7 +48,8 @@ pub enum Step {
     Begin { id: MoveId, hash_slots: HashSlots, now_ms: u64 },
     /// On the target: writes the rows of the request. The numbers of chunks begin at 0.
     Chunk { id: MoveId, number: u64, is_last: bool },
-    /// On the target: takes the hash slots that the source has given away at this time.
+    /// On the target: takes the hash slots that the source has given away at this time. The rows of the request delete
+    /// the keys that have expired there since the last chunk; earlier releases ignore them.
     Take { id: MoveId, hash_slots: HashSlots, given_ms: u64 },
     /// Deletes the rows of the request, which belong to this version of the strays.
     Purge { version: u64, is_last: bool },

@@ -2,6 +2,7 @@
 
 use super::{A, B, Groups};
 use crate::common::{Client, wait_for};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const READS: [&str; 9] = [
@@ -199,4 +200,32 @@ fn a_flush_or_an_operator_aborts_a_move() {
         );
         groups.shift(0, 1, (B, B));
     }
+}
+
+#[test]
+fn each_key_that_expires_around_a_move_has_one_event() {
+    const KEYS: usize = 2000;
+    let groups = Groups::new(2);
+    let mut subscribers = [0, 1].map(|at| groups.client(at));
+    for client in &mut subscribers {
+        assert_eq!(client.ask("CONFIG SET notify-keyspace-events Ex"), "OK");
+        client.ask("SUBSCRIBE __keyevent@0__:expired");
+    }
+    // One key expires in each millisecond.
+    let fill = format!("for~n=1,{KEYS}~do~redis.call('set','{{a}}'..n,1,'px',n)~end");
+    assert_eq!(groups.ask(0, &format!("EVAL {fill} 1 a")), "nil");
+    for turn in 0..3 {
+        groups.shift(turn % 2, 1 - turn % 2, (A, A));
+    }
+    groups.shift(0, 1, (B, B));
+    let mut keys = Vec::new();
+    for (at, (mut client, last)) in subscribers.into_iter().zip(["c", "b"]).enumerate() {
+        // This key's event follows all others.
+        groups.await_answer(at, "DBSIZE", ":0");
+        assert_eq!(groups.ask(at, &format!("SET {last} 1 PX 1")), "OK");
+        let events = std::iter::repeat_with(|| client.text());
+        keys.extend(events.take_while(|it| !it.ends_with(&format!("'{last}']"))));
+    }
+    let count = keys.len();
+    assert_eq!((count, BTreeSet::from_iter(keys).len()), (KEYS, KEYS));
 }

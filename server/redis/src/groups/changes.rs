@@ -4,9 +4,10 @@
 
 use crate::groups::rows::{Meta, Sieve, table};
 use crate::keyspace::Keyspace;
+use crate::keyspace::ownership::stored_by;
 use crate::keyspace::receipt;
 use crate::keyspace::tables::Slot;
-use slotcask_groups::{HashSlots, Table};
+use slotcask_groups::{HashSlots, Row, Stage, Table};
 use slotcask_raft::cluster::watch::{EventKind, Watcher};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -36,6 +37,8 @@ pub struct Changes {
     changed: Rows,
     /// The owner rows that were deleted.
     ended: Vec<Vec<u8>>,
+    /// The keys among `changed` that have expired.
+    expired: Vec<Vec<u8>>,
     size: usize,
     /// One bit for the hash of each row that has changed at any time. A scan has an older value of such a row.
     touched: Vec<u64>,
@@ -53,7 +56,17 @@ impl Changes {
     pub fn new(watcher: Watcher, keys: Slot, hash_slots: &HashSlots) -> Self {
         let (sieve, changed, receipts) = (Sieve::new(hash_slots), BTreeSet::new(), HashMap::new());
         let (ended, touched) = (Vec::new(), vec![0; WORDS]);
-        Self { watcher, keys, sieve, changed, ended, size: 0, touched, receipts }
+        Self {
+            watcher,
+            keys,
+            sieve,
+            changed,
+            ended,
+            expired: Vec::new(),
+            size: 0,
+            touched,
+            receipts,
+        }
     }
 
     /// Learns the id of a large value, or an open receipt.
@@ -87,7 +100,7 @@ impl Changes {
 
     /// Takes the changed rows, and the deleted owner rows.
     pub fn take(&mut self) -> (Rows, Vec<Vec<u8>>) {
-        self.size = 0;
+        (self.size, self.expired) = (0, Vec::new());
         (std::mem::take(&mut self.changed), std::mem::take(&mut self.ended))
     }
 
@@ -96,7 +109,7 @@ impl Changes {
         self.receipts.values().min().copied()
     }
 
-    /// Reads the applied entries. Returns false if some are left for later, because many rows have changed.
+    /// Reads the applied entries up to the decision. Returns false if some are left for later, because many rows have changed.
     ///
     /// # Errors
     /// The reason why the move cannot go on.
@@ -106,6 +119,15 @@ impl Changes {
         let mut entry = Vec::<Change>::new();
         while let Some(event) = self.watcher.try_next() {
             let table = names.iter().find(|it| Some(it.1) == event.table()).map(|it| it.0);
+            if stored_by(&event)
+                .and_then(|it| it.outgoing)
+                .is_some_and(|it| it.stage == Stage::Given)
+            {
+                break;
+            } else if let (Some(Table::Keys), EventKind::Expire { key, .. }) = (table, &event.kind)
+            {
+                self.expired.extend(self.sieve.has(Table::Keys, key).then(|| key.to_vec()));
+            }
             match (table, event.kind) {
                 (Some(table), EventKind::Put { key, value, .. }) => {
                     entry.push((table, key, Some(value)))
@@ -127,6 +149,13 @@ impl Changes {
             true => Err("the source's log no longer has the changes since the move began: move fewer hash slots at once, or while clients write less".to_owned()),
             false => Ok(true),
         }
+    }
+
+    /// The deletes of the keys that have expired between the last [`Changes::take`] and the decision, which must be applied.
+    pub fn last_expired(mut self, keyspace: &Keyspace) -> Result<Vec<Row>, String> {
+        self.read(keyspace)?;
+        let delete = |key| Row { table: Table::Keys, key, value: None, expires_ms: None };
+        Ok(self.expired.into_iter().map(delete).collect())
     }
 
     fn add_entry(&mut self, entry: &[Change]) {

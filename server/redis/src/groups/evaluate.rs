@@ -106,7 +106,8 @@ fn commit(
     keyspace.store().begin_at(&mut now_ms, None).map_err(refused)?;
     let (outcome, next) = apply(server, &state, &step, now_ms.unwrap_or_default())?;
     let is_chunk = matches!(step, Step::Chunk { .. });
-    if outcome == Outcome::Rows && !rows.is_empty() {
+    let has_taken = matches!(step, Step::Take { .. }) && next.is_some();
+    if (outcome == Outcome::Rows || has_taken) && !rows.is_empty() {
         add_rows(server, &rows, writes).map_err(refused)?;
     }
     if let Some(next) = &next {

@@ -5,7 +5,7 @@ use crate::groups::changes::Changes;
 use crate::groups::link::{self, ANSWER_WITHIN, Asked, Failure, Link};
 use crate::groups::rows::{self, Chunk, Meta, Sieve};
 use crate::server::Server;
-use slotcask::CaskTable;
+use slotcask::{CaskTable, driven};
 use slotcask_groups::{Ending, MoveId, Outgoing, Row, Stage, Standing, State, Step, Table};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,6 +24,8 @@ const PROMPT: Duration = Duration::from_millis(250);
 const FROZEN_MAX: Duration = Duration::from_secs(3);
 /// Maximum wait for open receipts, while blocking pops go on. Those of a lost member end after 10 seconds.
 const RECEIPTS_END_WITHIN: Duration = Duration::from_secs(15);
+/// Maximum wait for the removal of expired keys. The move then goes on.
+const REMOVED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The changed rows are few if sending them takes one request, or this long.
 const PASS_TIME: Duration = Duration::from_millis(40);
@@ -65,12 +67,12 @@ impl Mover {
         let Some(outgoing) = &state.outgoing else { return self.purge(&state) };
         let copied = match outgoing.stage {
             Stage::Requested => self.copy(outgoing),
-            Stage::Given => Ok(()),
+            Stage::Given => Ok(Vec::new()),
             _ => Err("the leader of the source has changed: request the move again".to_owned()),
         };
         self.stop_slowing();
         match copied {
-            Ok(()) => self.hand_over(outgoing.id),
+            Ok(expired) => self.hand_over(outgoing.id, expired),
             Err(reason) => self.end(outgoing.id, Ending::Failed, reason),
         }
     }
@@ -126,7 +128,8 @@ impl Mover {
         Ok(self.server.keyspace.find(slot).map_err(text)?.map(|table| &table.cask))
     }
 
-    fn copy(&self, outgoing: &Outgoing) -> Done {
+    /// Runs a move up to its decision. Returns [`Changes::last_expired`].
+    fn copy(&self, outgoing: &Outgoing) -> Done<Vec<Row>> {
         let Outgoing { id, ref hash_slots, .. } = *outgoing;
         self.own(Step::Advance { epoch: id.epoch, stage: Stage::Copying }, Vec::new())?;
         self.begin(outgoing)?;
@@ -175,12 +178,12 @@ impl Mover {
     }
 
     /// Repeats the decision until the target has it, or for a while.
-    fn hand_over(&self, id: MoveId) -> Done {
+    fn hand_over(&self, id: MoveId, expired: Vec<Row>) -> Done {
         let given = self.state_of(id)?.outgoing.clone().filter(|it| it.stage == Stage::Given);
         let Some(given) = given else { return Ok(()) };
         let (given_ms, hash_slots) = (given.given_ms(), given.hash_slots);
         let (request, began) =
-            (link::encode(Step::Take { id, hash_slots, given_ms }, Vec::new()), Instant::now());
+            (link::encode(Step::Take { id, hash_slots, given_ms }, expired), Instant::now());
         loop {
             match self.ask_target(id, &request, ANSWER_WITHIN) {
                 Ok(_) => break,
@@ -266,13 +269,14 @@ struct Copy<'a> {
 }
 
 impl Copy<'_> {
-    fn run(mut self) -> Done {
+    fn run(mut self) -> Done<Vec<Row>> {
         // After an abort, the target finds parts only by their owner rows. So these arrive first, and are deleted last.
         self.scan(Table::Meta)?;
         self.add_changes()?;
         self.scan(Table::Parts)?;
         self.scan(Table::Keys)?;
         self.flush(false)?;
+        self.outwait_removals()?;
         self.outwait_receipts(RECEIPTS_END_WITHIN)?;
         self.advance(Stage::Closing)?;
         self.outwait_receipts(FROZEN_MAX / 2)?;
@@ -283,7 +287,8 @@ impl Copy<'_> {
             return Err(text("a blocking pop has come too late: request the move again"));
         }
         self.flush(true)?;
-        self.mover.own(Step::Advance { epoch: self.id.epoch, stage: Stage::Given }, Vec::new())
+        self.advance(Stage::Given)?;
+        self.changes.last_expired(&self.mover.server.keyspace)
     }
 
     /// Enters a stage. Afterwards this member has applied all earlier entries, even if it no longer leads.
@@ -381,6 +386,21 @@ impl Copy<'_> {
             }
             last = took;
         }
+    }
+
+    /// Sends changes until the keys are removed that the scan has skipped as expired. Only this group can report them.
+    fn outwait_removals(&mut self) -> Done {
+        let (began, time_ms) = (Instant::now(), self.mover.link.0.time_ms());
+        while driven::next_expiry_ms(self.mover.server.keyspace.store())
+            .is_some_and(|it| it <= time_ms)
+            && began.elapsed() < REMOVED_WITHIN
+        {
+            self.mover.state_of(self.id)?;
+            self.mover.stop_slowing();
+            std::thread::sleep(PAUSES[1]);
+            self.catch_up()?;
+        }
+        Ok(())
     }
 
     /// Sends changes until the receipts have ended that are open now.

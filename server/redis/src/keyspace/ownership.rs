@@ -16,6 +16,7 @@ use slotcask_groups::{
     Access, Context, Doubt, HashSlots, Refusal, Standing, State, Use, hash_slot,
 };
 use slotcask_raft::Cluster;
+use slotcask_raft::cluster::watch::{Event, EventKind};
 use slotcask_raft::store::WriteSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -130,6 +131,12 @@ pub fn put(writes: &mut WriteSet, state: &State) {
     writes.require_hash_slots();
     writes.put(TABLE, STATE, &state.encode(), None);
     writes.put(TABLE, VERSION, &state.version.to_le_bytes(), None);
+}
+
+/// The state that an event of the Raft log stores, if any.
+pub fn stored_by(event: &Event) -> Option<State> {
+    let EventKind::Put { key, value, .. } = &event.kind else { return None };
+    (**key == *STATE && event.table() == Some(TABLE)).then(|| State::decode(value).ok())?
 }
 
 impl Keyspace {

@@ -3,6 +3,7 @@
 use crate::keyspace::Keyspace;
 use crate::keyspace::notes::{self, Note};
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
+use crate::pubsub::arrivals::Arrivals;
 use crate::pubsub::changes::{Change, Changes};
 use crate::pubsub::notifications::{KEYEVENT, KEYSPACE, Notifications};
 use crate::server::Server;
@@ -19,6 +20,7 @@ use std::task::{Context, Poll, ready};
 pub struct Bookmark {
     position: Position,
     mapping: Mapping,
+    arrivals: Arrivals,
 }
 
 #[derive(Debug, Clone)]
@@ -68,6 +70,7 @@ pub struct Journal {
     slots: HashMap<u32, Option<Slot>>,
     /// The map of databases at this place in the log.
     mapping: Mapping,
+    arrivals: Arrivals,
     /// The commit whose events are being read.
     open: Commit,
 }
@@ -99,7 +102,7 @@ macro_rules! kind {
 impl Journal {
     /// Starts at a bookmark, or now. Returns `None` if the store is closed, or its log no longer has the bookmark.
     pub fn start(server: &Server, from: Option<Bookmark>) -> Option<Self> {
-        let (position, mapping) = from.map(|it| (it.position, it.mapping)).unzip();
+        let (position, known) = from.map(|it| (it.position, (it.mapping, it.arrivals))).unzip();
         let (changes, position) = match &server.cluster {
             Some(cluster) => {
                 let watch = cluster.watch("").all_tables();
@@ -118,9 +121,15 @@ impl Journal {
                 (Changes::Store(watcher), position)
             }
         };
-        let mapping = mapping.or_else(|| server.keyspace.mapping().ok())?;
-        let open = Commit::after(Bookmark { position, mapping });
-        Some(Self { changes, slots: HashMap::new(), mapping, open })
+        let (mapping, arrivals) = known.or_else(|| {
+            let state = match server.cluster {
+                Some(_) => server.keyspace.current_ownership().ok()?,
+                None => server.keyspace.ownership.latest(),
+            };
+            Some((server.keyspace.mapping().ok()?, Arrivals::new(state)))
+        })?;
+        let open = Commit::after(Bookmark { position, mapping, arrivals: arrivals.clone() });
+        Some(Self { changes, slots: HashMap::new(), mapping, arrivals, open })
     }
 
     /// Polls for the next commit; `None` if the watch has ended.
@@ -154,6 +163,7 @@ impl Journal {
 
     /// Adds an event to the open commit, and returns the commit after its last event.
     fn add(&mut self, server: &Server, change: Change) -> Option<Commit> {
+        let (keyspace, ownership) = (&server.keyspace, &server.keyspace.ownership);
         let (slot, kind, more, position) = match change {
             Change::Store(event) => {
                 let (table, shard) = event.origin()?;
@@ -169,17 +179,24 @@ impl Journal {
             Change::Cluster(event) => {
                 use cluster::EventKind;
                 let slot = server.keyspace.slot_named(event.table()?);
+                let is_key = slot.is_some_and(|it| !matches!(it, Slot::META | Slot::PARTS));
+                for key in self.arrivals.follow(&event, is_key) {
+                    if ownership.shows(&self.arrivals.state, &key) {
+                        let action = Action::Remove(b'x', b"expired");
+                        self.open.rows.push(Row { database: 0, key, action });
+                    }
+                }
                 (slot, kind!(event.kind,), event.more, Position::Cluster(event.position))
             }
         };
         // A key that is arriving or has left expires on two groups.
-        let (keyspace, ownership) = (&server.keyspace, &server.keyspace.ownership);
         let is_foreign = matches!(&kind, Kind::Gone(key, Action::Remove(..))
-            if keyspace.has_hash_slots() && !ownership.shows(&ownership.latest(), key));
+            if keyspace.has_hash_slots() && !ownership.shows(&self.arrivals.state, key));
         if let Some(slot) = slot.filter(|_| !is_foreign) {
             self.apply(slot, kind);
         }
-        let next = || Commit::after(Bookmark { position, mapping: self.mapping });
+        let (mapping, arrivals) = (self.mapping, &self.arrivals);
+        let next = || Commit::after(Bookmark { position, mapping, arrivals: arrivals.clone() });
         (!more).then(next).map(|next| std::mem::replace(&mut self.open, next))
     }
 

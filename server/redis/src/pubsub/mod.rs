@@ -1,5 +1,6 @@
 //! Messages and events for subscribers, and wake-ups for blocking pops.
 
+mod arrivals;
 pub mod changes;
 pub mod channels;
 pub mod event;
