@@ -44,7 +44,12 @@ impl Limits {
     /// Asks the target. A follower refuses this, as it does any write.
     pub fn of(target: &mut Connection) -> Result<Self, Error> {
         use Reply::Integer;
-        let fields = match target.ask(&[b"SLOTCASK.EXTEND", b"limits", b""]) {
+        let mut answer = target.ask(&[b"SLOTCASK.EXTEND", b"limits", b""]);
+        // One group owns that word as a key. The others answer in upper case, which only tools that know groups send.
+        if matches!(&answer, Err(Error::Refused { answer, .. }) if answer.starts_with("MOVED")) {
+            answer = target.ask(&[b"SLOTCASK.EXTEND", b"LIMITS", b""]);
+        }
+        let fields = match answer {
             Err(Error::Refused { answer, .. }) if answer.starts_with("READONLY") => {
                 return Err(Error::ReadOnly);
             }

@@ -99,3 +99,12 @@ fn a_restored_group_refuses_a_dry_run_and_its_export_warns() {
     let import = ["redis", "import", &dump, &at, "--merge", "--dry-run"];
     assert!(complaint(&import, 6).contains("CLUSTERDOWN"));
 }
+
+/// Such a tool flushes as soon as it has the limits, whoever owns its keys.
+#[test]
+fn a_tool_of_an_earlier_release_gets_the_limits_from_one_group_only() {
+    let groups = Groups::new(2);
+    groups.await_answer(1, "SLOTCASK.EXTEND limits ''", &groups.moved(2716, 0));
+    assert!(groups.ask(0, "SLOTCASK.EXTEND limits ''").starts_with('['));
+    assert!(groups.ask(1, "SLOTCASK.EXTEND LIMITS ''").starts_with('['));
+}

@@ -105,8 +105,9 @@ pub fn common(
 ) -> Result<Option<u16>, CommandError> {
     let others = match command.name {
         _ if command.special == Special::Eval => counted::<2>(arguments),
-        // The question of an import about limits concerns no key, so every group answers it.
-        "slotcask.extend" if arguments.get(2).is_empty() => return Ok(found),
+        // The question of an import about limits concerns no key, so every group answers it. Earlier tools ask in lower
+        // case, and need their `MOVED`: they would flush the group, and then fail at a key of another.
+        "slotcask.extend" if arguments.from(1).eq([&b"LIMITS"[..], b""]) => return Ok(found),
         "spublish" => vec![1],
         "ssubscribe" => (1..arguments.len()).collect(),
         _ => Vec::new(),
