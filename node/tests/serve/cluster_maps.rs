@@ -194,6 +194,23 @@ fn every_node_may_be_told_to_forget_a_removed_group() {
 }
 
 #[test]
+fn the_id_of_a_follower_does_not_remove_its_group() {
+    let (trio, place) = (Trio::with(&["--redis-cluster"]), Place::new());
+    let first = Server::of(serve(&place.db(), &[]).args(member_options(&place, free_address())));
+    await_answer(first.address, "SET a 1", "OK");
+    await_answer(trio.servers[0].address, "GET a", "nil");
+    run(&["group", "add", &first.address.to_string(), &trio.servers[0].address.to_string()], 0);
+    let mut client = first.client();
+    let id = wait_for("a follower", || {
+        let nodes = client.ask("CLUSTER NODES");
+        Some(nodes.lines().find(|line| line.contains(" slave "))?[..40].to_owned())
+    });
+    let answer = client.ask(&format!("CLUSTER FORGET {id}"));
+    assert!(answer.starts_with("-ERR the node is a follower"), "{answer}");
+    assert!(client.ask("CLUSTER NODES").contains(&id));
+}
+
+#[test]
 fn the_flags_of_scripts_and_the_settings_follow_the_option() {
     const CROSSES: &str = "-ERR Script attempted to access keys that do not hash to the same slot";
     for has_option in [true, false] {

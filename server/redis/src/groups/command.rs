@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
     "CANCELSLOTMIGRATIONS" -2 "CANCELSLOTMIGRATIONS", "Aborts the move from this group, unless it is decided.";
     "COUNTKEYSINSLOT" 3 "COUNTKEYSINSLOT <slot>", "Number of keys in a hash slot. Reads all keys.";
-    "FORGET" 3 "FORGET <node-id>", "Removes the group of a node. It must own no hash slots.";
+    "FORGET" 3 "FORGET <node-id>", "Removes the group of a master. It must own no hash slots.";
     "GETKEYSINSLOT" 4 "GETKEYSINSLOT <slot> <count>", "Keys of a hash slot. Reads up to all keys.";
     "GETSLOTMIGRATIONS" 2 "GETSLOTMIGRATIONS", "The running moves of this group, and its last ones as a source.";
     "INFO" 2 "INFO", "The state of the groups.";

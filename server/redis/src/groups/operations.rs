@@ -5,7 +5,7 @@ use crate::commands::CommandError;
 use crate::commands::subcommands;
 use crate::groups::command::{SUBCOMMANDS, hash_slot_of, unknown_node};
 use crate::groups::link::{ANSWER_WITHIN, Failure, Link, addresses, insist, report};
-use crate::groups::topology::Topology;
+use crate::groups::topology::{Topology, name};
 use crate::host::Deferred;
 use crate::lanes;
 use crate::server::Server;
@@ -32,7 +32,7 @@ pub fn defer(server: &Arc<Server>, client: &Client, arguments: Arguments<'_>) ->
         "FORGET" if topology().was_removed(server, arguments.get(2)) => {
             return Some(Box::pin(async { b"+OK\r\n".to_vec() }));
         }
-        "FORGET" => group_of(&topology(), arguments.get(2)).map(Operation::Forget),
+        "FORGET" => forgetting(&topology(), arguments.get(2)),
         "MIGRATESLOTS" => migration(&topology(), arguments),
         "CANCELSLOTMIGRATIONS" => cancellation(&topology(), arguments),
         _ => return None,
@@ -56,6 +56,17 @@ pub fn defer(server: &Arc<Server>, client: &Client, arguments: Arguments<'_>) ->
 
 fn group_of(topology: &Topology, word: &[u8]) -> Result<Group, CommandError> {
     topology.find(word).cloned().ok_or_else(|| unknown_node(word))
+}
+
+/// `FORGET id`. In Redis, a replica's id removes only that replica.
+fn forgetting(topology: &Topology, word: &[u8]) -> Result<Operation, CommandError> {
+    let group = group_of(topology, word)?;
+    if group.nodes[1..].iter().any(|node| word == name(node.id).as_bytes()) {
+        return Err(CommandError::text(
+            "ERR the node is a follower: `slotcask cluster remove` removes one member, and `slotcask group remove` its whole group",
+        ));
+    }
+    Ok(Operation::Forget(group))
 }
 
 /// `MEET host port port-for-members`.
