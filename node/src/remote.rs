@@ -3,7 +3,7 @@
 use crate::errors::{Exit, Failure};
 use crate::status::{LOSS, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS};
 use crate::tls::{TlsArgs, Wire};
-use slotcask_import::{Connection, Share, Side};
+use slotcask_import::{Connection, Error, Share, Side, is_outage};
 use slotcask_net::socket::notice_loss;
 use slotcask_net::tls::advice;
 use slotcask_net::{Secret, unix};
@@ -131,15 +131,29 @@ pub fn ask_again<T>(
 }
 
 /// Asks for the hash slots of a server's group. `None` if it has none, or does not answer: the command's own requests
-/// then report the cause.
-pub fn share(address: &str, secret: &SecretArgs) -> Option<Share> {
-    let wire = Box::new(Remote::connect(address, secret).ok()?.into_wire());
-    Share::of(&mut Connection::new(Side::Source, wire).ok()?).ok()?
+/// then report the cause. Fails if the group serves no keys.
+pub fn share(address: &str, secret: &SecretArgs) -> Result<Option<Share>, Failure> {
+    let Ok(remote) = Remote::connect(address, secret) else { return Ok(None) };
+    match Connection::new(Side::Source, Box::new(remote.into_wire()))
+        .and_then(|mut it| Share::of(&mut it))
+    {
+        Err(Error::Refused { answer, .. }) if is_outage(&answer) => Err(Failure::new(
+            Exit::Io,
+            format!("the group does not serve, and its keys may be missing or outdated: {answer}"),
+            format!(
+                "`slotcask health {address}` gives the remedy; run this again when the group serves"
+            ),
+        )),
+        share => Ok(share.ok().flatten()),
+    }
 }
 
-/// Prints a warning if the server is one of several groups, and returns it without its label.
+/// Prints a warning if the server is one of several groups, or does not serve, and returns it without its label.
 pub fn warn_of_groups(address: &str, secret: &SecretArgs) -> Option<String> {
-    let warning = share(address, secret)?.warning?;
+    let warning = match share(address, secret) {
+        Ok(share) => share?.warning?,
+        Err(failure) => format!("warning: {}", failure.what),
+    };
     crate::logging::complain(&warning, "");
     warning.strip_prefix("warning: ").map(str::to_owned)
 }

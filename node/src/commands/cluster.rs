@@ -261,8 +261,10 @@ fn import(asked: &Asked, from: &TableArgs, output: &Output) -> Result<u64, Failu
     }
     let (heads, interrupt) = (Heads::of(&store, &table)?, Interrupt::install());
     heads.check_whole(&table)?;
-    if let Some(share) =
-        crate::remote::share(&asked.address, &asked.secret).filter(|it| it.is_partial())
+    if let Some(share) = crate::remote::share(&asked.address, &asked.secret)
+        .ok()
+        .flatten()
+        .filter(|it| it.is_partial())
     {
         for row in table.rows() {
             if !share.hash_slots.has_key(&row?.key) {

@@ -11,9 +11,10 @@ mod source;
 use crate::errors::{Exit, Failure};
 use crate::opening;
 use crate::output::Output;
-use crate::remote::{Place, SecretArgs};
+use crate::remote::{Place, SecretArgs, share};
 use clap::Subcommand;
-use slotcask_import::{Error, Stage};
+use serde_json::Value;
+use slotcask_import::{Error, Share, Stage};
 use slotcask_rdb::Cause;
 use std::ffi::OsString;
 
@@ -85,6 +86,31 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
         Action::Import(args) => args.run(output),
         Action::Copy(args) => args.run(output),
         Action::Export(args) => args.run(output),
+    }
+}
+
+/// Fails if a group's hash slots differ from those `before` a run, which then has not covered what it reports.
+fn expect_no_move(
+    before: Option<&Share>,
+    address: &str,
+    secret: &SecretArgs,
+) -> Result<(), Failure> {
+    if before.is_some() && share(address, secret)?.as_ref() != before {
+        let help = "finish the moves first, and run the command for each group again";
+        return Err(Failure::new(
+            Exit::Io,
+            "the group no longer reports the same hash slots, so keys may be missing",
+            help,
+        ));
+    }
+    Ok(())
+}
+
+/// Adds the hash slots to a result of `--this-group`. Only all results together show a move between two runs.
+fn add_hash_slots(share: Option<&Share>, object: &mut Value, text: &mut String) {
+    if let Some(Share { hash_slots, .. }) = share {
+        object["hash_slots"] = hash_slots.to_string().into();
+        *text += &format!("\ncovered {} of 16384 hash slots: {hash_slots}", hash_slots.len());
     }
 }
 

@@ -134,6 +134,9 @@ pub enum ImportError {
     /// Slots have moved to or from the source, which is a node of a Redis Cluster.
     #[error("slots of the source have moved, so keys may be missing")]
     Resharded,
+    /// Hash slots have moved to or from the target's group.
+    #[error("hash slots of the target have moved, so keys may be missing, or expire far too late")]
+    Rebalanced,
     /// The target may have other keys, which the past writes of a log could remove.
     #[error(
         "append-only files cannot be merged: their past writes could remove keys of the target"
@@ -191,6 +194,7 @@ impl ImportError {
                 "import a dump that is newer than this command, or from the running server"
             }
             Self::Resharded => "finish the resharding first, and import each primary again",
+            Self::Rebalanced => "finish the moves first, and import into each group again",
             Self::NothingChosen => "check --match, --skip and --database",
             Self::Rival { .. } => {
                 "wait for it, or end it with SIGTERM, which begins the cut-over of --follow"
@@ -210,6 +214,11 @@ impl ImportError {
 /// Returns whether a value is intact, but has a type that the target lacks.
 pub const fn is_unsupported(error: &slotcask_rdb::Error) -> bool {
     matches!(error.cause, Cause::Module(_) | Cause::Unsupported(_))
+}
+
+/// Returns whether an answer comes from a group that serves no keys, as after a restore, or before others confirm it.
+pub fn is_outage(answer: &str) -> bool {
+    answer.starts_with("CLUSTERDOWN") || answer.starts_with("TRYAGAIN")
 }
 
 impl Error {

@@ -10,8 +10,8 @@ use crate::run::Run;
 use crate::sieve::{Action, Sieve};
 use crate::target::Target;
 use crate::{
-    Connect, Connection, Error, ImportError, ImportOptions, Progress, Reply, Report, Side, Stage,
-    Unsupported, aof, claim, download, expiry, load, slots,
+    Connect, Connection, Error, ImportError, ImportOptions, Progress, Reply, Report, Share, Side,
+    Stage, Unsupported, aof, claim, download, expiry, load, slots,
 };
 use slotcask_rdb::{Key, Skipped};
 use std::fs::File;
@@ -139,8 +139,7 @@ pub fn import_with(
     // A download can take long, and clients may have written meanwhile.
     let latest = examine(&mut target, options.existing)?;
     if latest.share != limits.share {
-        let reason = "its hash slots have changed".into();
-        return Err(Error::Unable { key: "the keys".into(), reason }.into());
+        return Err(ImportError::Rebalanced);
     }
     let mut target = Target::with(target, &latest, progress)?;
     target.drops_field_expiry = options.drops_field_expiry;
@@ -151,9 +150,14 @@ pub fn import_with(
     // A dry run has passed every check of the real one by now.
     if claimed.is_ok() && !options.is_dry {
         write(dump, logs, followed, &mut target, &mut run, progress)?;
+        // Keys that have left keep their postponed times, and those of new hash slots were not chosen.
+        if Share::of(target.connection()?)? != limits.share {
+            return Err(ImportError::Rebalanced);
+        }
     }
     claim::release(target.connection()?)?;
     claimed.and_then(|()| heed(progress))?;
+    run.report.share = latest.share;
     Ok(Report { unsupported: run.sieve.refused, functions: run.sieve.functions, ..run.report })
 }
 
@@ -264,7 +268,8 @@ fn fetch(
                     let key = "a later key of the source".into();
                     return Err(Error::Unable { key, reason: OTHER_GROUP.into() }.into());
                 }
-                progress.notice("warning: the source is no Redis Cluster, so a write such as RENAME may span hash slots, which the target refuses: if its clients do that, start the target without --redis-cluster");
+                // This is no warning, because such a write is refused when it arrives.
+                progress.notice("the source is no Redis Cluster, so a write such as RENAME may span hash slots, which the target refuses: if its clients do that, start the target without --redis-cluster");
             }
             let slots = (is_node && run.sieve.is_shared)
                 .then(|| slots::of_node(&mut source))

@@ -42,7 +42,7 @@ pub use check::{Contents, Dump, verify};
 pub use connection::{ANSWER_WITHIN, Connect, Connection, Wire};
 pub use copy::{Copied, CopyOptions, copy};
 pub use download::spool;
-pub use error::{Error, ImportError, OTHER_GROUP, Side};
+pub use error::{Error, ImportError, OTHER_GROUP, Side, is_outage};
 pub use export::{export, export_in, save};
 pub use import::{Existing, Imported, Origin, Source, import, import_with};
 pub use options::{ImportOptions, NameFilter, Report, Unsupported};

@@ -1,6 +1,6 @@
 //! The options and the outcome of an import.
 
-use crate::{Connect, Existing, Imported};
+use crate::{Connect, Existing, Imported, Share};
 use std::collections::BTreeMap;
 
 /// Returns whether the keys with a name are imported.
@@ -97,4 +97,6 @@ pub struct Report {
     pub functions: u64,
     /// The first modules whose data outside of keys was skipped.
     pub modules: Vec<String>,
+    /// The hash slots of the target, if it has any.
+    pub share: Option<Share>,
 }

@@ -1,5 +1,6 @@
 //! The hash slots of a source in a Redis Cluster, and of a group.
 
+use crate::error::is_outage;
 use crate::{Connection, Error, Reply};
 use slotcask_groups::{HashSlots, hash_slot};
 use std::sync::LazyLock;
@@ -18,7 +19,7 @@ impl Share {
     /// Asks a server. Returns `None` if it has no hash slots.
     ///
     /// # Errors
-    /// If the connection fails.
+    /// If the connection fails, or the group serves no keys.
     pub fn of(server: &mut Connection) -> Result<Option<Self>, Error> {
         // Unlike `INFO`, this needs no permission.
         let Reply::Array(fields) = server.ask(&[b"HELLO"])? else { return Err(server.foreign()) };
@@ -27,7 +28,7 @@ impl Share {
             return Ok(None);
         }
         let (text, warning) = match of_node(server) {
-            Err(Error::Refused { answer, .. }) => (
+            Err(Error::Refused { answer, .. }) if !is_outage(&answer) => (
                 format!("0-{}", hash_slot::COUNT - 1),
                 Some(format!(
                     "warning: the server may be one of several groups, but it refused CLUSTER NODES: {answer}"

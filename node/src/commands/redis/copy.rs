@@ -1,6 +1,7 @@
 //! `redis copy`: exports chosen keys of a closed store to a temporary dump, and adds them to a running server.
 
 use super::scratch::Scratch;
+use super::{add_hash_slots, expect_no_move};
 use crate::errors::{Exit, Failure};
 use crate::opening;
 use crate::output::Output;
@@ -10,7 +11,7 @@ use crate::text::{argument, count, insert_stored, number, shown};
 use serde_json::{Map, json};
 use slotcask::Store;
 use slotcask_groups::HashSlots;
-use slotcask_import::{Connection, Copied, CopyOptions, Error, OTHER_GROUP, Side, Stage};
+use slotcask_import::{Connection, Copied, CopyOptions, Error, OTHER_GROUP, Share, Side, Stage};
 use slotcask_rdb::Version;
 use slotcask_redis::{Export, Keyspace, Pattern, Selection};
 use std::collections::BTreeSet;
@@ -92,10 +93,12 @@ impl CopyArgs {
         }
         // A wrong address or secret should show before a long export.
         Remote::connect(&address, &self.secret)?;
+        let share = share(&address, &self.secret)?;
         let store = opening::for_reading(&dir, output.wait())?;
         let other_tables = self.other_tables(&store)?;
-        let owned = self.this_group.then(|| share(&address, &self.secret)).flatten();
-        let (file, missing) = self.export(store, &selection, owned.map(|it| it.hash_slots))?;
+        let owned = share.as_ref().filter(|_| self.this_group);
+        let (file, missing, excluded) =
+            self.export(store, &selection, owned.map(|it| &it.hash_slots))?;
 
         let wire = Box::new(Remote::connect(&address, &self.secret)?.into_wire());
         let (mut stages, mut options) = (Stages::new(), CopyOptions::default());
@@ -105,7 +108,8 @@ impl CopyArgs {
             .map_err(|error| explain(&error, stages.stage))?;
         let warnings = std::mem::take(&mut stages.warnings);
         drop(stages);
-        self.report(&copied, &missing, &other_tables, &warnings, output)
+        expect_no_move(share.as_ref(), &address, &self.secret)?;
+        self.report(&copied, &missing, (owned, excluded), &other_tables, &warnings, output)
     }
 
     fn selection(&self, is_hex: bool) -> Result<Selection, Failure> {
@@ -130,21 +134,25 @@ impl CopyArgs {
         Ok(names.filter(|name| *name != self.table && !name.starts_with(&own)).collect())
     }
 
-    /// Returns a dump of the chosen keys, and the names that it lacks.
+    /// Returns a dump of the chosen keys, the names that it lacks, and the number of chosen keys of other groups.
     fn export(
         &self,
         store: Store,
         selection: &Selection,
-        owned: Option<HashSlots>,
-    ) -> Result<(Scratch, Names), Failure> {
+        owned: Option<&HashSlots>,
+    ) -> Result<(Scratch, Names, u64), Failure> {
         let table = store.open_cask(&self.table)?;
         let (bar, mut done, mut missing) = (Bytes::counting("reading"), 0, selection.names.clone());
-        missing.retain(|name| owned.as_ref().is_none_or(|it| it.has_key(name)));
-        let export = Export::begin(&Keyspace::new(store, table))?.only(owned);
+        missing.retain(|name| owned.is_none_or(|it| it.has_key(name)));
+        let export = Export::begin(&Keyspace::new(store, table))?.only(owned.cloned());
+        // The export reads only chosen databases.
+        let (database, mut excluded) = (self.databases.first().copied().unwrap_or(0), 0);
         let failed = |error| explain(&Error::File(error), None);
         let mut file = Scratch::new().map_err(failed)?;
         let written = export.write_some(&mut file, Version::V11, selection, |name, size| {
             missing.remove(name);
+            let is_foreign = owned.is_some_and(|it| !it.has_key(name));
+            excluded += u64::from(is_foreign && selection.has(database, name));
             done += size as u64;
             bar.set(done);
         });
@@ -152,13 +160,14 @@ impl CopyArgs {
             error.downcast::<slotcask::Error>().map_or_else(failed, Failure::from)
         })?;
         file.flush().map_err(failed)?;
-        Ok((file, missing))
+        Ok((file, missing, excluded))
     }
 
     fn report(
         &self,
         copied: &Copied,
         missing: &Names,
+        (owned, excluded): (Option<&Share>, u64),
         other_tables: &[String],
         warnings: &[String],
         output: &mut Output,
@@ -189,9 +198,12 @@ impl CopyArgs {
         if expired > 0 {
             lines.push(format!("{} expired by the server's clock", count(expired, "key")));
         }
+        if excluded > 0 {
+            lines.push(format!("left out {} of other groups", count(excluded, "key")));
+        }
         let missing = Vec::from_iter(missing.iter().map(|name| style.text(name)));
         lines.extend(missing.iter().map(|name| format!("not found: {name}")));
-        let lacks_keys = !missing.is_empty() || keys + kept + expired == 0;
+        let lacks_keys = !missing.is_empty() || keys + kept + expired + excluded == 0;
         if lacks_keys {
             lines.push("the store lacks chosen keys: patterns need --match, and keys that have expired since need `slotcask restore --extend-expiry`".to_owned());
         }
@@ -199,11 +211,14 @@ impl CopyArgs {
             let names = Vec::from_iter(other_tables.iter().map(|name| shown(name)));
             lines.push(format!("other tables are not copied: {}", names.join(", ")));
         }
-        let object = json!({
+        let mut object = json!({
             "keys": keys, "replaced": replaced, "kept": kept, "expired": expired, "missing": missing,
             "sample": sample, "other_tables": other_tables, "warnings": warnings, "dry_run": self.dry_run,
+            "excluded": excluded,
         });
-        output.result(&object, &lines.join("\n"))?;
+        let mut text = lines.join("\n");
+        add_hash_slots(owned, &mut object, &mut text);
+        output.result(&object, &text)?;
         Ok(if lacks_keys { Exit::No } else { Exit::Done })
     }
 }

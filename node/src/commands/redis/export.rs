@@ -1,7 +1,7 @@
 //! `redis export`: writes a verified dump to a new file, or to standard output.
 
 use super::scratch::Scratch;
-use super::{Ours, advise_address, explain};
+use super::{Ours, add_hash_slots, advise_address, expect_no_move, explain};
 use crate::commands::export::write_new;
 use crate::errors::{Exit, Failure};
 use crate::opening;
@@ -11,7 +11,7 @@ use crate::remote::{Place, Remote, share};
 use crate::text::count;
 use serde_json::json;
 use slotcask_format::feature::Feature;
-use slotcask_import::{Connection, Contents, Dump, Error, Progress, Side};
+use slotcask_import::{Connection, Contents, Dump, Error, Progress, Share, Side};
 use slotcask_rdb::{Dialect, Version};
 use slotcask_redis::{Export, Keyspace};
 use std::io::Write;
@@ -54,36 +54,43 @@ impl ExportArgs {
             let copied = std::io::copy(&mut file.pass().map_err(failed)?.0, output);
             return copied.map(|_| Exit::Done).map_err(|error| Failure::stdout(&error));
         }
-        let contents = write_new(&self.file, |mut file| {
-            self.write(place, wait, &mut file, &mut stages)?;
-            verify(file, &mut stages)
+        let (covered, contents) = write_new(&self.file, |mut file| {
+            Ok((self.write(place, wait, &mut file, &mut stages)?, verify(file, &mut stages)?))
         })?;
         let warnings = std::mem::take(&mut stages.warnings);
         drop(stages);
         let (keys, name) = (contents.keys, self.file.display().to_string());
-        let object =
+        let mut object =
             json!({ "keys": keys, "bytes": contents.size, "file": name, "warnings": warnings });
-        output.result(&object, &format!("wrote {} to {name}", count(keys, "key")))?;
+        let mut text = format!("wrote {} to {name}", count(keys, "key"));
+        add_hash_slots(covered.as_ref(), &mut object, &mut text);
+        output.result(&object, &text)?;
         Ok(Exit::Done)
     }
 
+    /// Returns the hash slots that `--this-group` has covered.
     fn write(
         &self,
         place: Place,
         wait: Duration,
         file: &mut dyn Write,
         stages: &mut Stages,
-    ) -> Result<(), Failure> {
+    ) -> Result<Option<Share>, Failure> {
         let (ours, (version, dialect)) = (&self.ours, self.rdb_version);
         match place {
             Place::Server(address) => {
+                let share = share(&address, &ours.secret)?;
+                let doubted = share.iter().filter(|it| !ours.this_group || !it.is_partial());
+                doubted.flat_map(|it| &it.warning).for_each(|text| stages.notice(text));
                 let wire = Box::new(Remote::connect(&address, &ours.secret)?.into_wire());
-                let share = share(&address, &ours.secret).filter(|_| !ours.this_group);
-                share.and_then(|it| it.warning).iter().for_each(|text| stages.notice(text));
-                Connection::new(Side::Source, wire).and_then(|it| match dialect {
-                    None => slotcask_import::export(it, file, version, stages),
-                    Some(dialect) => slotcask_import::export_in(it, file, dialect, stages),
-                })
+                Connection::new(Side::Source, wire)
+                    .and_then(|it| match dialect {
+                        None => slotcask_import::export(it, file, version, stages),
+                        Some(dialect) => slotcask_import::export_in(it, file, dialect, stages),
+                    })
+                    .map_err(|error| explain(&error, None))?;
+                let covered = share.filter(|_| ours.this_group);
+                expect_no_move(covered.as_ref(), &address, &ours.secret).map(|()| covered)
             }
             Place::Dir(dir) => {
                 let store = opening::for_reading(&dir, wait).map_err(advise_address)?;
@@ -95,9 +102,10 @@ impl ExportArgs {
                 slotcask_import::save(file, stages, |it| {
                     export.dialect(dialect.unwrap_or_default()).write(it, version)
                 })
+                .map(|()| None)
+                .map_err(|error| explain(&error, None))
             }
         }
-        .map_err(|error| explain(&error, None))
     }
 }
 

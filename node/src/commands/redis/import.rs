@@ -1,7 +1,7 @@
 //! `redis import`: its options, its target, and its report.
 
 use super::source::SourceArgs;
-use super::{Ours, advise_address, hosted};
+use super::{Ours, add_hash_slots, advise_address, hosted};
 use crate::commands::cluster;
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
@@ -208,7 +208,7 @@ impl ImportArgs {
             ImportError::General(error) => super::explain(error, stage).exit,
             ImportError::Damaged { .. } => Exit::Corrupt,
             ImportError::Missing(_, error) => Failure::stream("", error).exit,
-            ImportError::Resharded => Exit::Io,
+            ImportError::Resharded | ImportError::Rebalanced => Exit::Io,
             ImportError::Rival { .. } => Exit::Busy,
             ImportError::Warned => Exit::No,
             _ => Exit::Usage,
@@ -252,11 +252,16 @@ impl ImportArgs {
             text +=
                 &if self.merge { format!("; {START_OVER}") } else { " with --flush".to_owned() };
         }
-        let object = json!({
+        let mut object = json!({
             "keys": keys, "expired": expired, "writes": writes, "late_writes": has_late_writes, "warnings": warnings,
             "dry_run": self.dry_run, "excluded": report.excluded, "unsupported": report.unsupported, "sample": sample,
             "functions": report.functions, "modules": report.modules,
         });
+        add_hash_slots(
+            report.share.as_ref().filter(|_| self.ours.this_group),
+            &mut object,
+            &mut text,
+        );
         output.result(&object, &text)?;
         Ok(if has_late_writes || would_fail { Exit::No } else { Exit::Done })
     }

@@ -1,9 +1,10 @@
 //! An import obeys the rules of Redis Cluster: one database, and one hash slot for each command.
 
-use super::Groups;
-use crate::common::{Client, Place, Server, encode, json, run};
+use super::{A, Groups};
+use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_for};
 use crate::migration::{PATIENT, complaint, eval, following_with, path};
 use crate::replies::Redis;
+use std::process::Stdio;
 
 fn group() -> (Place, Server, String) {
     let place = Place::new();
@@ -76,8 +77,8 @@ fn each_group_follows_its_part_of_a_source() {
         assert!(complaint(&import, 2).contains("--this-group"));
     }
     assert_eq!(groups.ask(0, "GET b"), "'old'");
-    let imports =
-        [0, 1].map(|at| following_with(&redis, &groups.servers[at], "--merge --this-group"));
+    let imports = [0, 1]
+        .map(|at| following_with(&redis, &groups.servers[at], "--merge --this-group --strict"));
     ask(Client::to(redis.address), "MSET a 1 b 2 c 3 d 4,DEL c d,SADD s 1,SUNIONSTORE {s}t s {s}u");
     for (mut import, notices) in imports {
         import.signal("INT");
@@ -88,14 +89,80 @@ fn each_group_follows_its_part_of_a_source() {
 }
 
 #[test]
-fn a_restored_group_refuses_a_dry_run_and_its_export_warns() {
+fn a_strict_import_follows_a_plain_redis_until_a_write_spans_hash_slots() {
+    let (place, server, _) = group();
+    let Some(redis) = Redis::start(&place) else { return };
+    let (mut import, notices) = following_with(&redis, &server, "--flush --strict");
+    assert_eq!(ask(Client::to(redis.address), "SET a 1,RENAME a b"), "OK OK");
+    assert_eq!(import.ended().code(), Some(2));
+    assert!(String::from_iter(notices).contains("another hash slot"));
+}
+
+#[test]
+fn a_move_during_an_import_fails_it() {
+    let groups = Groups::new(2);
+    let Some(redis) = Redis::start(&groups.place) else { return };
+    groups.await_answer(0, "SET b old", "OK");
+    assert_eq!(Client::to(redis.address).ask("SET a session EX 600"), "OK");
+    let imports = [(0, "--flush"), (1, "--merge --this-group")]
+        .map(|(at, options)| following_with(&redis, &groups.servers[at], options));
+    groups.shift(0, 1, (A, A));
+    for (mut import, notices) in imports {
+        import.signal("TERM");
+        assert_eq!(import.ended().code(), Some(6));
+        assert!(String::from_iter(notices).contains("import into each group again"));
+    }
+}
+
+#[test]
+fn a_move_during_a_copy_fails_it() {
+    let (groups, from) = (Groups::new(2), Place::new());
+    groups.await_answer(0, "SET b old", "OK");
+    groups.shift(0, 1, (0, 0));
+    // The copy asks for the hash slots, and then waits for this server's store.
+    let mut holder = Server::start(&from.db(), &[]);
+    assert_eq!(holder.client().ask("SET a 1"), "OK");
+    let calls = || {
+        let text = groups.ask(1, "INFO commandstats");
+        text.split("cmdstat_").find(|it| it.starts_with("cluster")).map(str::to_owned)
+    };
+    let (before, to) = (calls(), groups.address(1));
+    let mut copy = slotcask(&["redis", "copy", &from.db(), &to, "a", "--this-group", "--wait=120"]);
+    let copy = copy.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    wait_for("the question of the copy", || (calls() != before).then_some(()));
+    groups.shift(0, 1, (A, A));
+    holder.signal("TERM");
+    assert!(holder.ended().success());
+    let output = copy.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(6), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("for each group again"));
+}
+
+#[test]
+fn a_group_that_does_not_serve_is_backed_up_but_not_exported() {
+    let mut groups = Groups::apart(1);
+    groups.stop(0);
+    let options = ["--redis-cluster-join", "--backups", &groups.dir("backups")];
+    groups.servers[0] = groups.start_with(0, &groups.dir(0), &options);
+    let (at, dump) = (groups.address(0), groups.dir("dump"));
+    for more in [&[][..], &["--strict", "--this-group"]] {
+        let text = complaint(&[&["redis", "export", &at, &dump], more].concat(), 6);
+        assert!(text.contains("does not serve") && text.contains("slotcask health"), "{text}");
+        assert!(!groups.place.path("dump").exists());
+    }
+    assert!(complaint(&["backup", &at, "monday"], 0).contains("does not serve"));
+}
+
+#[test]
+fn a_restored_group_refuses_a_dry_run_and_an_export() {
     let mut groups = Groups::new(2);
     groups.await_answer(0, "SET b old", "OK");
+    run(&["redis", "export", &groups.address(0), &groups.dir("dump")], 0);
     groups.stop(0);
     run(&["cluster", "reset", &groups.dir(0), &groups.dir("reset"), &groups.members[0]], 0);
     groups.servers[0] = groups.start(0, &groups.dir("reset"));
     let (at, dump) = (groups.address(0), groups.dir("dump"));
-    assert!(complaint(&["redis", "export", &at, &dump], 0).contains("one of several groups"));
+    assert!(complaint(&["redis", "export", &at, "-"], 6).contains("group recover"));
     let import = ["redis", "import", &dump, &at, "--merge", "--dry-run"];
     assert!(complaint(&import, 6).contains("CLUSTERDOWN"));
 }

@@ -23,13 +23,19 @@ redis import @both.rdb @one --flush --match b | 0 | one of several groups | old 
 redis import @both.rdb @two --flush --this-group --strict | 0 | not chosen: 1 key | new old
 redis import @both.rdb @one --flush --this-group --user no-flush | 6 | refused FLUSHALL | old old
 redis import @both.rdb @one --flush --this-group --user no-restore | 6 | refused RESTORE | old old
+redis import @both.rdb @two --merge --this-group --json | 0 | \"hash_slots\":\"8192-16383\" | new old
 redis copy @both @one --match * --replace | 2 | --this-group | old old
 redis copy @both @two a --replace | 0 | 1 key | new old
 redis copy @both @one a b --replace --this-group | 0 | 1 key | old new
+redis copy @both @one --match a* --this-group | 0 | left out 1 key | old old
+redis copy @both @one a --this-group | 0 | 8192 of 16384 hash slots: 0-8191 | old old
+redis copy @both @one --match typo --this-group | 1 | lacks chosen keys | old old
 redis copy @both @one b --replace --user no-restore | 2 | refused RESTORE | old old
 redis export @one @1.rdb | 0 | one of several groups | old old
 redis export @one @2.rdb --strict | 1 | wrote no dump | old old
 redis export @two @2.rdb --strict --this-group | 0 | wrote 1 key | old old
+redis export @two @4.rdb --this-group | 0 | hash slots: 8192-16383 | old old
+redis export @one @5.rdb --strict --this-group --user no-cluster | 1 | refused CLUSTER NODES | old old
 cluster import @one @both keys | 2 | another group | old old
 backup @one monday | 0 | one of several groups | old old
 redis export @backups/monday @3.rdb | 0 | a copy of one group | old old
@@ -95,7 +101,9 @@ fn two_groups() -> (Groups, String) {
     groups.await_answer(0, "SET b old", "OK");
     groups.add(1);
     groups.shift(0, 1, (8192, 16_383));
-    for (user, denied) in [("no-flush", "flushall"), ("no-restore", "restore")] {
+    for (user, denied) in
+        [("no-flush", "flushall"), ("no-restore", "restore"), ("no-cluster", "cluster")]
+    {
         let rule = format!("ACL SETUSER {user} on nopass allkeys +@all -{denied}");
         assert_eq!(groups.ask(0, &rule), "OK");
     }
