@@ -89,7 +89,7 @@ pub fn run(args: &RedisArgs, output: &mut Output) -> Result<Exit, Failure> {
     }
 }
 
-/// Fails if a group's hash slots differ from those `before` a run, which then has not covered what it reports.
+/// Fails if hash slots have moved since `before`, because the run may then have missed keys.
 fn expect_no_move(
     before: Option<&Share>,
     address: &str,
