@@ -240,12 +240,16 @@ pub struct Vitals {
     /// The groups whose set-up differs from this member's, by id. Only a leader knows them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unlike_groups: BTreeMap<String, Setup>,
+    /// The worst problem of a leader's group. It ignores other groups, so that no problem echoes between them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group_trouble: Option<Verdict>,
 }
 
 impl Vitals {
     /// The set-up of this member's group, as it compares with itself.
     pub const fn setup(&self) -> Setup {
-        Setup { archived: self.archive.is_some(), encrypted: self.encrypted, clock_offset_ms: 0 }
+        let (archived, encrypted) = (self.archive.is_some(), self.encrypted);
+        Setup { archived, encrypted, clock_offset_ms: 0, trouble: None }
     }
 }
 
@@ -257,6 +261,8 @@ pub struct Setup {
     pub encrypted: Option<bool>,
     /// By how much its time is ahead of the asked group's; 0 within the tolerance.
     pub clock_offset_ms: i64,
+    /// Its [`Vitals::group_trouble`].
+    pub trouble: Option<Verdict>,
 }
 
 /// The backups of a server.

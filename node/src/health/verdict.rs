@@ -24,7 +24,7 @@ const ENCRYPT: &str = "give all members a --key-file, as docs/operating/ENCRYPTI
 pub fn judge(facts: Facts) -> Report {
     let mut found = Found { problems: Vec::new(), server: None, group: None };
     found.of_group(&facts);
-    found.of_hash_slots(&facts.groups);
+    found.of_hash_slots(&facts);
     found.of_setups(&facts);
     if let Some(what) = &facts.doubt {
         let next = "wait a few seconds. If it lasts, add this group, or start another: see docs/operating/GROUPS.md";
@@ -53,6 +53,10 @@ fn asked(facts: &Facts) -> &str {
 
 fn all_vitals(facts: &Facts) -> impl Iterator<Item = &Vitals> {
     facts.servers.iter().filter_map(|it| it.vitals.as_ref())
+}
+
+fn leader_vitals(facts: &Facts) -> Option<&Vitals> {
+    facts.servers.iter().find(|it| it.role == Role::Leader)?.vitals.as_ref()
 }
 
 /// Describes the offset of a clock, as in `3 s behind`.
@@ -172,8 +176,7 @@ impl<'a> Found<'a> {
 
     /// Finds the groups that protect their keys less than others do, or have another time.
     fn of_setups(&mut self, facts: &'a Facts) {
-        let leader = facts.servers.iter().find(|it| it.role == Role::Leader);
-        let Some(own) = leader.and_then(|it| it.vitals.as_ref()) else { return };
+        let Some(own) = leader_vitals(facts) else { return };
         let setups = Vec::from_iter(facts.groups.iter().filter_map(|group| {
             let setup = own.unlike_groups.get(&group.id).copied();
             Some((&group.id, if group.asked { own.setup() } else { setup? }))
@@ -204,7 +207,7 @@ impl<'a> Found<'a> {
     }
 
     /// Judges the groups of a Redis Cluster.
-    fn of_hash_slots(&mut self, groups: &'a [Group]) {
+    fn of_hash_slots(&mut self, facts @ Facts { groups, .. }: &'a Facts) {
         const RECOVER: &str =
             "when all groups run, give one address of each to `slotcask group recover`";
         if groups.iter().any(|it| it.state == GroupState::Removed) {
@@ -244,6 +247,11 @@ impl<'a> Found<'a> {
                     self.add(Degraded, "group_member", what, format!("run {ask}"));
                 }
                 _ => {}
+            }
+            let trouble = leader_vitals(facts).and_then(|it| it.unlike_groups.get(id)?.trouble);
+            if let Some(trouble) = trouble.filter(|_| !asked && *state != GroupState::Unreachable) {
+                let what = format!("the group {id} with {owned} has a problem of its own");
+                self.add(trouble.min(verdict), "group_health", what, format!("run {ask}"));
             }
             if !same_users && *state != GroupState::Unreachable {
                 let what = format!("the group {id} has other users than this one");

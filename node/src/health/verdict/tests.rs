@@ -200,6 +200,23 @@ fn groups_must_protect_their_keys_alike() {
 }
 
 #[test]
+fn another_group_fails_this_one_only_if_it_has_hash_slots() {
+    for (trouble, hash_slots, state, verdict, codes) in [
+        (None, 1, "serving", Healthy, ""),
+        (Some(Degraded), 1, "serving", Degraded, "group_health"),
+        (Some(Failing), 1, "serving", Failing, "group_health"),
+        (Some(Failing), 0, "serving", Degraded, "group_health"),
+        (Some(Failing), 0, "unreachable", Degraded, "group_unreachable"),
+    ] {
+        let mut facts = cluster();
+        facts["servers"][0]["vitals"]["unlike_groups"] = json!({ "2": { "trouble": trouble } });
+        facts["groups"] =
+            json!([{ "id": "2", "same_users": true, "hash_slots": hash_slots, "state": state }]);
+        assert_eq!(judged(facts, 2), (verdict, codes.to_owned()));
+    }
+}
+
+#[test]
 fn the_missing_members_of_another_group_are_named() {
     let members = json!([{ "address": "d:1", "up": true }, { "address": "e:1" }]);
     let facts = json!({ "groups": [{ "id": "2", "same_users": true, "members": members }] });

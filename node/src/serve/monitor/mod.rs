@@ -63,6 +63,7 @@ pub struct Monitor {
     /// The followers that a switchover has named. They join `followers` once this server leads.
     expected: Mutex<Vec<String>>,
     unlike_groups: Mutex<BTreeMap<String, Setup>>,
+    group_trouble: Mutex<Option<report::Verdict>>,
 }
 
 impl Monitor {
@@ -95,6 +96,7 @@ impl Monitor {
             followers: Mutex::default(),
             expected: Mutex::default(),
             unlike_groups: Mutex::default(),
+            group_trouble: Mutex::default(),
         });
         if args.redis_cluster {
             runtime.spawn(neighbours::watch(Arc::downgrade(&monitor)));
@@ -159,7 +161,8 @@ impl Monitor {
         let waited = began.map_or(0, |began| began.elapsed().as_secs());
         let (stuck_seconds, unlike_groups) =
             (sample.vitals.stuck_seconds + waited, self.unlike_groups.lock().clone());
-        Vitals { stuck_seconds, unlike_groups, ..sample.vitals.clone() }
+        let group_trouble = *self.group_trouble.lock();
+        Vitals { stuck_seconds, unlike_groups, group_trouble, ..sample.vitals.clone() }
     }
 
     /// Returns the verdict with its facts. Takes no lock of the store.

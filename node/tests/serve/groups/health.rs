@@ -52,3 +52,17 @@ fn a_restored_group_is_not_ready_until_its_recovery() {
     wait_for("readiness", || get(&pages, "/readyz").ends_with("\nready\n").then_some(()));
     assert_eq!(groups.ask(0, "GET a"), "'1'");
 }
+
+#[test]
+fn the_problem_of_one_group_shows_in_another_and_has_no_echo() {
+    let groups = Groups::new(2);
+    let mut operator = groups.client(0);
+    assert_eq!(operator.ask("CLIENT PAUSE 600000 WRITE"), "OK");
+    let report = groups.await_problems(1, &["group_health"]);
+    let problem = &report["problems"][0];
+    assert_eq!(problem["verdict"], "failing");
+    assert_eq!(problem["group"], report["groups"][1]["id"]);
+    assert_eq!(problem["next"], format!("run `slotcask health {}`", groups.address(0)));
+    assert_eq!(operator.ask("CLIENT UNPAUSE"), "OK");
+    (0..2).for_each(|at| drop(groups.await_problems(at, &[])));
+}
