@@ -1,5 +1,6 @@
 //! Evaluates etcd commands on the leader of a cluster that also runs another application.
 
+use crate::restored::skipping;
 use crate::stored::Stored;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -132,7 +133,17 @@ impl Extension for EtcdExtension {
         let context = BatchContext { term, now, room, is_shared };
         let mut machine = self.machine.lock();
         let mut each = commands.iter().map(|(command, caller)| (command, caller.as_ref()));
-        let run = |tables| machine.run_as(&tables, &mut each, context);
+        let is_restored = || {
+            let cluster = self.cluster.get().and_then(Weak::upgrade);
+            cluster.map_or(Ok(false), |it| it.is_restored().map_err(|_| Error::Changed))
+        };
+        let run = |tables: Stored| {
+            // The original of a restored cluster may have begun to use this API after its backup.
+            if !tables.exist() && is_restored()? {
+                return Ok((vec![outcome_of(Error::Changed); requests.len()], skipping(&tables)?));
+            }
+            machine.run_as(&tables, &mut each, context)
+        };
         let (outcomes, writes) = match Stored::open(store).and_then(run) {
             Ok(evaluated) => evaluated,
             Err(error) => return refuse(error),

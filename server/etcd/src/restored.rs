@@ -7,7 +7,7 @@ use crate::auth::random;
 use crate::stored::Stored;
 use slotcask::{EpochKind, Store};
 use slotcask_io::{Env, OsOptions};
-use slotcask_mvcc::{BatchContext, Machine, Result, State, require_auth, skip_to};
+use slotcask_mvcc::{BatchContext, Machine, Result, State, Writes, require_auth, skip_to};
 use std::time::Duration;
 
 /// Revisions that are skipped if the clock is behind the restored revision, and so says nothing about later ones.
@@ -73,9 +73,13 @@ pub(crate) fn skip_if_restored(tables: &Stored) -> Result<()> {
     Ok(())
 }
 
+/// Returns the writes that continue `tables` above all revisions that their original can have reached.
+pub(crate) fn skipping(tables: &Stored) -> Result<Writes> {
+    skip_to(tables, revision_after(State::read(tables)?.revision), &random())
+}
+
 fn skip(tables: &Stored) -> Result<i64> {
-    let revision = revision_after(State::read(tables)?.revision);
-    tables.commit(&skip_to(tables, revision, &random())?)?;
+    tables.commit(&skipping(tables)?)?;
     // The backup may have the first part of a large delete, which is visible now. Each batch continues it.
     let (room, mut machine) = (tables.store.batch_len_max(), Machine::default());
     let context = BatchContext { term: 1, now: Duration::ZERO, room, is_shared: false };

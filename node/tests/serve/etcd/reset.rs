@@ -62,3 +62,32 @@ async fn a_resharded_copy_of_a_member_takes_writes_and_repeats_no_revision() {
     let error = std::io::read_to_string(server.0.stderr.take().unwrap()).unwrap();
     assert!(error.contains("slotcask reshard"), "{error}");
 }
+
+#[tokio::test]
+async fn a_backup_from_before_the_first_key_repeats_no_revision() {
+    let place = Place::new();
+    let [store, backup] = ["db-0", "backup"].map(|name| place.path(name).display().to_string());
+    run(&["create", &store, "--shards", "1"], 0);
+    run(&["backup", &store, &backup], 0);
+    let old = Servers::start_in(place, 1, &[]);
+    let mut seen = put(&old.client(0).await, "key", "lost", 0).await;
+    for is_cluster in [false, true] {
+        let mut new = Servers::start(0, &[]);
+        (new.addresses, new.redis) = (vec![address()], vec![address()]);
+        let dir = new.place.path("db-0").display().to_string();
+        run(&["restore", &backup, &dir], 0);
+        if is_cluster {
+            new.members = vec![address(), address()];
+            let restored = format!("{dir}-restored");
+            std::fs::rename(&dir, &restored).unwrap();
+            run(&["cluster", "reset", &restored, &dir, &new.members[0]], 0);
+        }
+        new.running.push(Some(new.spawn(0)));
+        let first = put(&new.client(0).await, "key", "new", 0).await;
+        assert!(first > seen, "{first} after {seen}");
+        // A restart is no restore.
+        new.restart(0);
+        seen = put(&new.client(0).await, "key", "newer", 0).await;
+        assert_eq!(seen, first + 1);
+    }
+}
