@@ -11,6 +11,7 @@ use crate::signals::Interrupt;
 use crate::text::{count, printable};
 use clap::Subcommand;
 use serde_json::{Value, json};
+use slotcask_format::superblock::REDIS_USERS_TABLE;
 use slotcask_raft::cluster::{leave_in, reset_in};
 use slotcask_redis::Value as StoredValue;
 use std::path::PathBuf;
@@ -29,6 +30,8 @@ Examples:
   slotcask cluster import 127.0.0.1:6379 old-db keys
   slotcask cluster reset old-db db1 db1:7070
   slotcask cluster leave db1 plain-db";
+
+const USERS_STAY: &str = "the store's users are not copied, so their passwords and rules do not protect these keys in the cluster. Serve the store, and send each rule of its `ACL LIST` to the cluster with `ACL SETUSER`";
 
 /// Maximum number of rows that are sent before their answers are read.
 const ROWS_MAX: usize = 1024;
@@ -132,8 +135,9 @@ pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
         }
         Action::Check { asked } => return check(asked, output),
         Action::Import { asked, from } => {
-            let rows = import(asked, from, output)?;
-            output.result(&json!({ "rows": rows }), &format!("wrote {}", count(rows, "row")))?;
+            let (rows, warnings) = import(asked, from, output)?;
+            let object = json!({ "rows": rows, "warnings": warnings });
+            output.result(&object, &format!("wrote {}", count(rows, "row")))?;
             return Ok(Exit::Done);
         }
         Action::Reset { from, dir, member } => {
@@ -251,8 +255,12 @@ pub fn change(address: &str, secret: &SecretArgs, words: &[&str]) -> Result<Stri
     })
 }
 
-/// Writes the rows of a table into the cluster with their times to live. Returns the number of rows.
-fn import(asked: &Asked, from: &TableArgs, output: &Output) -> Result<u64, Failure> {
+/// Writes the rows of a table into the cluster with their times to live. Returns the number of rows, and the warnings.
+fn import(
+    asked: &Asked,
+    from: &TableArgs,
+    output: &Output,
+) -> Result<(u64, Vec<&'static str>), Failure> {
     let remote = &mut Remote::connect(&asked.address, &asked.secret)?;
     let store = opening::for_reading(&from.dir, output.wait())?;
     let table = AnyTable::open(&store, &from.table)?;
@@ -274,6 +282,9 @@ fn import(asked: &Asked, from: &TableArgs, output: &Output) -> Result<u64, Failu
             }
         }
     }
+    let has_users = store.open_cask(REDIS_USERS_TABLE).is_ok_and(|users| !users.is_empty());
+    let warnings = Vec::from_iter(has_users.then_some(USERS_STAY));
+    warnings.iter().for_each(|it| crate::logging::complain(&format!("warning: {it}"), ""));
     let (mut rows, mut waiting, mut size) = (0, 0, 0);
     let receive = |remote: &mut Remote, waiting: &mut usize| {
         (0..std::mem::take(waiting)).try_for_each(|_| remote.receive().map(drop))
@@ -320,7 +331,7 @@ fn import(asked: &Asked, from: &TableArgs, output: &Output) -> Result<u64, Failu
         }
     }
     receive(remote, &mut waiting)?;
-    Ok(rows)
+    Ok((rows, warnings))
 }
 
 /// Asks a server for the status of its cluster.

@@ -22,7 +22,8 @@ use tokio_rustls::TlsConnector;
 
 const EXAMPLES: &str = "\
 `slotcask serve DIR --etcd ADDRESS` serves the new store, and `slotcask cluster reset` makes it the first member of a cluster. \
-Stop the clients that write before an import: later writes are not copied. docs/operating/ETCD.md has the steps.
+Stop the clients that write before an import: later writes are not copied. Each group of --redis-cluster is an etcd of its own: import each into its own store. \
+docs/operating/ETCD.md has the steps.
 
 Examples:
   slotcask etcd import 127.0.0.1:2379 db

@@ -95,6 +95,24 @@ fn an_import_into_a_cluster_keeps_lists() {
 }
 
 #[test]
+fn an_import_into_a_cluster_warns_of_the_users_that_it_leaves() {
+    let (place, trio) = (Place::new(), Trio::new());
+    let address = trio.servers[0].address.to_string();
+    for (line, warnings) in [("SET k v", 0), ("ACL SETUSER default >password", 1)] {
+        let mut server = Server::start(&place.db(), &[]);
+        assert_eq!(server.client().ask(line), "OK");
+        server.signal("TERM");
+        server.ended();
+        let import = ["--json", "cluster", "import", &address, &place.db(), "keys"];
+        let output = slotcask(&import).output().unwrap();
+        assert!(output.status.success());
+        for text in [output.stderr, output.stdout].map(String::from_utf8) {
+            assert_eq!(text.unwrap().matches("users are not copied").count(), warnings);
+        }
+    }
+}
+
+#[test]
 fn an_import_into_a_cluster_writes_nothing_if_it_cannot_take_all_keys() {
     let trio = Trio::new();
     let (address, strings) = (
