@@ -137,13 +137,14 @@ impl Shard {
         }
     }
 
-    /// The durable sequence, the poison, and the counts of removed values and damaged records. Unlike [`Shard::stats`], it
+    /// The sequences, the poison, and the counts of removed values and damaged records. Unlike [`Shard::stats`], it
     /// takes no lock that is held during I/O.
     pub fn stats_in_memory(&self) -> ShardStats {
         let (counters, mut stats) = (self.lock().state_ref().counters, ShardStats::default());
         self.large.add_figures(&mut stats);
         stats.damaged_records += self.shelf.damage.count();
         (stats.shard, stats.durable_sequence) = (self.id(), self.log.durable());
+        stats.last_sequence = self.lock().last_sequence();
         (stats.expired, stats.evicted) = (counters.expired, counters.evicted);
         ShardStats { poisoned: self.log.poison_cause().map(|cause| cause.to_string()), ..stats }
     }

@@ -205,6 +205,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                     monitor: Arc::downgrade(&monitor),
                     value_cache: args.value_cache,
                     announced: args.redis_cluster_announce.clone(),
+                    was_full: false.into(),
                     next_role: Mutex::new(NextRole::End),
                     ending: tokio::sync::Notify::new(),
                 });
@@ -327,15 +328,22 @@ fn run_server(
     startup: &mut Startup<'_>,
     drain: Duration,
 ) -> Result<NextRole, Failure> {
-    let ((stop, stopped), keeper) =
-        (std::sync::mpsc::channel(), (Arc::clone(host), Arc::clone(server)));
-    let thread = std::thread::Builder::new().name("serve-look".to_owned());
-    let keeper = thread.spawn(move || keeper.0.upkeep(&keeper.1, &stopped)).map_err(no_threads)?;
+    let spawn = |name: &str, work: fn(&Serving, &Server, &std::sync::mpsc::Receiver<()>)| {
+        let ((stop, stopped), host, server) =
+            (std::sync::mpsc::channel(), Arc::clone(host), Arc::clone(server));
+        let thread = std::thread::Builder::new().name(name.to_owned());
+        thread
+            .spawn(move || work(&host, &server, &stopped))
+            .map(|it| (stop, it))
+            .map_err(no_threads)
+    };
+    let (stop, keeper) = spawn("serve-look", Serving::upkeep)?;
+    let (stop_watcher, watcher) = spawn("serve-disk", Serving::watch_disk)?;
     let ended = startup.runtime.block_on(serve(server, host, startup, drain));
-    drop(stop);
+    drop((stop, stop_watcher));
     server.stop();
     // A panic was logged when it happened.
-    let _ = keeper.join();
+    let _ = (keeper.join(), watcher.join());
     ended
 }
 

@@ -15,6 +15,7 @@ use slotcask_redis::{
     Admin, CommandError, Context, Deferred, Host, LOOK_EVERY, Section, Server, fields,
 };
 use slotcask_resp::Arguments;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -42,6 +43,8 @@ pub struct Serving {
     pub value_cache: Option<u64>,
     /// The value of `--redis-cluster-announce`.
     pub announced: Option<String>,
+    /// The disk was full at the last look of [`Serving::watch_disk`].
+    pub was_full: AtomicBool,
     pub next_role: Mutex<NextRole>,
     /// Wakes the server when it should stop or change its role.
     pub ending: Notify,
@@ -169,23 +172,34 @@ impl Serving {
         }
     }
 
-    /// Checks timeouts, the disk and the role until the sender of `stop` is dropped.
-    pub fn upkeep(&self, server: &Server, stop: &Receiver<()>) {
+    /// Checks the disk until the sender of `stop` is dropped. It needs its own thread, because it hangs with the disk.
+    pub fn watch_disk(&self, server: &Server, stop: &Receiver<()>) {
         // Dates of expiry are judged by the store's time, which one start with a fast clock has moved for good.
         for problem in self.store.health().problems.iter().filter(|it| it.code == "clock") {
             tracing::warn!("{}: {}", problem.what, problem.next);
         }
         let mut full = None;
         loop {
-            server.look();
             match (self.store.quick_stats(), &self.role) {
                 (Ok(shards), _) => {
+                    self.was_full
+                        .store(shards.iter().any(|it| self.is_full(it)), Ordering::Relaxed);
                     self.log_full_disk(&shards, &mut full);
                     server.update_backpressure(&shards);
                 }
                 (Err(Error::Closed), Role::Follows { .. }) => self.end_with(NextRole::Renew),
                 (Err(_), _) => {}
             }
+            if stop.recv_timeout(LOOK_EVERY) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+        }
+    }
+
+    /// Checks timeouts and the role until the sender of `stop` is dropped.
+    pub fn upkeep(&self, server: &Server, stop: &Receiver<()>) {
+        loop {
+            server.look();
             if let Some(member) = &self.member {
                 if member.is_cut_off() {
                     // Subscribers would wait in vain, while other members may have a leader.
@@ -210,3 +224,6 @@ impl Serving {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

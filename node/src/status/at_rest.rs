@@ -3,14 +3,13 @@
 use super::{Epoch, Role, Shard, State, Status};
 use slotcask::{Error, Store};
 
-/// Returns the status of a store that takes no part in replication at the moment.
+/// Returns the status of a store that takes no part in replication at the moment. It waits for no disk, so a
+/// server must add `disk_full`.
 ///
 /// # Errors
 /// Errors of the store.
 pub fn of_store(store: &Store, state: State) -> Result<Status, Error> {
-    let stats = store.stats()?;
-    let disk_full = stats.shards.iter().any(|shard| shard.refused.is_some());
-    let shards = stats.shards.into_iter().map(|shard| Shard {
+    let shards = store.stats_in_memory()?.into_iter().map(|shard| Shard {
         shard: shard.shard,
         sequence: shard.last_sequence,
         durable: shard.durable_sequence,
@@ -40,7 +39,7 @@ pub fn of_store(store: &Store, state: State) -> Result<Status, Error> {
         backup: None,
         archive: None,
         last_error: None,
-        disk_full,
+        disk_full: false,
         loss: None,
         aside: None,
         shards: shards.collect(),

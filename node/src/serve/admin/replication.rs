@@ -149,6 +149,7 @@ pub fn slotcask(host: &Serving, context: &mut Context<'_>, arguments: Arguments<
     match arguments.len() {
         2 if is(word, "STATUS") => {
             let mut status = host.role.status()?;
+            status.disk_full |= host.was_full.load(std::sync::atomic::Ordering::Relaxed);
             status.backup = host.backups.status();
             status.archive = host.archiving.status().map(Into::into);
             context.replies.bulk(json!(status).to_string().as_bytes());
