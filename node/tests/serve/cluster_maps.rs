@@ -4,6 +4,7 @@ use crate::addresses::free_address;
 use crate::certificates::Files;
 use crate::clusters::Trio;
 use crate::common::{FOUND_AT_ONCE, Place, Server, encode, run, serve, wait_for};
+use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, lead};
 use std::io::Read;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -61,6 +62,29 @@ fn a_follower_that_is_cut_off_stops_reading_and_has_no_map_after_a_restart() {
     trio.servers[at].ended();
     let slots = trio.start(at, "127.0.0.1:0").client().ask("CLUSTER SLOTS");
     assert!(slots.starts_with("-CLUSTERDOWN "), "{slots}");
+}
+
+#[test]
+fn a_follower_is_not_ready_while_its_leader_lacks_a_majority() {
+    let mut five = Trio::unstarted();
+    five.members.extend([(); 2].map(|()| free_address().to_string()));
+    five.options.push("--redis-cluster".to_owned());
+    five.servers = std::thread::scope(|scope| {
+        let five = &five;
+        let starting = [0, 1, 2, 3, 4].map(|at| scope.spawn(move || five.start(at, "127.0.0.1:0")));
+        starting.map(|it| it.join().unwrap()).into()
+    });
+    await_answer(five.servers[0].address, "SET k v", "OK");
+    let leader = five.leader(0);
+    let follower = (leader + 1) % 5;
+    let pages = pages_of(&mut five.servers[follower]);
+    for (signal, state, code) in
+        [("STOP", "state:fail\r", " 503 "), ("CONT", "state:ok\r", " 200 ")]
+    {
+        (2..5).for_each(|next| five.servers[(leader + next) % 5].signal(signal));
+        wait_for(state, || five.client(follower).ask("CLUSTER INFO").contains(state).then_some(()));
+        wait_for(code, || get(&pages, "/readyz").contains(code).then_some(()));
+    }
 }
 
 /// Relays connections to `target`, but only the first 256 KiB of each until `release` is set.

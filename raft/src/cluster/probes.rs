@@ -1,6 +1,7 @@
 //! Once a second, each member probes the others for their time and labels, and checks that it has not been removed from
 //! the cluster.
 
+use crate::cluster::SILENCE_MAX;
 use crate::cluster::member::Member;
 use crate::cluster::options::SHARED;
 use crate::cluster::wire::message::{Answer, ClusterId, Message, Probed};
@@ -43,6 +44,8 @@ const LAST_INDEX: &str = "raft-last-index";
 /// Internal labels with a reason: why the member takes no part, and why it cannot reach the member that asks.
 const TROUBLE: &str = "raft-trouble";
 const NO_WAY_BACK: &str = "raft-no-way-back";
+/// Internal label of a leader that has lost its majority, with the milliseconds since it heard from one.
+const NO_MAJORITY: &str = "raft-no-majority";
 /// Internal label with the text of [`Cluster::report_with`](crate::Cluster::report_with).
 pub(super) const REPORT: &str = "raft-report";
 
@@ -72,6 +75,8 @@ pub(crate) struct Heard {
     features: Option<Vec<&'static Feature>>,
     /// Reason why the member takes no part.
     pub trouble: Option<String>,
+    /// For how long the member has led without a majority.
+    pub without_majority: Option<Duration>,
     /// Id of another member that has answered the last probe in its place.
     pub occupant: Option<u64>,
     /// Reason why the last probe has failed.
@@ -233,6 +238,11 @@ impl Member {
                     .collect(),
             ),
             trouble: probed.labels.remove(TROUBLE),
+            without_majority: probed
+                .labels
+                .remove(NO_MAJORITY)
+                .and_then(|ms| ms.parse().ok())
+                .map(Duration::from_millis),
             report: probed.labels.remove(REPORT).map(Arc::from),
             occupant: None,
             failure: None,
@@ -291,6 +301,9 @@ impl Member {
         labels.extend(trouble.map(|trouble| (TROUBLE.to_owned(), trouble)));
         let failure = self.heard.lock().get(&from).and_then(|heard| heard.failure.clone());
         labels.extend(failure.map(|failure| (NO_WAY_BACK.to_owned(), failure)));
+        let leads = self.node.leader().is_some_and(|(id, _)| id == self.node.id());
+        let silence = self.node.leader_silent_for().filter(|time| leads && *time >= SILENCE_MAX);
+        labels.extend(silence.map(|time| (NO_MAJORITY.to_owned(), time.as_millis().to_string())));
         if self.evaluator.is_disk_low() {
             labels.insert(DISK_LOW.to_owned(), String::new());
         }

@@ -96,9 +96,17 @@ impl ClusterStatus {
 }
 
 impl Member {
-    /// The leader, unless it has been silent for `silence_max`.
+    /// Time since this member heard from a leader that has a majority. One without it may still send heartbeats.
+    fn leader_silent_for(&self) -> Option<Duration> {
+        let reported = self.node.leader().and_then(|(id, _)| {
+            self.heard.lock().get(&id).filter(|it| it.is_reachable)?.without_majority
+        });
+        self.node.leader_silent_for().max(reported)
+    }
+
+    /// The leader, unless it has been silent, or without a majority, for `silence_max`.
     pub(crate) fn leader(&self, silence_max: Duration) -> Option<u64> {
-        let is_heard = self.node.leader_silent_for().is_some_and(|time| time < silence_max);
+        let is_heard = self.leader_silent_for().is_some_and(|time| time < silence_max);
         self.node.leader().map(|(id, _)| id).filter(|_| is_heard)
     }
 
@@ -107,7 +115,7 @@ impl Member {
         let leader = self.leader(silence_max);
         // A lost leader stays in the state until another one is elected.
         let led_for = if state.leader.is_some() && leader.is_none() {
-            self.node.leader_silent_for()
+            self.leader_silent_for()
         } else {
             self.election.lock().at.map(|at| at.elapsed())
         };
