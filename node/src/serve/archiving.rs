@@ -42,6 +42,9 @@ const ARCHIVED_ANEW: &str = "was-archived-anew";
 /// Maximum wait for the last upload before a change of role, or a stop that should not wait.
 pub const BRIEFLY: Duration = Duration::from_millis(500);
 
+/// The same wait of a member, which holds up the cluster's writes until it has handed over.
+const MEMBER_UPLOADS_FOR: Duration = Duration::from_secs(5);
+
 /// The options of `serve` for the archive.
 #[derive(Debug, Clone, clap::Args)]
 pub struct ArchiveArgs {
@@ -340,6 +343,14 @@ impl Archiving {
         }
         *self.unsent.lock() = unsent;
         archiver
+    }
+
+    /// Makes the last upload of a member with a required archive, whose own stop would only log a failure. No other
+    /// member may be left to upload the rest.
+    pub fn stop_member(&self) {
+        if self.is_required && self.member.is_some() {
+            *self.unsent.lock() = self.with(|it| it.stop(MEMBER_UPLOADS_FOR)).and_then(Result::err);
+        }
     }
 
     /// Checks the last [`Archiving::stop`].

@@ -261,6 +261,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     drop(etcd);
     let _keeps_log = archiving.stop(upload_time);
     if let Some(member) = &member {
+        archiving.stop_member();
         member.stop()?;
     }
     role.end()?;

@@ -97,3 +97,25 @@ fn a_store_waits_for_its_required_archive_and_its_stop_fails_meanwhile() {
     uploaded(&server);
     assert_eq!(status(&server)["gaps"], 0);
 }
+
+#[test]
+fn the_stop_of_a_member_fails_only_if_its_required_archive_lacks_writes() {
+    let place = Place::new();
+    let (url, member) = (text(&place, "archive"), free_address().to_string());
+    let secret = place.file("secret", "a secret that members share");
+    let cluster =
+        [&["--cluster", &member, "--cluster-secret-file", &secret][..], &FOUND_AT_ONCE].concat();
+    let write_and_stop = |more: &[&str], is_mounted: bool| {
+        let mut server = Server::of(serve(&place.db(), &with(&url, more)).args(&cluster));
+        assert_eq!(server.client().ask("SET name Ann"), "OK");
+        if is_mounted {
+            uploaded(&server);
+        }
+        server.signal("TERM");
+        server.ended().code()
+    };
+    assert_eq!(write_and_stop(&[], true), Some(0));
+    assert_eq!(write_and_stop(&[REQUIRED], true), Some(0));
+    rename(&url, place.path("unmounted")).and_then(|()| create_dir(&url)).unwrap();
+    assert_eq!(write_and_stop(&[REQUIRED], false), Some(6));
+}
