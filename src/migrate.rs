@@ -6,6 +6,7 @@
 mod in_place;
 mod merges;
 mod read;
+mod resume;
 mod run;
 
 use crate::backing::{Backing, Failure, GuardKind, Outcome, after};
@@ -16,7 +17,7 @@ use crate::transact::{Transaction, TransactionBackend};
 use parking_lot::ReentrantMutexGuard;
 use read::Row;
 use run::Run;
-use slotcask_shard::{Error, Result};
+use slotcask_shard::{Error, Result, TableInfo};
 use slotcask_typed::{AsKey, AsValue, BackendTable, Key, Map, ReadRows, TransactTable, Value};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -89,10 +90,9 @@ impl Store {
     /// The maps may be of any kinds, and lie on any shards. To keep the name of the map, use [`Store::migrate_in_place`].
     ///
     /// From the start, `old` refuses all writes with [`Error::Migrated`]. It keeps its rows until you drop it. The rows are
-    /// copied in steps, and `f` may get a row more than once. After an error or a crash, the next call resumes. It starts
-    /// over if `new` has another name, or lacks the lowest key that was copied. Change neither map until the migration is
-    /// complete: it does not notice other changes. On several shards, or if `old` is unordered, a row may be written twice,
-    /// so `f` must convert it alike each time. If its new key is taken, see
+    /// copied in steps, and `f` may get a row more than once, so it must convert it alike each time. After an error or a
+    /// crash, the next call resumes. It starts over if `new` has another name, or lacks the first copies as `f` makes them
+    /// now. Change neither map until the migration is complete. For such changes, and a row whose new key is taken, see
     /// [`Options::strict_migrations`](crate::Options::strict_migrations).
     ///
     /// ```
@@ -107,8 +107,8 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// The errors of reads of `old` and of puts to `new`; [`Error::Options`] if both are the same map, or `name` was used
-    /// for other maps; [`Error::TimedOut`] if another thread's run has converted no row for ten minutes.
+    /// The errors of reads of `old` and of puts to `new`; [`Error::Options`] if both are the same map, or `name` has run
+    /// with a misspelt one; [`Error::TimedOut`] if another thread's run has converted no row for ten minutes.
     pub fn migrate_rows<O: StoreMap, N: StoreMap>(
         &self,
         name: &str,
@@ -146,10 +146,15 @@ impl Store {
             read::part(old.source(), None, None, 1)?;
             from.freeze(to.shard().unwrap_or(0))
         };
-        self.migrations()?.copy(name, (old, new), freeze, |key, value| {
+        let list = self.migrations()?;
+        let has_run = list.copy(name, (old, new), freeze, |key, value| {
             turn.1.fetch_add(1, Relaxed);
             f(key, value)
-        })
+        })?;
+        if !has_run {
+            list.check_maps(name, (old.source().name(), new.source().name()), || self.tables())?;
+        }
+        Ok(has_run)
     }
 
     /// Returns whether the migration with this name is complete.
@@ -253,18 +258,25 @@ impl<R: Backing> Migrations<R> {
         self.copy(name, (old, new), freeze, f)
     }
 
-    /// Returns whether a migration of rows is complete. Refuses its name if it has run between other maps.
-    fn is_complete(&self, name: &str, old: &str, new: &str) -> Outcome<bool, R> {
-        if !self.0.contains(name)? {
-            return Ok(false);
-        }
-        match self.0.get(&maps_key(name))? {
-            Some(maps) if maps != maps_hash(old, new) => Err(refusal(format!(
-                "{name:?} was used for other maps, perhaps misspelt ones, and has not migrated {old:?}; give this migration a new name"
-            )).into()),
-            // Earlier releases did not record the maps.
-            _ => Ok(true),
-        }
+    /// Refuses the name of a complete [`Migrations::rows`] that has run with a misspelt map: its rows are missing in `new`,
+    /// and that map still has its name. Other names pass, because a program may rename its maps.
+    pub fn check_maps(
+        &self,
+        name: &str,
+        (old, new): (&str, &str),
+        tables: impl FnOnce() -> Outcome<Vec<TableInfo>, R>,
+    ) -> Outcome<(), R> {
+        let Some(maps) = self.0.get(&maps_key(name))?.filter(|it| *it != maps_hash(old, new))
+        else {
+            return Ok(());
+        };
+        let tables = tables()?;
+        let is_misspelt = |it: &&TableInfo| match it.len {
+            0 => maps == maps_hash(&it.name, new) && is_frozen(&tables, &it.name),
+            _ => maps == maps_hash(old, &it.name) && !has_rows(&tables, new),
+        };
+        let found = tables.iter().find(is_misspelt).filter(|_| has_rows(&tables, old));
+        found.map_or(Ok(()), |it| Err(misspelt(name, &it.name).into()))
     }
 
     /// Runs a migration of rows. `freeze` guards `old` against writes, and returns the guard.
@@ -283,7 +295,7 @@ impl<R: Backing> Migrations<R> {
         N: Source<R::Backend, Table: Backing<Backend = R::Backend, Error = R::Error>>,
     {
         let (list, old, writer, new) = (&self.0, old.source(), new.rows(), new.source());
-        if self.is_complete(name, old.name(), new.name())? {
+        if list.contains(name)? {
             return Ok(false);
         }
         if old.name() == new.name() {
@@ -318,14 +330,27 @@ impl<R: Backing> Migrations<R> {
         };
         // This commit makes all steps durable.
         list.table().transact(&WriteOptions::new(), |transaction| transaction.get(list, name))?;
-        // Another caller may have completed it between other maps.
-        self.is_complete(name, old.name(), new.name())?;
         Ok(has_completed)
     }
 }
 
 const fn refusal(reason: String) -> Error {
     Error::Options { option: "migration", reason }
+}
+
+fn misspelt(name: &str, map: &str) -> Error {
+    refusal(format!(
+        "{name:?} has run with the map {map:?}, which seems misspelt; give this migration a new name, or drop {map:?} if no rows need it"
+    ))
+}
+
+fn has_rows(tables: &[TableInfo], map: &str) -> bool {
+    tables.iter().any(|it| it.name == map && it.len > 0)
+}
+
+fn is_frozen(tables: &[TableInfo], map: &str) -> bool {
+    let guard = GuardKind::Migrated.name_for(map);
+    tables.iter().any(|it| it.name == guard)
 }
 
 /// Adds the key of an old row to an error that this row has caused, or logs the key if the error has no text.

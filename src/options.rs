@@ -468,7 +468,7 @@ impl Options {
         self
     }
 
-    /// Makes a migration fail with [`Error::Options`] at a row whose new key is taken. Otherwise the later row wins, the
+    /// Makes a migration fail with [`Error::Options`] at a taken key, an eviction in place, or stale copies. Otherwise the
     /// old map is kept, and [`Store::health`](crate::Store::health) names it. Default: false.
     #[must_use]
     pub fn strict_migrations(mut self, yes: bool) -> Self {

@@ -2,18 +2,21 @@
 //!
 //! The new map is filled under an interim name, and renamed once the migration is complete.
 
+use super::read::{self, Row};
+use super::resume::{SAMPLE_LEN, sample};
 use super::run::Stored;
-use super::{Own, StoreMap, begun, maps_hash, maps_key, refusal};
+use super::{Own, StoreMap, begun, has_rows, is_frozen, maps_hash, maps_key, misspelt, refusal};
 use crate::backing::{Backing, GuardKind, SOON};
-use crate::either::MapTable;
+use crate::either::{AnyTable, MapTable};
 use crate::map::Map;
+use crate::reentry::{Closure, ReentryGuard};
 use crate::store::{MERGED, Store};
 use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX, TableKind};
 use slotcask_shard::{Error, Result};
-use slotcask_typed::{Key, Value};
+use slotcask_typed::{AsKey, AsValue, Key, ReadRows, Value};
 
 /// Prefix of the interim name. The name of the migration follows.
-const INTERIM: &str = "slotcask.migrating/";
+pub(super) const INTERIM: &str = "slotcask.migrating/";
 /// Prefix of the name under which an old map stays if its rows were merged. Its name and that of the migration follow.
 const KEPT: &str = "slotcask.kept/";
 
@@ -23,7 +26,7 @@ impl Store {
     ///
     /// `open_old` and `open_new` open a map under the name that they get. The rows are copied as by [`Store::migrate_rows`].
     /// Then the new map takes the name `map` at once, and **the old rows are dropped**, with their indexes. If two rows have
-    /// got one key, the old map stays instead, frozen, as `slotcask.kept/MAP/NAME`.
+    /// got one key, or a limit has evicted one, the old map stays instead, frozen, as `slotcask.kept/MAP/NAME`.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -42,7 +45,8 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::migrate_rows`] and [`Store::rename_table`]; errors of the functions that open the maps;
-    /// [`Error::Options`] if one of them uses another name. After an error or a crash, the next call resumes.
+    /// [`Error::Options`] if one of them uses another name. After an error of a row or of `f`, the next call starts over. After
+    /// a crash, it resumes if `f` converts the first rows as before.
     pub fn migrate_in_place<O: StoreMap, N: StoreMap>(
         &self,
         name: &str,
@@ -64,16 +68,20 @@ impl Store {
         map: &str,
         open_old: impl FnOnce(&str) -> Result<O>,
         open_new: impl FnOnce(&str) -> Result<N>,
-        f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
+        mut f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
     ) -> std::result::Result<bool, E> {
         let (interim, turn) = ([INTERIM, name].concat(), self.turn_of(name));
         let _turn = self.take_turn(&turn)?;
         if self.is_listed(name)? {
-            self.migrations()?.is_complete(name, map, &interim)?;
+            self.check_map(name, map)?;
         }
-        let is_frozen = self.target_of(name, map)?.is_some_and(|target| target == interim);
+        let is_frozen = self.cursor_of(name, map)?.is_some_and(|(target, ..)| target == interim);
+        // A cache may have evicted rows that no call has noticed.
+        let is_cache = self.open_cask(&interim).is_ok_and(|it| it.is_cache());
         match self.has_table(&interim)? {
-            true if !is_frozen && self.has_table(map)? => self.discard_cancelled(name, &interim)?,
+            true if (!is_frozen || is_cache) && self.has_table(map)? => {
+                self.discard_cancelled(name, &interim)?
+            }
             false if is_frozen && !self.is_copy() && self.is_listed(name)? => {
                 return Err(refusal(format!(
                     "{interim:?} was dropped before its rename, so {map:?} has its old rows; run the migration under another name"
@@ -82,8 +90,23 @@ impl Store {
             _ => {}
         }
         if !self.is_listed(name)? {
+            if !self.has_table(map)?
+                && self.tables()?.iter().any(|it| it.len > 0 && !it.name.starts_with("slotcask."))
+            {
+                tracing::warn!(
+                    migration = name,
+                    map,
+                    "the map of a migration is missing, though others have rows; check its name"
+                );
+            }
             let old = opened(map, open_old)?;
-            self.discard_stale::<N>(name, map)?;
+            if self.has_table(&interim)?
+                && !(self.can_resume::<N>(&interim)?
+                    && self.has_same_copies::<O, N, E>(name, &old, &mut f)?)
+            {
+                self.discard_cancelled(name, &interim)?;
+            }
+            self.discard_stale(name, map)?;
             let new = opened(&interim, open_new)?;
             self.inner.check_rename(&interim, map)?;
             self.try_migrate_rows(name, &old, &new, f)?;
@@ -93,6 +116,55 @@ impl Store {
             self.rename_keeping(&interim, map, self.kept_name(name, map)?.as_deref())?;
         }
         Ok(is_due)
+    }
+
+    /// Refuses the name of a complete migration that has run on a misspelt map. That map was empty, and is still the same
+    /// table under the same name, with no rows and no migration into another map.
+    fn check_map(&self, name: &str, map: &str) -> Result<()> {
+        let Some(maps) = self.migrations()?.0.get(&maps_key(name))? else { return Ok(()) };
+        let tables = self.tables()?;
+        match tables.iter().find(|it| maps == maps_hash(&it.name, &it.id.to_string())) {
+            Some(it) if it.len == 0 && has_rows(&tables, map) && !is_frozen(&tables, &it.name) => {
+                Err(misspelt(name, &it.name))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether the interim map has the first rows of `old`, as `f` converts them now.
+    fn has_same_copies<O: StoreMap, N: StoreMap, E>(
+        &self,
+        name: &str,
+        old: &O,
+        mut f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
+    ) -> Result<bool> {
+        // Without a cursor, the old map was dropped, which the run refuses.
+        let Some((interim, _, end)) = self.cursor_of(name, old.source().name())? else {
+            return Ok(true);
+        };
+        // The run itself reports a row that fails.
+        let mut convert = |Row { key, value, life }: &Row| {
+            let _mark = ReentryGuard::set(Closure::Transaction);
+            let (key, value) =
+                f(O::Key::of_bytes(key).ok()?, O::Value::of_value(value).ok()?).ok()??;
+            let value = AsValue::<N::Value>::to_value(&value).ok()?;
+            Some(Row { key: AsKey::<N::Key>::to_bytes(&key), value, life: *life })
+        };
+        let copies = sample(old.source(), None, (SAMPLE_LEN, &end), &mut |row| Ok(convert(row)))?;
+        let new = AnyTable::new(&self.inner, self.named(&interim)?);
+        for Row { key, value, .. } in copies {
+            let is_equal = match &new {
+                AnyTable::Large(new) => new.get(&key)?.is_some_and(|it| *it == *value),
+                new => {
+                    ReadRows::get_with(&new.clone().into_map()?, &key, |it| it == value)?
+                        == Some(true)
+                }
+            };
+            if !is_equal {
+                return Ok(false);
+            }
+        }
+        Ok(read::is_valid(old.source(), &end))
     }
 
     /// The name under which `map` must stay, if a migration has merged some of its rows.
@@ -106,16 +178,14 @@ impl Store {
         Ok(has_merged.then_some(kept))
     }
 
-    /// Drops the unfinished copies of `map` that this call cannot resume: those of other migrations, and its own if they do
-    /// not suit `N`. Then records the maps, so that a later migration finds the copies of this one.
-    fn discard_stale<N: StoreMap>(&self, name: &str, map: &str) -> Result<()> {
+    /// Drops the unfinished copies of `map` that other migrations have made. Then records the maps, so that a later
+    /// migration finds the copies of this one.
+    fn discard_stale(&self, name: &str, map: &str) -> Result<()> {
         let list = self.migrations()?.0;
         for interim in self.tables()?.into_iter().map(|table| table.name) {
             let Some(owner) = interim.strip_prefix(INTERIM) else { continue };
-            let is_stale = match owner == name {
-                true => !self.can_resume::<N>(&interim)?,
-                false => list.get(&maps_key(owner))? == Some(maps_hash(map, &interim)),
-            };
+            let is_stale =
+                owner != name && list.get(&maps_key(owner))? == Some(maps_hash(map, &interim));
             if is_stale && !self.is_listed(owner)? {
                 self.discard_cancelled(owner, &interim)?;
             }
@@ -137,13 +207,13 @@ impl Store {
         Ok(has_types && has_kind && !(is_spread && self.inner.options.strict_migrations))
     }
 
-    /// The map into which the migration `name` has copied rows since `map` was frozen.
-    fn target_of(&self, name: &str, map: &str) -> Result<Option<String>> {
+    /// The progress of the migration `name` since `map` was frozen.
+    fn cursor_of(&self, name: &str, map: &str) -> Result<Option<Stored>> {
         let guard = match self.open_cask(&GuardKind::Migrated.name_for(map)) {
             Err(Error::NoSuchTable { .. }) => return Ok(None),
             guard => Map::<String, Stored>::new(MapTable::Cask(guard?)),
         };
-        Ok(guard.get(name)?.map(|(target, ..)| target))
+        guard.get(name)
     }
 
     /// Returns whether a migration in place has yet to rename its map.
@@ -169,6 +239,7 @@ impl Store {
         let list = self.migrations()?.0;
         self.transact_with(&SOON, |transaction| {
             transaction.delete(&list, name)?;
+            transaction.delete(&list, &maps_key(name))?;
             transaction.delete(&list, &begun(name))
         })?;
         // Without the interim map, the name would mean that the rename is done.

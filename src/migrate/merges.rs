@@ -3,7 +3,7 @@
 //! A copy whose key is taken merges two rows, unless it meets its own earlier copy. That is possible only if a run begins
 //! with rows in the new map, or resumes one that spans shards. In such a run, a row with an equal value counts as that copy.
 
-use super::read::{self, Row};
+use super::read::Row;
 use super::run::{Copied, Run};
 use super::{Running, refusal, shown, stopped_by};
 use crate::backing::{Backing, Outcome};
@@ -30,10 +30,18 @@ where
         is_first: bool,
         resumes: bool,
     ) -> Outcome<(), R> {
-        let near = self.is_near(self.new).then_some(transaction);
-        if is_first || resumes && near.is_none() {
-            let has_rows = read::part(self.new, near, None, 1)?.position.is_some();
+        if is_first || resumes && !self.is_near(self.new) {
+            let has_rows = self.has_rows(transaction, self.new)?;
             self.stage(transaction, &self.repeats_key(), has_rows.then_some(&[]))?;
+            // The merged rows of an earlier run in place were dropped with its map.
+            if !has_rows
+                && self.is_in_place()
+                && transaction
+                    .get_row(&self.guard, MERGED)?
+                    .is_some_and(|it| it == self.name.as_bytes())
+            {
+                self.stage(transaction, MERGED, None)?;
+            }
         }
         Ok(())
     }
@@ -44,32 +52,55 @@ where
         transaction: &Running<R>,
         copies: &[Copied],
     ) -> Outcome<bool, R> {
-        let (is_strict, old, new) = (self.guard.has_strict_migrations(), self.old.name(), self.new);
+        let (is_strict, old) = (self.guard.has_strict_migrations(), self.old.name());
         if !is_strict && transaction.get_row(&self.guard, MERGED)?.is_some() {
             return Ok(false);
         }
         let may_repeat = transaction.get_row(&self.guard, &self.repeats_key())?.is_some();
         let mut keys = BTreeSet::new();
         for (Row { key, value, .. }, origin) in copies {
-            let found = match self.is_near(new) {
-                true => transaction.get_row(new, key),
-                false => new.get_with(key, <[u8]>::to_vec),
-            };
-            let found = found.map_err(|error| stopped_by(error, old, origin))?;
+            let found = self.copy_of(transaction, key).map_err(|it| stopped_by(it, old, origin))?;
             if keys.insert(key) && found.is_none_or(|found| may_repeat && found == *value) {
                 continue;
             }
-            // The row may be the work of another caller, with which this step conflicts.
-            transaction.with_reads(|_, _| Ok(()))?;
-            let (name, row, key) = (self.name, shown(origin), shown(key));
-            if is_strict {
-                return Err(refusal(format!(
-                    "{name:?} gives row {row} of {old:?} the key {key}, which another row has; make the function give it another key, or leave it out"
-                )).into());
-            }
-            tracing::warn!(migration = name, map = old, %row, %key, "a migrated row replaces another, and more may follow; the old map keeps all rows");
-            return self.stage(transaction, MERGED, Some(&[])).map(|()| true);
+            let (row, key) = (shown(origin), shown(key));
+            let what = format!("gives row {row} of {old:?} the key {key}, which another row has");
+            let remedy = "make the function give it another key, or leave it out";
+            return self.doubt(transaction, &what, remedy).map(|()| true);
         }
         Ok(false)
+    }
+
+    /// Reports that the new map may be wrong. A strict store refuses; another marks the guard, which keeps the old map.
+    pub(super) fn doubt(
+        &self,
+        transaction: &Running<R>,
+        what: &str,
+        remedy: &str,
+    ) -> Outcome<(), R> {
+        // The cause may be the work of another caller, with which this step conflicts.
+        transaction.with_reads(|_, _| Ok(()))?;
+        let name = self.name;
+        if self.guard.has_strict_migrations() {
+            return Err(refusal(format!("{name:?} {what}; {remedy}")).into());
+        }
+        tracing::warn!(
+            map = self.old.name(),
+            "the migration {name:?} {what}; the old map keeps all rows"
+        );
+        let first = transaction.get_row(&self.guard, MERGED)?.unwrap_or_else(|| name.into());
+        self.stage(transaction, MERGED, Some(&first))
+    }
+
+    /// Reads a row of the new map, in the transaction if it can.
+    pub(super) fn copy_of(
+        &self,
+        transaction: &Running<R>,
+        key: &[u8],
+    ) -> Outcome<Option<Vec<u8>>, R> {
+        match self.is_near(self.new) {
+            true => transaction.get_row(self.new, key),
+            false => self.new.get_with(key, <[u8]>::to_vec),
+        }
     }
 }

@@ -9,13 +9,15 @@
 //! | one other shard | the same | rows and cursor |
 //! | several shards | shard 0 | the rows of each shard. After a crash, the steps since the last cursor run again |
 
+use super::in_place::INTERIM;
 use super::read::{self, Part, Row};
 use super::{Running, begun, maps_hash, maps_key, refusal, stopped_by};
-use crate::backing::{Backing, Outcome, SOON, step};
+use crate::backing::{Backing, Failure, Outcome, SOON, step};
 use crate::cask::CaskTable;
 use crate::options::Expiration;
 use crate::reentry::{Closure, ReentryGuard};
 use slotcask_format::mutants;
+use slotcask_shard::Error;
 use slotcask_typed::{AsKey, BackendTable, Key, Map, ReadRows};
 
 /// Maximum number of steps between two cursors that need a barrier. The number starts at 1, and doubles.
@@ -70,6 +72,39 @@ where
 {
     /// Copies the remaining rows. Returns false if another caller has completed the migration.
     pub(super) fn finish(&self, convert: Convert<'_, R>) -> Outcome<bool, R> {
+        if !self.is_in_place() {
+            return self.copy_rest(convert);
+        }
+        let store = self.new.placed().filter(|_| self.is_cache()).map(|it| it.store().clone());
+        let shards = || store.iter().flat_map(|it| &it.shards);
+        let evicted = || shards().map(|it| it.stats_in_memory().evicted).sum::<u64>();
+        let before = evicted();
+        let result = self.copy_rest(convert).and_then(|has_completed| {
+            if evicted() != before {
+                let (what, remedy) = (
+                    "has evicted rows from its new map",
+                    "raise that map's limit, or leave rows out",
+                );
+                self.guard.transact(&SOON, |transaction| self.doubt(transaction, what, remedy))?;
+                self.barrier()?;
+            }
+            Ok(has_completed)
+        });
+        let may_resume = |it: &Error| {
+            matches!(
+                it,
+                Error::DiskFull { .. } | Error::TimedOut { .. } | Error::NotEnoughReplicas { .. }
+            )
+        };
+        if result.as_ref().is_err_and(|error| !error.of_store().is_some_and(may_resume)) {
+            // The program may correct its function now. If the store has failed, the next call compares some copies.
+            let voided = self.guard.transact(&SOON, |it| self.save(it, &Cursor::default()));
+            drop(voided.and_then(|()| self.barrier()));
+        }
+        result
+    }
+
+    fn copy_rest(&self, convert: Convert<'_, R>) -> Outcome<bool, R> {
         // The cursor, while the guard has an older one.
         let mut ahead = None;
         for count in 1_u64.. {
@@ -77,7 +112,12 @@ where
                 if self.has(transaction, self.list.table(), self.name.as_bytes())? {
                     return Ok(None);
                 }
-                let cursor = self.cursor(transaction, ahead.clone(), count == 1)?;
+                let mut cursor = self.cursor(transaction, ahead.clone(), count == 1)?;
+                if let Some(end) = cursor.position.as_deref().filter(|_| count == 1)
+                    && !self.has_copies(transaction, (limit, end), convert)?
+                {
+                    cursor = Cursor::default();
+                }
                 self.note_repeats(transaction, cursor.position.is_none(), count == 1)?;
                 self.advance(transaction, cursor, limit, convert).map(Some)
             })?;
@@ -165,28 +205,43 @@ where
         };
         let (map, witness, position) =
             Stored::of_bytes(&stored).map_err(|error| ReadRows::malformed(&self.guard, error))?;
-        if resumes && (map != self.new.name() || !read::is_valid(self.old, &position)) {
+        if resumes
+            && (map != self.new.name()
+                || !read::is_valid(self.old, &position)
+                || !self.has_rows(transaction, self.new)?)
+        {
             return Ok(Cursor::default());
         }
         let cursor = ahead.unwrap_or(Cursor { witness, position: Some(position) });
         // A witness that expires, or that a cache evicts, would make a call start over again and again.
-        let is_cache = self.new.as_cask().is_some_and(CaskTable::is_cache);
-        match cursor.witness.as_ref().filter(|(expires, _)| resumes || !expires && !is_cache) {
+        match cursor.witness.as_ref().filter(|(expires, _)| resumes || !expires && !self.is_cache())
+        {
             Some((_, key)) if !self.has(transaction, self.new, key)? => Ok(Cursor::default()),
             _ => Ok(cursor),
         }
     }
 
-    /// Refuses an empty map that has replaced the old one. The guard has no cursor.
+    /// Refuses an empty map that has replaced the old one, and notices the copies of a cancelled run. The guard has no cursor.
     fn check_old(&self, transaction: &Running<R>) -> Outcome<(), R> {
-        let (name, near) = (self.name, self.is_near(self.old).then_some(transaction));
-        if self.has(transaction, self.list.table(), begun(name).as_bytes())?
-            && read::part(self.old, near, None, 1)?.position.is_none()
-        {
+        let (name, new) = (self.name, self.new.name());
+        if !self.has(transaction, self.list.table(), begun(name).as_bytes())? {
+            return Ok(());
+        }
+        if !self.has_rows(transaction, self.old)? {
             return Err(refusal(format!(
                 "{name:?} is unfinished, and its old map {:?} was dropped or renamed; put that map back, or use another name to go on without its rows",
                 self.old.name()
             )).into());
+        }
+        if self.has_rows(transaction, self.new)? {
+            let what = format!(
+                "was cancelled, and {new:?} may have copies of rows that were deleted since"
+            );
+            self.doubt(
+                transaction,
+                &what,
+                &format!("clear {new:?}, or use another name to keep them"),
+            )?;
         }
         Ok(())
     }
@@ -265,11 +320,17 @@ where
             return transaction.put(self.list, &begun, &now_ms);
         }
         transaction.delete(self.list, &begun)?;
-        transaction.put(
-            self.list,
-            &maps_key(self.name),
-            &maps_hash(self.old.name(), self.new.name()),
-        )?;
+        let (key, old) = (maps_key(self.name), self.old.name());
+        match self.new.placed().filter(|_| self.is_in_place()) {
+            None => transaction.put(self.list, &key, &maps_hash(old, self.new.name()))?,
+            // A misspelt map has no rows.
+            Some(_) if self.has_rows(transaction, self.old)? => {
+                transaction.delete(self.list, &key)?
+            }
+            Some(new) => {
+                transaction.put(self.list, &key, &maps_hash(old, &new.0.id().to_string()))?
+            }
+        }
         transaction.put(self.list, self.name, &now_ms)
     }
 
@@ -284,6 +345,23 @@ where
             true => Ok(transaction.get_row(table, key)?.is_some()),
             false => table.has(key),
         }
+    }
+
+    pub(super) fn has_rows(
+        &self,
+        transaction: &Running<R>,
+        table: &impl Backing<Backend = R::Backend, Error = R::Error>,
+    ) -> Outcome<bool, R> {
+        let near = self.is_near(table).then_some(transaction);
+        Ok(read::part(table, near, None, 1)?.position.is_some())
+    }
+
+    pub(super) fn is_in_place(&self) -> bool {
+        self.new.name().strip_prefix(INTERIM) == Some(self.name)
+    }
+
+    pub(super) fn is_cache(&self) -> bool {
+        self.new.as_cask().is_some_and(CaskTable::is_cache)
     }
 
     /// Returns whether all rows of a table lie on the shard of the guard.

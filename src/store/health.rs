@@ -92,13 +92,13 @@ impl Store {
         let tables = Vec::from_iter(guards.iter().filter(has_merged).map(|it| &it[prefix.len()..]));
         if !tables.is_empty() {
             let what = format!(
-                "a migration has given one key to several rows, which only {tables:?} still holds"
+                "a migration may have merged, evicted or mixed up rows, whose originals only {tables:?} still holds"
             );
             health.add(
                 Degraded,
                 "migration_merged",
                 what,
-                "recover the rows that you need, then drop the named tables",
+                "check the new map, recover the rows that you need, then drop the named tables",
             );
         }
     }

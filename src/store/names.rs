@@ -23,7 +23,7 @@ pub(crate) const TYPES: &str = "slotcask.types";
 /// Name of the map from the names of complete migrations to their times, in milliseconds since 1970.
 pub const MIGRATIONS: &str = "slotcask.migrations";
 
-/// Key in the guard of a migrated table. It exists once a row of the table has replaced another in the new map.
+/// Key in the guard of a migrated table. It exists once the new map may lack a row of the table, or have a wrong one.
 pub(crate) const MERGED: &[u8] = b"\0merged";
 
 /// The tables of a store, by name.

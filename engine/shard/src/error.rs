@@ -196,7 +196,9 @@ pub enum Error {
         table: String,
     },
     /// The table was dropped, renamed or replaced while this handle was held.
-    #[error("table {table:?} was dropped or renamed; open or create the table again")]
+    #[error(
+        "table {table:?} was dropped or renamed; open or create the table again, and watch it without a position"
+    )]
     TableDropped {
         /// Name of the table.
         table: String,

@@ -57,7 +57,7 @@ pub fn a_migration_of_rows_that_fails_half_way_resumes() {
         seen.push(id);
         convert(id, variant)
     });
-    assert!(resumed.unwrap() && seen[0] > 0 && !fail_at(0).unwrap());
+    assert!(resumed.unwrap() && !seen.contains(&100) && !fail_at(0).unwrap());
     assert!(new.iter().map(Result::unwrap).eq((0..1000).filter_map(|id| convert(id, id.into()))));
     assert_eq!(
         old.expiry(&1).unwrap().unwrap().deadline_ms(),
@@ -118,12 +118,17 @@ fn a_name_that_has_migrated_other_maps_is_refused() {
     };
     map("euros").put(&1, &5).unwrap();
     assert!(migrate("001", "euro", "cents").unwrap() && migrate("002", "euros", "cent").unwrap());
-    for name in ["001", "002"] {
+    for (name, misspelt) in [("001", "\"euro\""), ("002", "\"cent\"")] {
         let refused = migrate(name, "euros", "cents").unwrap_err().to_string();
-        assert!(refused.contains("a new name"), "{refused}");
+        assert!(refused.contains("a new name") && refused.contains(misspelt), "{refused}");
     }
     assert!(!migrate("001", "euro", "cents").unwrap() && migrate("003", "euros", "cents").unwrap());
     assert_eq!(map("cents").get(&1).unwrap(), Some(500));
+    // A later release renames either map.
+    store.rename_table("cents", "prices").unwrap();
+    assert!(!migrate("003", "euros", "prices").unwrap());
+    store.rename_table("prices", "cents").and(store.rename_table("euros", "former")).unwrap();
+    assert!(map("euros").is_empty() && !migrate("003", "former", "cents").unwrap());
 }
 
 #[test]

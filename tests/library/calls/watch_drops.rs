@@ -149,3 +149,13 @@ fn a_merge_reports_the_expired_rows_that_it_drops() {
     let found = follow(&store, Rows::from_iter(rows), map.watch().from(position).start());
     assert_eq!(found, Some(Rows::from([(1, 99)])));
 }
+
+#[test]
+fn the_error_of_a_resumed_watch_advises_against_its_position() {
+    let (store, _) = open(1);
+    let position = mirror(&store).1.position();
+    migrate(&store, |key, value| Some((key, value))).unwrap();
+    let mut resumed = prices(&store).watch().from(position).start().unwrap();
+    let error = drain(&store, &mut resumed).into_iter().find_map(Result::err).unwrap();
+    assert!(error.to_string().contains("without a position"), "{error}");
+}

@@ -78,7 +78,12 @@ impl Cluster {
         O: Source<Backend, Table = ClusterTable>,
         N: Source<Backend, Table = ClusterTable>,
     {
-        Migrations(self.map(MIGRATIONS)?).rows(name, old, new, f)
+        let list = Migrations(self.map(MIGRATIONS)?);
+        let has_run = list.rows(name, old, new, f)?;
+        if !has_run {
+            list.check_maps(name, (old.source().name(), new.source().name()), || self.tables())?;
+        }
+        Ok(has_run)
     }
 
     /// Returns whether the migration with this name is complete.

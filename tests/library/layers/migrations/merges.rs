@@ -1,7 +1,7 @@
 //! Two rows get one key. The old map stays and `health` names it, or a strict store refuses the second row.
 
 use super::Kind::{self, Cask, IndexedLarge, Large, PinnedCask, Slots, Unordered};
-use super::{Any, ROWS, failure, merged_tables, open, options};
+use super::{Any, ROWS, merged_tables, open, options, stop};
 use crate::common::{ROOT, assert_says, crash, world};
 use slotcask::{Error, Result, Store};
 use slotcask_io::SimDisk;
@@ -67,12 +67,7 @@ fn a_resumed_run_notices_a_row_of_the_earlier_one() {
         let store = open(&world(1).1, shards);
         Slots.fill(&store);
         let f = |key, value| Ok(merge(key, value, is_equal));
-        in_place(
-            &store,
-            kinds,
-            |key, value| if key == 550 { Err(failure()) } else { f(key, value) },
-        )
-        .unwrap_err();
+        stop(|hook| in_place(&store, kinds, |key, value| f(hook(key), value)));
         assert_eq!(merged_tables(&store), None);
         assert!(in_place(&store, kinds, f).unwrap() && merged_tables(&store).is_some());
     }
@@ -111,8 +106,6 @@ fn a_strict_store_refuses_the_row_at_each_call_until_the_function_is_corrected()
             let refused = in_place(&store, kinds, |key, value| Ok(merge(key, value, true)));
             assert_says(&refused.unwrap_err(), &["the key 0x00000003", "another row"]);
         }
-        // The corrected function changes all keys, so the copied rows must go.
-        store.drop_table("slotcask.migrated/old").unwrap();
         assert!(in_place(&store, kinds, |key, value| Ok(super::convert(key, value))).unwrap());
         kinds.1.check(&store, "old");
     }

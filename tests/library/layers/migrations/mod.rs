@@ -1,5 +1,6 @@
 //! Migrations between all kinds of maps, on one shard and on four.
 
+mod corrections;
 mod crashes;
 mod in_place;
 mod resumes;
@@ -12,6 +13,7 @@ use slotcask::{
 };
 use slotcask_io::sim::env_of;
 use slotcask_io::{Env, SimDisk};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 /// Number of rows. A migration takes three steps for them.
 const ROWS: u32 = 600;
@@ -127,6 +129,12 @@ fn migrate(store: &Store, (from, to): (Kind, Kind), mut calls: u32) -> Result<bo
         Ok(convert(key, value))
     };
     any!(&old, old => any!(&new, new => store.try_migrate_rows("001", old, new, f)))
+}
+
+/// Stops a run as a kill does, without an error: the hook returns its argument, but panics at 550.
+fn stop(run: impl FnOnce(fn(u32) -> u32) -> Result<bool>) {
+    let hook = |at| if at == 550 { resume_unwind(Box::new(())) } else { at };
+    assert!(catch_unwind(AssertUnwindSafe(|| run(hook))).is_err());
 }
 
 /// The text of the problem that names the tables with merged rows.

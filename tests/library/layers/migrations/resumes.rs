@@ -19,7 +19,8 @@ fn the_next_call_converts_only_the_remaining_rows() {
         assert!(migrate(&store, kinds, 550).is_err());
         store.sync().unwrap();
         let store = open(&crash(&disk), 4);
-        assert!(migrate(&store, kinds, ROWS - 512).unwrap());
+        // It also converts the first 32 rows twice, to compare them.
+        assert!(migrate(&store, kinds, ROWS - 512 + 64).unwrap());
         kinds.1.check(&store, "new");
     }
 }
@@ -68,9 +69,10 @@ fn a_cursor_of_0_2_0_is_resumed() {
     let store = open(&world(1).1, 4);
     let [old, new] = ["old", "new"]
         .map(|name| store.map_with::<u8, u8>(name, CaskOptions::new().pinned(0)).unwrap());
-    old.put_many(&[(1, 1), (2, 2), (3, 3)]).and(new.put_many(&[(1, 1), (2, 2)])).unwrap();
+    let rows = Vec::from_iter((1..=41).zip(1..));
+    old.put_many(&rows).and(new.put_many(&rows[..40])).unwrap();
     // The name of the new map, a witness that does not expire, and the last key that was read.
-    let cursor = ("new", Some((false, vec![1_u8])), vec![2_u8]);
+    let cursor = ("new", Some((false, vec![1_u8])), vec![40_u8]);
     let cursor = AsKey::<(String, Option<(bool, Vec<u8>)>, Vec<u8>)>::to_bytes(&cursor);
     let guard = old.table().add_guard(GuardKind::Migrated, None).unwrap();
     let saved = store.transact(|tx| {
@@ -80,8 +82,9 @@ fn a_cursor_of_0_2_0_is_resumed() {
         })
     });
     saved.unwrap();
-    assert!(store.migrate_rows("001", &old, &new, |key, _| Some((key, 9))).unwrap());
-    assert!(new.iter().map(Result::unwrap).eq([(1, 1), (2, 2), (3, 9)]));
+    let f = |key, value| Some((key, if key < 40 { value } else { 0 }));
+    assert!(store.migrate_rows("001", &old, &new, f).unwrap());
+    assert!(new.iter().map(Result::unwrap).eq((1..=40).zip(1..).chain([(41, 0)])));
 }
 
 #[test]

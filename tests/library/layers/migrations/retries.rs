@@ -29,9 +29,37 @@ fn a_corrected_name_of_a_map_does_not_count_as_migrated() {
     let migrate =
         |name, map| store.migrate_in_place(name, map, open, open, |id, it| Some((id, it * 100)));
     assert!(migrate("001", "price").unwrap());
-    assert_says(&migrate("001", "prices").unwrap_err(), &["\"prices\"", "a new name"]);
+    assert_says(&migrate("001", "prices").unwrap_err(), &["\"price\"", "a new name"]);
     assert!(migrate("002", "prices").unwrap() && !migrate("002", "prices").unwrap());
     assert_eq!(open("prices").unwrap().get(&1).unwrap(), Some(500));
+}
+
+#[test]
+fn a_renamed_map_counts_as_migrated() {
+    for (is_empty, is_copied) in [(false, false), (true, false), (true, true)] {
+        let store = open(&world(1).1, 1);
+        let open = |name: &str| store.map::<u32, u32>(name);
+        let migrate = |map| {
+            ["001", "002"].map(|it| store.migrate_in_place(it, map, open, open, convert).unwrap())
+        };
+        if !is_empty {
+            open("users").unwrap().put(&1, &1).unwrap();
+        }
+        assert_eq!(migrate("users"), [true; 2]);
+        let list = store.map::<String, u64>("slotcask.migrations").unwrap();
+        assert!(is_empty || list.keys().map(Result::unwrap).eq(["001", "002"]));
+        if is_copied {
+            let (old, new) = (open("users").unwrap(), open("people").unwrap());
+            store.migrate_rows("003", &old, &new, convert).unwrap();
+        } else {
+            store.rename_table("users", "people").unwrap();
+        }
+        open("people").unwrap().put(&2, &2).unwrap();
+        assert_eq!(migrate("people"), [false; 2]);
+        // The program looks for rows under the former name, which creates a map.
+        assert!(open("users").unwrap().is_empty());
+        assert_eq!(migrate("people"), [false; 2]);
+    }
 }
 
 #[test]
