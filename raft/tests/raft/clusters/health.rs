@@ -74,6 +74,7 @@ fn a_member_on_an_old_copy_ends_and_is_named() {
         trio.start(old);
         let leader = trio.leader();
         let term = trio.member(leader).status().term;
+        let before = trio.member(leader).status().members.iter().filter_map(|it| it.matched).max();
         settled(|| ask(trio.member(leader), "count")).unwrap();
         let stays = |trio: &Trio| {
             let status = trio.members[leader].as_ref().map(Cluster::status);
@@ -81,8 +82,8 @@ fn a_member_on_an_old_copy_ends_and_is_named() {
         };
         wait_for("an acknowledgement", || {
             let status = trio.member(leader).status();
-            let applied = status.applied.map(|last| last.index);
-            (!stays(&trio) || status.members.iter().all(|it| it.matched >= applied)).then_some(())
+            // The status may still be that from before the write.
+            (!stays(&trio) || status.members.iter().all(|it| it.matched > before)).then_some(())
         });
         trio.stop(old);
         // The files keep their places, as when a disk returns to a snapshot.
