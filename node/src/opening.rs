@@ -111,6 +111,16 @@ pub fn for_reading(dir: &Path, wait: Duration) -> Result<Store, Failure> {
     Ok(crate::keys::options().create(false).read_only(true).lock_timeout(wait).open(dir)?)
 }
 
+/// Warns if the store has leases, because rows that are copied or exported lose theirs.
+pub fn warn_of_leases(store: &Store) {
+    if store.leases().list().is_ok_and(|leases| !leases.is_empty()) {
+        crate::logging::complain(
+            "warning: the store has leases, and the copy of a leased row never expires",
+            "delete such rows, as those of locks, from the copy. `slotcask backup` keeps leases",
+        );
+    }
+}
+
 /// Opens an existing store for writing if `is_changed` is set, else for reading.
 ///
 /// # Errors

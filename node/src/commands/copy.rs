@@ -49,6 +49,7 @@ pub fn run(args: &CopyArgs, output: &mut Output) -> Result<Exit, Failure> {
     let source = opening::for_change(&args.at.dir, other.is_none(), output.wait())?;
     let table = AnyTable::open(&source, &args.at.table)?;
     let heads = Heads::of(&source, &table)?;
+    opening::warn_of_leases(&source);
     let fill = |target: Store| -> Result<u64, Failure> {
         let copy = table.create_like(&target, name)?;
         let copied = copy_rows((&table, &heads), &copy, other.is_none(), &Interrupt::install());

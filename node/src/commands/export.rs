@@ -80,6 +80,7 @@ pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
         Some(path) => to_file(&mut rows, path, format, output)?,
         None => write_rows(&mut rows, &mut *output, format, None, Failure::stdout)?.0,
     };
+    opening::warn_of_leases(&store);
     store.close()?;
     if written.ttl_left_out > 0 {
         output.finish()?;

@@ -34,6 +34,7 @@ mod json_arrays;
 mod key_choices;
 mod killed_load;
 mod large_tables;
+mod leases;
 mod lengths;
 mod line_ends;
 mod named_fields;
