@@ -1,5 +1,5 @@
 use super::*;
-use slotcask::{Durability, Options};
+use slotcask::Durability;
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_redis::{Backend, Clients, Keyspace, Settings};
@@ -11,7 +11,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 fn the_upkeep_and_the_status_wait_for_no_disk() {
     let (disk, runtime) =
         (SimDisk::new(SimOptions::default()), tokio::runtime::Runtime::new().unwrap());
-    let options = Options::new().shards(1).segment_size(2 << 20).log_size(16 << 20);
+    let options = crate::keys::options().shards(1).segment_size(2 << 20).log_size(16 << 20);
     let options = options.background(false).huge_pages(false).durability(Durability::Buffered);
     let store = options.open_in(env_of(1, &disk), "/s").unwrap();
     let table = store.cask("keys").unwrap();
