@@ -28,6 +28,7 @@ fn bytes_of(field: &str) -> u64 {
 }
 
 /// Returns the free heap to the system, so that no growth hides in it, and resets the peak. Returns the resident bytes.
+#[allow(clippy::disallowed_methods, reason = "the file belongs to the kernel, not to a node")]
 fn reset_peak() -> u64 {
     slotcask_io::give_back(u64::MAX / 2);
     std::fs::write("/proc/self/clear_refs", "5").unwrap();
