@@ -44,7 +44,7 @@ impl WriteOptions {
 
     /// Sets a time to live: the value expires after `ttl`, in whole milliseconds. Reads ignore the value from then on;
     /// its space is reclaimed later. A put without this option stores a value that does not expire. Works for cask
-    /// tables, and for fixed tables with [`TableOptions::deadlines`].
+    /// tables, and for fixed tables with [`TableOptions::deadlines`](crate::TableOptions::deadlines).
     ///
     /// ```
     /// use slotcask::WriteOptions;

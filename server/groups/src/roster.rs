@@ -283,7 +283,7 @@ impl State {
             || report.own.standing == Standing::Restored && report.known.iter().any(has_forgotten)
     }
 
-    /// Returns whether to send [`Step::Claim`] to a group that answers at the addresses of a known one. A restored group may
+    /// Returns whether to send [`Claim`](crate::Step::Claim) to a group that answers at the addresses of a known one. A restored group may
     /// know addresses that were reused since, so it stops no group that serves keys.
     #[must_use]
     pub fn may_claim(&self, cluster: u128, report: &Report) -> bool {
