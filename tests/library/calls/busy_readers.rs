@@ -1,7 +1,7 @@
 //! Far more busy readers than cores do not starve a writer of their rows.
 
 use slotcask::{Durability, Options};
-use std::sync::Barrier;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const READERS: usize = 200;
@@ -11,7 +11,8 @@ const READS_AT_ONCE: u64 = 1000;
 
 /// Counts the calls of `write` beside a fixed number of calls of `read`.
 fn writes_beside(read: &(dyn Fn() + Sync), write: &dyn Fn()) -> usize {
-    let (reads, start) = (AtomicU64::new(0), Barrier::new(READERS + 1));
+    // A barrier would let its threads go one by one, each behind all busy readers.
+    let (reads, start) = (AtomicU64::new(0), OnceLock::new());
     std::thread::scope(|scope| {
         for _ in 0..READERS {
             scope.spawn(|| {
@@ -21,7 +22,7 @@ fn writes_beside(read: &(dyn Fn() + Sync), write: &dyn Fn()) -> usize {
                 }
             });
         }
-        start.wait();
+        start.set(()).unwrap();
         let progress = std::iter::repeat_with(write).map(|()| reads.load(Relaxed));
         progress.take_while(|reads| *reads < 4 * READS).filter(|reads| *reads >= READS).count()
     })

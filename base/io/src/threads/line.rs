@@ -1,9 +1,12 @@
 //! A line for the readers of a lock that a writer holds.
 
 use parking_lot::Mutex;
+use std::time::Duration;
 
 /// Attempts before a reader joins the line. A writer that has its core needs less time.
 const SPINS: u32 = 64;
+/// A reader leaves the line after this time, and waits at the lock. Each reader before it may have to wait for a core.
+const PATIENCE: Duration = Duration::from_millis(500);
 
 /// Lets one reader at a time wait at a read-write lock.
 ///
@@ -17,13 +20,22 @@ impl ReaderLine {
     #[cold]
     #[inline(never)]
     pub fn wait<G>(&self, try_read: impl Fn() -> Option<G>, read: impl FnOnce() -> G) -> G {
+        self.wait_for(PATIENCE, try_read, read)
+    }
+
+    fn wait_for<G>(
+        &self,
+        patience: Duration,
+        try_read: impl Fn() -> Option<G>,
+        read: impl FnOnce() -> G,
+    ) -> G {
         for _ in 0..SPINS {
             std::hint::spin_loop();
             if let Some(guard) = try_read() {
                 return guard;
             }
         }
-        let _first = self.0.lock();
+        let _first = self.0.try_lock_for(patience);
         read()
     }
 }
@@ -33,6 +45,13 @@ mod tests {
     use super::*;
     use parking_lot::RwLock;
     use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+
+    #[test]
+    fn a_reader_passes_a_line_that_stands_still() {
+        let (lock, line) = (RwLock::new(1), ReaderLine::default());
+        let _first = line.0.lock();
+        assert_eq!(*line.wait(|| None, || lock.read()), 1);
+    }
 
     #[test]
     fn one_reader_at_a_time_waits_at_the_lock() {
@@ -53,7 +72,9 @@ mod tests {
         std::thread::scope(|scope| {
             let mut written = lock.write();
             for _ in 0..READERS {
-                scope.spawn(|| assert_eq!(*line.wait(try_read, read), 1));
+                scope.spawn(|| {
+                    assert_eq!(*line.wait_for(Duration::from_secs(600), try_read, read), 1)
+                });
             }
             while attempts.load(SeqCst) < READERS * SPINS {
                 std::thread::yield_now();
