@@ -42,8 +42,9 @@ impl Cold {
         answer
     }
 
-    /// Returns the result of `f`, and the server's number of reads and their bytes meanwhile. The threads of the shard do
-    /// not count: a second after the start, they read an old segment of the log.
+    /// Returns the result of `f`, and the server's number of reads and their bytes meanwhile. The upkeep does not
+    /// count: a second after the start, the shard reads an old segment of the log, and after the first removal, the sweeper
+    /// reads the names of all keys with parts.
     fn count<T>(&mut self, f: impl FnOnce(&mut Self) -> T) -> (T, u64, u64) {
         let process = PathBuf::from(format!("/proc/{}", self.server.child.id()));
         let of_upkeep = || {
@@ -51,8 +52,8 @@ impl Cold {
                 std::fs::read_dir(process.join("task")).unwrap().map(|it| it.unwrap().path());
             let name =
                 |thread: &Path| std::fs::read_to_string(thread.join("comm")).unwrap_or_default();
-            let own =
-                threads.filter(|it| ["slotcask-0", "slotcask-merge0"].contains(&name(it).trim()));
+            let upkeep = ["slotcask-0", "slotcask-merge0", "sweeper"];
+            let own = threads.filter(|it| upkeep.contains(&name(it).trim()));
             own.map(|it| reads_of(&it)).fold([0; 2], |sum, it| [sum[0] + it[0], sum[1] + it[1]])
         };
         let counters = || {
