@@ -18,7 +18,7 @@ pub use placed::Placed;
 pub use rows::{InTransactions, ViaTransactions};
 pub use slotcask_format::guards::GuardKind;
 pub use slotcask_shard::Bar;
-pub(crate) use steps::{BYTES_MAX, Rest, SOON, after, read_some, step};
+pub(crate) use steps::{BYTES_MAX, ROWS_MAX, Rest, SOON, after, read_some, step};
 
 use crate::cask::CaskTable;
 use crate::expiry::Expiry;

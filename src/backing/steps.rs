@@ -8,7 +8,7 @@ use std::ops::Bound::{self, Excluded, Unbounded};
 use std::time::Duration;
 
 /// Maximum number of rows in a step.
-const ROWS_MAX: usize = 256;
+pub(crate) const ROWS_MAX: usize = 256;
 /// A step reads no further row once it has this many bytes.
 pub(crate) const BYTES_MAX: usize = 1 << 20;
 /// A step waits this often, and this long each time, for the rows of an ended lease to go.

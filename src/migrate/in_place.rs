@@ -3,10 +3,10 @@
 //! The new map is filled under an interim name, and renamed once the migration is complete.
 
 use super::read::{self, Row};
-use super::resume::{SAMPLE_LEN, sample};
-use super::run::Stored;
+use super::resume::{Compared, Comparison};
+use super::run::{Stored, left_out_key, left_out_of};
 use super::{Own, StoreMap, begun, has_rows, is_frozen, maps_hash, maps_key, misspelt, refusal};
-use crate::backing::{Backing, GuardKind, SOON};
+use crate::backing::{Backing, GuardKind, ROWS_MAX, SOON};
 use crate::either::{AnyTable, MapTable};
 use crate::map::Map;
 use crate::reentry::{Closure, ReentryGuard};
@@ -14,6 +14,7 @@ use crate::store::{MERGED, Store};
 use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX, TableKind};
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{AsKey, AsValue, Key, ReadRows, Value};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Prefix of the interim name. The name of the migration follows.
 pub(super) const INTERIM: &str = "slotcask.migrating/";
@@ -46,7 +47,7 @@ impl Store {
     /// # Errors
     /// As [`Store::migrate_rows`] and [`Store::rename_table`]; errors of the functions that open the maps;
     /// [`Error::Options`] if one of them uses another name. After an error of a row or of `f`, the next call starts over. After
-    /// a crash, it resumes if `f` converts the first rows as before.
+    /// a crash, it resumes if `f` converts the copied rows as before.
     pub fn migrate_in_place<O: StoreMap, N: StoreMap>(
         &self,
         name: &str,
@@ -75,7 +76,11 @@ impl Store {
         if self.is_listed(name)? {
             self.check_map(name, map)?;
         }
-        let is_frozen = self.cursor_of(name, map)?.is_some_and(|(target, ..)| target == interim);
+        let cursor = self.cursor_of(name, map)?;
+        if cursor.is_none() {
+            self.check_copies_are_not_the_last(name, map)?;
+        }
+        let is_frozen = cursor.is_some_and(|(target, ..)| target == interim);
         // A cache may have evicted rows that no call has noticed.
         let is_cache = self.open_cask(&interim).is_ok_and(|it| it.is_cache());
         match self.has_table(&interim)? {
@@ -131,40 +136,65 @@ impl Store {
         }
     }
 
-    /// Returns whether the interim map has the first rows of `old`, as `f` converts them now.
+    /// Refuses to discard the copies of a migration whose old map is no longer frozen, if they are all that is left.
+    fn check_copies_are_not_the_last(&self, name: &str, map: &str) -> Result<()> {
+        let interim = [INTERIM, name].concat();
+        // A complete copy just takes the free name.
+        if !self.has_table(&interim)? || self.is_listed(name)? && !self.has_table(map)? {
+            return Ok(());
+        }
+        let tables = self.tables()?;
+        if has_rows(&tables, map) || !has_rows(&tables, &interim) {
+            return Ok(());
+        }
+        Err(refusal(format!(
+            "{name:?} is unfinished, and its old map {map:?} was dropped, renamed or emptied; put that map back, or use another name to go on without its rows. {interim:?} has the rows that were copied"
+        )))
+    }
+
+    /// Returns whether the interim map has the copied rows of `old`, as `f` converts them now.
     fn has_same_copies<O: StoreMap, N: StoreMap, E>(
         &self,
         name: &str,
         old: &O,
         mut f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
     ) -> Result<bool> {
-        // Without a cursor, the old map was dropped, which the run refuses.
-        let Some((interim, _, end)) = self.cursor_of(name, old.source().name())? else {
-            return Ok(true);
-        };
-        // The run itself reports a row that fails.
-        let mut convert = |Row { key, value, life }: &Row| {
+        let old = old.source();
+        let Some((interim, _, end)) = self.cursor_of(name, old.name())? else { return Ok(false) };
+        if !read::is_valid(old, &end) {
+            return Ok(false);
+        }
+        let guard = self.open_cask(&GuardKind::Migrated.name_for(old.name()))?;
+        let (new, turn) = (AnyTable::new(&self.inner, self.named(&interim)?), self.turn_of(name));
+        let mut convert = |Row { key, value, .. }: &Row| {
             let _mark = ReentryGuard::set(Closure::Transaction);
-            let (key, value) =
-                f(O::Key::of_bytes(key).ok()?, O::Value::of_value(value).ok()?).ok()??;
-            let value = AsValue::<N::Value>::to_value(&value).ok()?;
-            Some(Row { key: AsKey::<N::Key>::to_bytes(&key), value, life: *life })
+            turn.1.fetch_add(1, Relaxed);
+            let row = f(O::Key::of_bytes(key).ok()?, O::Value::of_value(value).ok()?).ok()?;
+            let Some((key, value)) = row else { return Some(None) };
+            Some(Some((
+                AsKey::<N::Key>::to_bytes(&key),
+                AsValue::<N::Value>::to_value(&value).ok()?,
+            )))
         };
-        let copies = sample(old.source(), None, (SAMPLE_LEN, &end), &mut |row| Ok(convert(row)))?;
-        let new = AnyTable::new(&self.inner, self.named(&interim)?);
-        for Row { key, value, .. } in copies {
+        let mut is_copied = |row: &Row| {
+            // The run itself reports a row that fails.
+            let Some(copy) = convert(row) else { return Ok(Some(false)) };
+            let Some((key, value)) = copy else { return Ok(None) };
             let is_equal = match &new {
-                AnyTable::Large(new) => new.get(&key)?.is_some_and(|it| *it == *value),
-                new => {
-                    ReadRows::get_with(&new.clone().into_map()?, &key, |it| it == value)?
-                        == Some(true)
-                }
+                AnyTable::Large(new) => new.get(&key)?.map(|it| *it == *value),
+                new => ReadRows::get_with(&new.clone().into_map()?, &key, |it| it == value)?,
             };
-            if !is_equal {
-                return Ok(false);
+            // The row may have expired between the two reads.
+            is_equal.map_or_else(|| old.has(&row.key).map(|has| !has), Ok).map(Some)
+        };
+        let mut comparison =
+            Comparison::new(end, left_out_of(guard.get(left_out_key(name))?.as_deref()));
+        loop {
+            match comparison.step((old, None), ROWS_MAX, &mut is_copied)? {
+                Compared::SoFar(next) => comparison = next,
+                compared => return Ok(matches!(compared, Compared::Alike)),
             }
         }
-        Ok(read::is_valid(old.source(), &end))
     }
 
     /// The name under which `map` must stay, if a migration has merged some of its rows.

@@ -34,10 +34,26 @@ pub(super) fn part<S: Backing>(
     position: Option<Vec<u8>>,
     limit: usize,
 ) -> Outcome<Part, S> {
+    part_until(old, transaction, (position, None), limit)
+}
+
+/// As [`part`], without the rows after the position `end`.
+pub(super) fn part_until<S: Backing>(
+    old: &S,
+    transaction: Option<&Running<S>>,
+    (position, end): (Option<Vec<u8>>, Option<&[u8]>),
+    limit: usize,
+) -> Outcome<Part, S> {
+    // The bytes of positions sort as the rows are read.
+    let is_beyond = |position: &[u8]| end.is_some_and(|end| position > end);
     let span = (after(position.clone()), Unbounded);
     let mut part = Part { rows: Vec::new(), position: position.clone(), is_last: true };
     let mut bytes = 0;
     let mut add = |row: Row, position: Vec<u8>| {
+        if is_beyond(&position) {
+            part.is_last = true;
+            return false;
+        }
         bytes += row.key.len() + row.value.len();
         part.rows.push(row);
         part.position = Some(position);
@@ -61,6 +77,7 @@ pub(super) fn part<S: Backing>(
         }
         part.is_last = rest == Rest::None;
         if let Rest::After(key) = rest {
+            part.is_last = is_beyond(&key);
             part.position = Some(key);
         }
     } else {

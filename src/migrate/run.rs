@@ -31,9 +31,21 @@ pub(super) type Stored = (String, Option<Witness>, Vec<u8>);
 type Witness = (bool, Vec<u8>);
 
 #[derive(Clone, Default)]
-struct Cursor {
+pub(super) struct Cursor {
     witness: Option<Witness>,
-    position: Option<Vec<u8>>,
+    pub position: Option<Vec<u8>>,
+    /// Number of rows before the position that the function has left out.
+    pub left_out: u64,
+}
+
+/// The key in the guard for [`Cursor::left_out`].
+pub(super) fn left_out_key(name: &str) -> String {
+    format!("{name}\0left")
+}
+
+/// Reads [`Cursor::left_out`]. Earlier releases did not count, so any number is possible.
+pub(super) fn left_out_of(stored: Option<&[u8]>) -> u64 {
+    stored.and_then(|it| it.try_into().ok()).map_or(u64::MAX, u64::from_le_bytes)
 }
 
 /// Returns the new row for an old one, or `None` to leave it out.
@@ -72,8 +84,9 @@ where
 {
     /// Copies the remaining rows. Returns false if another caller has completed the migration.
     pub(super) fn finish(&self, convert: Convert<'_, R>) -> Outcome<bool, R> {
+        // A migration in place has compared its copies before it opened their map.
         if !self.is_in_place() {
-            return self.copy_rest(convert);
+            return self.compare_copies(convert).and_then(|()| self.copy_rest(convert));
         }
         let store = self.new.placed().filter(|_| self.is_cache()).map(|it| it.store().clone());
         let shards = || store.iter().flat_map(|it| &it.shards);
@@ -97,7 +110,7 @@ where
             )
         };
         if result.as_ref().is_err_and(|error| !error.of_store().is_some_and(may_resume)) {
-            // The program may correct its function now. If the store has failed, the next call compares some copies.
+            // The program may correct its function now. If the store has failed, the next call compares the copies.
             let voided = self.guard.transact(&SOON, |it| self.save(it, &Cursor::default()));
             drop(voided.and_then(|()| self.barrier()));
         }
@@ -109,15 +122,10 @@ where
         let mut ahead = None;
         for count in 1_u64.. {
             let stepped = step(&self.guard, &SOON, |transaction, limit| {
-                if self.has(transaction, self.list.table(), self.name.as_bytes())? {
+                if self.is_complete(transaction)? {
                     return Ok(None);
                 }
-                let mut cursor = self.cursor(transaction, ahead.clone(), count == 1)?;
-                if let Some(end) = cursor.position.as_deref().filter(|_| count == 1)
-                    && !self.has_copies(transaction, (limit, end), convert)?
-                {
-                    cursor = Cursor::default();
-                }
+                let cursor = self.cursor(transaction, ahead.clone(), count == 1)?;
                 self.note_repeats(transaction, cursor.position.is_none(), count == 1)?;
                 self.advance(transaction, cursor, limit, convert).map(Some)
             })?;
@@ -165,13 +173,13 @@ where
     fn advance(
         &self,
         transaction: &Running<R>,
-        Cursor { witness, position }: Cursor,
+        Cursor { witness, position, left_out }: Cursor,
         limit: usize,
         convert: Convert<'_, R>,
     ) -> Outcome<Step, R> {
         let (is_first, near) = (position.is_none(), self.is_near(self.old).then_some(transaction));
         let Part { rows, position, is_last } = read::part(self.old, near, position, limit)?;
-        let mut cursor = Cursor { witness, position };
+        let mut cursor = Cursor { witness, position, left_out };
         if mutants::active("cursor_commits_alone") && !is_last {
             self.save(transaction, &cursor)?;
             return Ok(Step { cursor, left: rows, is_first, is_last });
@@ -194,7 +202,7 @@ where
     }
 
     /// Returns the cursor, or an empty one if the new map lacks the rows before it. The first step of a call `resumes`.
-    fn cursor(
+    pub(super) fn cursor(
         &self,
         transaction: &Running<R>,
         ahead: Option<Cursor>,
@@ -212,7 +220,9 @@ where
         {
             return Ok(Cursor::default());
         }
-        let cursor = ahead.unwrap_or(Cursor { witness, position: Some(position) });
+        let left_out = transaction.get_row(&self.guard, left_out_key(self.name).as_bytes())?;
+        let (position, left_out) = (Some(position), left_out_of(left_out.as_deref()));
+        let cursor = ahead.unwrap_or(Cursor { witness, position, left_out });
         // A witness that expires, or that a cache evicts, would make a call start over again and again.
         match cursor.witness.as_ref().filter(|(expires, _)| resumes || !expires && !self.is_cache())
         {
@@ -251,10 +261,11 @@ where
         cursor: &mut Cursor,
         convert: Convert<'_, R>,
     ) -> Outcome<Vec<Copied>, R> {
-        let mut copies = Vec::with_capacity(rows.len());
+        let (mut copies, count) = (Vec::with_capacity(rows.len()), rows.len());
         for row in rows {
             copies.extend(convert(&row)?.map(|copy| (copy, row.key)));
         }
+        cursor.left_out = cursor.left_out.saturating_add((count - copies.len()) as u64);
         let least = copies.iter().map(|(row, _)| (row.life.vanish.is_some(), &row.key)).min();
         let least = least.map(|(expires, key)| (expires, key.clone()));
         cursor.witness = cursor.witness.take().into_iter().chain(least).min();
@@ -293,8 +304,9 @@ where
     }
 
     /// Stages a cursor. An empty one names no map, so the next call starts over.
-    fn save(&self, transaction: &Running<R>, cursor: &Cursor) -> Outcome<(), R> {
-        let Cursor { witness, position } = cursor.clone();
+    pub(super) fn save(&self, transaction: &Running<R>, cursor: &Cursor) -> Outcome<(), R> {
+        let Cursor { witness, position, left_out } = cursor.clone();
+        self.stage(transaction, left_out_key(self.name).as_bytes(), Some(&left_out.to_le_bytes()))?;
         let map = if position.is_some() { self.new.name() } else { "" };
         let stored = AsKey::<Stored>::to_bytes(&(map, witness, position.unwrap_or_default()));
         self.stage(transaction, self.name.as_bytes(), Some(&stored))
@@ -332,6 +344,10 @@ where
             }
         }
         transaction.put(self.list, self.name, &now_ms)
+    }
+
+    pub(super) fn is_complete(&self, transaction: &Running<R>) -> Outcome<bool, R> {
+        self.has(transaction, self.list.table(), self.name.as_bytes())
     }
 
     /// Returns whether a table has a key. The transaction reads it if it can.

@@ -52,12 +52,10 @@ pub fn a_migration_of_rows_that_fails_half_way_resumes() {
     // A new map that was cleared is filled from the start.
     new.clear().unwrap();
     assert!(fail_at(600).is_err());
-    let mut seen = Vec::new();
-    let resumed = store.migrate_rows("002", &old, &new, |id, variant| {
-        seen.push(id);
-        convert(id, variant)
-    });
-    assert!(resumed.unwrap() && !seen.contains(&100) && !fail_at(0).unwrap());
+    // A second copy of this row would remove its expiry time.
+    new.expire_in(&100, HOUR).unwrap();
+    assert!(store.migrate_rows("002", &old, &new, convert).unwrap() && !fail_at(0).unwrap());
+    assert!(new.expiry(&100).unwrap().unwrap().deadline_ms().is_some());
     assert!(new.iter().map(Result::unwrap).eq((0..1000).filter_map(|id| convert(id, id.into()))));
     assert_eq!(
         old.expiry(&1).unwrap().unwrap().deadline_ms(),

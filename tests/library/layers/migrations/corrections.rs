@@ -1,7 +1,7 @@
 //! A program changes its function or its maps between two runs. No result mixes them, or lacks rows, in silence.
 
 use super::Kind::{Cask, Large, Slots, Unordered};
-use super::{Any, ROWS, convert, failure, merged_tables, options, stop};
+use super::{Any, ROWS, convert, failure, merged_tables, options, records, stop};
 use crate::common::{ROOT, assert_says, world};
 use slotcask::{CaskOptions, Result, Store};
 
@@ -42,8 +42,13 @@ fn a_run_in_place_starts_over_after_an_error() {
 
 #[test]
 fn a_killed_run_in_place_starts_over_for_another_function() {
-    let faulty: [fn(u32, u32) -> _; 3] =
-        [|key, _| convert(key, 0), |key, value| Some((key, value + 1)), |_, _| None];
+    let faulty: [fn(u32, u32) -> _; 5] = [
+        |key, _| convert(key, 0),
+        |key, value| Some((key, value + 1)),
+        |_, _| None,
+        |key, value| convert(key, if key == 200 { 0 } else { value }),
+        |key, value| Some((key * 3, value + 1)),
+    ];
     for f in faulty {
         for (store, _) in stores() {
             stop(|hook| in_place(&store, |key, value| Ok(f(hook(key), value))));
@@ -70,12 +75,9 @@ fn a_killed_run_in_place_resumes_with_the_same_function() {
                 convert(key, value)
             })
         });
-        calls = 0;
-        let resumed = store.migrate_in_place("001", "old", old, new, |key, value| {
-            calls += 1;
-            convert(key, value)
-        });
-        assert!(resumed.unwrap() && calls < ROWS / 2, "{kind:?}: {calls}");
+        let before = records(&store);
+        assert!(store.migrate_in_place("001", "old", old, new, convert).unwrap());
+        assert!(records(&store) - before < u64::from(ROWS) / 2, "{kind:?}");
         Large.check(&store, "old");
     }
 }
@@ -97,6 +99,39 @@ fn a_copy_notices_another_function_and_a_seeded_map() {
             assert!(new.iter().map(Result::unwrap).eq((0..ROWS).zip(plus..)));
             assert_eq!(merged_tables(&store).is_some(), !is_strict);
         }
+    }
+}
+
+#[test]
+fn a_copy_notices_a_function_that_differs_in_one_late_row() {
+    let changes = [Some((500, 0)), Some((5000, 500)), None];
+    for (change, (store, is_strict)) in
+        changes.into_iter().flat_map(|it| stores().map(move |of| (it, of)))
+    {
+        copy(&store, 0, 550).unwrap_err();
+        let [old, new] = ["old", "new"].map(|name| store.map::<u32, u32>(name).unwrap());
+        let f = |key, value| if key == 500 { change } else { Some((key, value)) };
+        match store.migrate_rows("001", &old, &new, f) {
+            Err(error) if is_strict => assert_says(&error, &["converts otherwise"]),
+            done => assert!(!is_strict && done.unwrap() && merged_tables(&store).is_some()),
+        }
+    }
+}
+
+#[test]
+fn the_copies_of_a_dropped_map_stay_however_often_the_program_starts() {
+    for (store, _) in stores() {
+        stop(|hook| in_place(&store, |key, value| Ok(convert(hook(key), value))));
+        store.drop_table("old").unwrap();
+        let migrate = || in_place(&store, |key, value| Ok(convert(key, value)));
+        for _ in 0..3 {
+            assert_says(&migrate().unwrap_err(), &["unfinished", "dropped"]);
+            store.map::<u32, u32>("old").unwrap();
+        }
+        assert!(store.map::<u32, u32>("slotcask.migrating/001").unwrap().len() >= 511);
+        Slots.fill(&store);
+        assert!(migrate().unwrap());
+        Slots.check(&store, "old");
     }
 }
 

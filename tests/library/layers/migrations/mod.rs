@@ -143,6 +143,11 @@ fn merged_tables(store: &Store) -> Option<String> {
     problems.find(|problem| problem.code == "migration_merged").map(|problem| problem.what)
 }
 
+/// The number of records in all logs.
+fn records(store: &Store) -> u64 {
+    store.stats().unwrap().shards.iter().map(|shard| shard.last_sequence).sum()
+}
+
 fn options(shards: u32) -> Options {
     let options = tiny(shards).segment_size(64 << 10).log_size(u64::from(shards) * (384 << 10));
     options.durability(Durability::Buffered)

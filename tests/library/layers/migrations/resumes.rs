@@ -1,7 +1,7 @@
 //! What may happen between the steps of a migration, and between its calls.
 
 use super::Kind::{Cask, Indexed, IndexedLarge, Large, Slots, Unordered};
-use super::{ROWS, migrate, open, open_in};
+use super::{ROWS, migrate, open, open_in, records};
 use crate::common::{ROOT, assert_says, crash, world};
 use slotcask::backing::{Backing, GuardKind};
 use slotcask::{AsKey, CaskOptions, Error, Options, WriteOptions};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[test]
-fn the_next_call_converts_only_the_remaining_rows() {
+fn the_next_call_writes_only_the_remaining_rows() {
     for kinds in [(Unordered, Large), (Large, Slots), (Cask, IndexedLarge)] {
         let disk = world(1).1;
         let store = open(&disk, 4);
@@ -19,8 +19,10 @@ fn the_next_call_converts_only_the_remaining_rows() {
         assert!(migrate(&store, kinds, 550).is_err());
         store.sync().unwrap();
         let store = open(&crash(&disk), 4);
-        // It also converts the first 32 rows twice, to compare them.
-        assert!(migrate(&store, kinds, ROWS - 512 + 64).unwrap());
+        // It converts the copied rows once more, to compare them.
+        let before = records(&store);
+        assert!(migrate(&store, kinds, ROWS).unwrap());
+        assert!(records(&store) - before < u64::from(ROWS) / 2, "{kinds:?}");
         kinds.1.check(&store, "new");
     }
 }
@@ -82,8 +84,11 @@ fn a_cursor_of_0_2_0_is_resumed() {
         })
     });
     saved.unwrap();
-    let f = |key, value| Some((key, if key < 40 { value } else { 0 }));
+    // A second copy of this row would remove its expiry time.
+    new.expire_in(&40, Duration::from_secs(3600)).unwrap();
+    let f = |key, value| Some((key, if key <= 40 { value } else { 0 }));
     assert!(store.migrate_rows("001", &old, &new, f).unwrap());
+    assert!(new.expiry(&40).unwrap().unwrap().deadline_ms().is_some());
     assert!(new.iter().map(Result::unwrap).eq((1..=40).zip(1..).chain([(41, 0)])));
 }
 
