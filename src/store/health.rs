@@ -80,6 +80,14 @@ impl Store {
         Ok(health)
     }
 
+    /// Returns how far the store's time is ahead of the clock, if [`Store::health`] reports that, and otherwise 0. A server
+    /// adds it to the dates of its clients.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn clock_lead_ms(&self) -> u64 {
+        self.inner.timer.lead_ms(&self.inner.env, crate::health::CLOCK_OFF_MS.unsigned_abs())
+    }
+
     fn judge_migrations(&self, health: &mut Health) {
         let prefix = GuardKind::Migrated.name_for("");
         let names = self.inner.names.read();

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Smaller leads, and smaller changes of a lead, are not recorded.
-const LEAD_MIN_MS: u64 = 250;
+pub(crate) const LEAD_MIN_MS: u64 = 250;
 /// Smaller forward steps of the wall clock are not recorded.
 const LAG_MIN_MS: u64 = 5000;
 /// The start of 2001. An earlier wall clock was never set, so its readings do not measure time across a restart.
@@ -37,7 +37,7 @@ pub struct ClockMark {
 }
 
 impl ClockMark {
-    const fn lead_ms(self) -> u64 {
+    pub(crate) const fn lead_ms(self) -> u64 {
         self.time_ms.saturating_sub(self.wall_ms)
     }
 

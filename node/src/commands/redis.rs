@@ -60,11 +60,40 @@ struct Ours {
     /// Fail at a warning, with exit code 1: if possible, before anything is written
     #[arg(long)]
     strict: bool,
-    /// Cover only the keys of this server's group. Run the command for each group
-    #[arg(long)]
-    this_group: bool,
+    #[command(flatten)]
+    group: GroupArgs,
     #[command(flatten)]
     secret: SecretArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct GroupArgs {
+    /// Cover only the keys of this server's group. Run the command for each group, with the same LAYOUT; without one, it
+    /// prints the current one
+    #[arg(long, value_name = "LAYOUT", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    this_group: Option<String>,
+}
+
+impl GroupArgs {
+    /// Returns the server's share if only that is covered. A move between the runs for two groups would hide keys from
+    /// both, so all runs must name one layout.
+    fn covered(&self, share: Option<&Share>) -> Result<Option<Share>, Failure> {
+        let (Some(given), Some(share)) = (&self.this_group, share) else { return Ok(None) };
+        match share.layout.as_ref().filter(|layout| *layout != given) {
+            Some(layout) if !given.is_empty() => Err(Failure::new(
+                Exit::Io,
+                "the groups do not have this layout: if hash slots have moved, earlier runs have missed keys",
+                format!(
+                    "finish the moves, and start again for each group, with --this-group={layout}"
+                ),
+            )),
+            Some(layout) if share.is_partial() => Err(Failure::usage(
+                "--this-group needs the layout of the groups, so that a move between two runs cannot hide keys",
+                format!("run the command for each group, with --this-group={layout}"),
+            )),
+            _ => Ok(Some(share.clone())),
+        }
+    }
 }
 
 impl Ours {
@@ -106,7 +135,7 @@ fn expect_no_move(
     Ok(())
 }
 
-/// Adds the hash slots to a result of `--this-group`. Only all results together show a move between two runs.
+/// Adds the hash slots to a result of `--this-group`.
 fn add_hash_slots(share: Option<&Share>, object: &mut Value, text: &mut String) {
     if let Some(Share { hash_slots, .. }) = share {
         object["hash_slots"] = hash_slots.to_string().into();

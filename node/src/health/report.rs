@@ -195,6 +195,8 @@ pub struct Vitals {
     pub starting: Option<String>,
     /// The problems that [`slotcask::Store::health`] and its counterpart for followers have found.
     pub problems: Vec<Problem>,
+    /// An import through this server has ended unfinished.
+    pub unfinished_import: bool,
     /// Keys and connections of Redis clients.
     pub keys: u64,
     pub clients: u64,

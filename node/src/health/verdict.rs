@@ -368,6 +368,11 @@ impl<'a> Found<'a> {
                 "read the cause in its log, or raise --cluster-log-size",
             );
         }
+        if vitals.unfinished_import {
+            let what = "an import has ended unfinished, so keys may be missing or may not expire";
+            let next = "repeat it with --flush. If the keys are right by now, remove the file was-imported-in-part from this server's directory";
+            self.add(Degraded, "import", what, next);
+        }
         if vitals.paused {
             let next = "wait for the end of the pause, or send `CLIENT UNPAUSE`";
             self.add(Failing, "paused", "`CLIENT PAUSE` stops its clients", next);

@@ -115,6 +115,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         .notifications
         .set(args.notify_keyspace_events.as_bytes())
         .expect("the option was checked");
+    clients.imports.keep_in(&args.dir);
     let listen_time = args.cluster_founding_delay.unwrap_or(GROUPS_ASK_WITHIN).min(LISTEN_MAX);
     let clients = clients.listening(listen_time, args.redis_cluster_join);
     let clients = Arc::new(

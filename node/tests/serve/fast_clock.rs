@@ -1,46 +1,102 @@
-//! A store whose time is ahead of the clock must not drop values whose expiry time is still to come.
+//! A store whose time is ahead of the clock must not end values before their dates. The scenario `groups clocks`
+//! covers clusters.
 
-use crate::common::{Place, Server, encode};
+use crate::common::{Client, Place, Server, encode, json, run};
+use crate::migration::path;
 use slotcask_rdb::{Item, Kind, PayloadWriter, Version};
 
-#[test]
-fn a_time_that_has_passed_only_for_the_store_is_refused() {
-    let place = Place::new();
-    let mut server = Server::start(&place.db(), &[]);
-    assert_eq!([server.client().ask("SET k v"), server.client().ask("HSET h f v")], ["OK", ":1"]);
+/// Each gives the key `k` or the field `f` of `h` the date `@`.
+const DATED: [&str; 7] = [
+    "SET k v PXAT @",
+    "MSETEX 1 k v PXAT @",
+    "GETEX k PXAT @",
+    "PEXPIREAT k @",
+    "HPEXPIREAT h @ FIELDS 1 f",
+    "HGETEX h PXAT @ FIELDS 1 f",
+    "HSETEX h PXAT @ FIELDS 1 f v",
+];
+
+fn now_ms() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64
+}
+
+fn stop(mut server: Server) {
     server.signal("TERM");
-    server.ended();
-    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    assert!(server.ended().success());
+}
+
+/// Makes a store that has `k` and `h`, and has run under a clock that was an hour ahead.
+fn ahead() -> Place {
+    let place = Place::new();
+    stop(Server::start(&place.db(), &[]));
+    let now_ms = now_ms();
     let mark = slotcask_format::file_name::clock_mark(now_ms + 3_600_000, now_ms);
     place.file(&format!("db/{mark}"), "");
     let server = Server::start(&place.db(), &[]);
-    let (mut client, soon_ms) = (server.client(), now_ms + 1_800_000);
-    for line in [
-        "SET k new PXAT @",
-        "MSETEX 1 k new PXAT @",
-        "GETEX k PXAT @",
-        "PEXPIREAT k @",
-        "HPEXPIREAT h @ FIELDS 1 f",
-        "HGETEX h PXAT @ FIELDS 1 f",
-        "HSETEX h PXAT @ FIELDS 1 f new",
-    ] {
-        let answer = client.ask(&line.replace('@', &soon_ms.to_string()));
-        assert!(answer.starts_with("-ERR ") && answer.contains("--reset-time"), "{line}: {answer}");
+    assert_eq!([server.client().ask("SET k v"), server.client().ask("HSET h f v")], ["OK", ":1"]);
+    stop(server);
+    place
+}
+
+/// Gives `k` a date by `RESTORE`, and `f` one in its payload. Returns both answers.
+fn restore(client: &mut Client, date_ms: u64) -> [String; 2] {
+    let [mut string, mut hash] =
+        [Kind::String, Kind::Hash].map(|it| PayloadWriter::new(it, Version::V11));
+    string.push(Item::String(b"v"));
+    hash.push_timed(Item::Field(b"f", b"v"), Some(date_ms));
+    [("k", date_ms, string), ("h", 0, hash)].map(|(key, date_ms, payload)| {
+        let (date, payload) = (date_ms.to_string(), payload.finish());
+        let words = [b"RESTORE", key.as_bytes(), date.as_bytes(), &payload, b"ABSTTL", b"REPLACE"];
+        client.raw(&encode(&words));
+        client.text()
+    })
+}
+
+/// Checks the date of `k` or `f`, and that it lives until then.
+#[track_caller]
+fn assert_dated(client: &mut Client, is_field: bool, date_ms: u64) {
+    let lines = match is_field {
+        true => ["HPEXPIRETIME h FIELDS 1 f", "HPTTL h FIELDS 1 f"],
+        false => ["PEXPIRETIME k", "PTTL k"],
+    };
+    let [shown, left] =
+        lines.map(|it| client.ask(it).trim_matches(['[', ':', ']']).parse::<u64>().unwrap());
+    assert_eq!(shown, date_ms);
+    assert!((now_ms() + left).abs_diff(date_ms) < 600_000, "{left} ms are left");
+}
+
+#[test]
+fn a_single_server_keeps_the_dates_of_its_clients() {
+    let place = ahead();
+    let server = Server::start(&place.db(), &[]);
+    let (mut client, mut date_ms) = (server.client(), 0);
+    for minutes in [30, 120] {
+        for line in DATED {
+            date_ms = now_ms() + minutes * 60_000;
+            client.ask(&line.replace('@', &date_ms.to_string()));
+            assert_dated(&mut client, line.starts_with('H'), date_ms);
+        }
+        date_ms += 1;
+        assert_eq!(restore(&mut client, date_ms), ["OK", "OK"]);
+        [false, true].into_iter().for_each(|it| assert_dated(&mut client, it, date_ms));
     }
-    let mut payload = PayloadWriter::new(Kind::String, Version::V11);
-    payload.push(Item::String(b"new"));
-    let (time, payload) = (soon_ms.to_string(), payload.finish());
-    client.raw(&encode(&[b"RESTORE", b"k", time.as_bytes(), &payload, b"ABSTTL", b"REPLACE"]));
-    assert!(client.text().contains("--reset-time"));
-    for (line, answer) in [
-        ("GET k", "'v'"),
-        ("HGET h f", "'v'"),
-        ("HEXPIRE h 0 FIELDS 1 f", "[:2]"),
-        ("EXPIRE k 600", ":1"),
-        (&format!("PEXPIREAT k {}", now_ms + 7_200_000), ":1"),
-        (&format!("PEXPIREAT k {now_ms}"), ":1"),
-        ("EXISTS k h", ":0"),
-    ] {
-        assert_eq!(client.ask(line), answer, "{line}");
+    run(&["redis", "export", &server.address.to_string(), &path(&place, "live")], 0);
+    stop(server);
+    run(&["redis", "export", &place.db(), &path(&place, "closed")], 0);
+    // The dates survive a restart, and the way through a dump to a store without a lead and back.
+    for (dump, dir) in
+        [(None, "db"), (Some("live"), "a"), (Some("closed"), "b"), (Some("live"), "db")]
+    {
+        let server = Server::start(&path(&place, dir), &[]);
+        if let Some(dump) = dump {
+            json(
+                &["redis", "import", &path(&place, dump), &server.address.to_string(), "--flush"],
+                0,
+            );
+        }
+        [false, true].into_iter().for_each(|it| assert_dated(&mut server.client(), it, date_ms));
+        let past = format!("PEXPIREAT k {}", now_ms() - 1000);
+        assert_eq!([&*past, "EXISTS k"].map(|it| server.client().ask(it)), [":1", ":0"]);
+        stop(server);
     }
 }

@@ -54,6 +54,64 @@ fn other_choices_run_side_by_side_and_a_killed_import_is_logged() {
 }
 
 #[test]
+fn health_reports_an_unfinished_import_until_its_keys_are_replaced() {
+    let place = Place::new();
+    let Some(redis) = Redis::start(&place) else { return };
+    assert_eq!(Client::to(redis.address).ask("SET session 1 EX 600"), "OK");
+    let await_problem = |server: &Server, expected: bool| {
+        wait_for("the verdict", || {
+            let report = server.client().ask("SLOTCASK HEALTH");
+            let is_measured = report.contains("\"keys\":1");
+            (is_measured && report.contains("\"code\":\"import\"") == expected).then_some(())
+        });
+    };
+    let from = redis.address.to_string();
+    for is_server_killed in [false, true] {
+        let mut server = Server::start(&place.db(), &[]);
+        assert!(!place.path("db/was-imported-in-part").exists());
+        let import = following_with(&redis, &server, "--flush");
+        await_problem(&server, false);
+        if is_server_killed {
+            drop(server);
+            server = Server::start(&place.db(), &[]);
+        }
+        drop(import);
+        await_problem(&server, true);
+        let to = server.address.to_string();
+        // None of these replaces the keys.
+        complaint(&words(&from, &to, "--flush --dry-run"), 0);
+        complaint(&words(&from, &to, "--merge --match other"), 0);
+        assert!(place.path("db/was-imported-in-part").exists());
+        match is_server_killed {
+            true => std::fs::remove_file(place.path("db/was-imported-in-part")).unwrap(),
+            false => drop(complaint(&words(&from, &to, "--flush"), 0)),
+        }
+        await_problem(&server, false);
+    }
+}
+
+#[test]
+fn a_replay_warns_if_it_moves_a_distant_expiry_time() {
+    let place = Place::new();
+    let Some(redis) = Redis::start(&place) else { return };
+    let (server, mut source) = (Server::start(&place.db(), &[]), Client::to(redis.address));
+    let (from, to) = (redis.address.to_string(), server.address.to_string());
+    // The year 9999 stays, and the year 5138 does not.
+    assert_eq!(source.ask("SET kept 1 EXAT 253402300799"), "OK");
+    for write in ["SET moved 1 EXAT 99999999999", "EXPIREAT kept 99999999999"] {
+        let (mut import, notices) = following_with(&redis, &server, "--flush --strict");
+        assert!(["OK", ":1"].contains(&&*source.ask(write)));
+        assert_eq!(import.ended().code(), Some(1));
+        assert!(String::from_iter(notices).contains("other distant years"));
+        assert_eq!(server.client().ask("EXPIRETIME kept"), ":253402300799");
+        let text = complaint(&words(&from, &to, "--flush --strict --follow --dry-run"), 1);
+        assert!(text.contains("other distant years"), "{text}");
+        complaint(&words(&from, &to, "--flush --strict --dry-run"), 0);
+        source.ask("DEL moved");
+    }
+}
+
+#[test]
 fn a_dry_run_fails_if_the_source_cannot_be_followed() {
     let place = Place::new();
     let Some(redis) = Redis::start(&place) else { return };

@@ -51,9 +51,10 @@ pub fn claim(
     Ok(())
 }
 
-/// Ends the claim. The server logs a warning for an import that leaves without this.
-pub fn release(target: &mut Connection) -> Result<(), Error> {
-    set_name(target, "").map(drop)
+/// Ends the claim of an import that has finished, or has written nothing. The server's health reports one that leaves
+/// without this, until a later one `is_whole`: it has finished, and the target had no other keys.
+pub fn release(target: &mut Connection, is_whole: bool) -> Result<(), Error> {
+    set_name(target, if is_whole { "slotcask-imported" } else { "" }).map(drop)
 }
 
 /// Returns false if the user may not name its connection.

@@ -15,6 +15,11 @@ pub fn postponed(at_ms: i64) -> i64 {
     if at_ms < DELAY_MS { at_ms.max(1) + DELAY_MS } else { at_ms.clamp(2 * DELAY_MS, TIME_MAX) }
 }
 
+/// Returns whether a result of [`postponed`] may have lost its original.
+pub const fn may_be_moved(at_ms: i64) -> bool {
+    at_ms == 2 * DELAY_MS || at_ms == TIME_MAX
+}
+
 /// Returns the original of a postponed time; `None` for any other time.
 pub fn original(at_ms: i64) -> Option<i64> {
     (DELAY_MS..2 * DELAY_MS).contains(&at_ms).then(|| at_ms - DELAY_MS)

@@ -11,7 +11,7 @@ use crate::sieve::{Action, Sieve};
 use crate::target::Target;
 use crate::{
     Connect, Connection, Error, ImportError, ImportOptions, Progress, Reply, Report, Share, Side,
-    Stage, Unsupported, aof, claim, download, expiry, load, slots,
+    Stage, Unsupported, aof, claim, download, expiry, load, replay, slots,
 };
 use slotcask_rdb::{Key, Skipped};
 use std::fs::File;
@@ -99,7 +99,10 @@ pub fn import_with(
     let (limits, merges) =
         (examine(&mut target, options.existing)?, options.existing == Existing::Merge);
     let follows = matches!(origin, Origin::Source(Source::Server { follows: true, .. }));
-    let share = limits.share.as_ref().filter(|it| !options.is_for_one_group || !it.is_partial());
+    if options.group.is_some() && options.group != limits.share {
+        return Err(ImportError::Rebalanced);
+    }
+    let share = limits.share.as_ref().filter(|it| options.group.is_none() || !it.is_partial());
     share.iter().flat_map(|it| &it.warning).for_each(|text| progress.notice(text));
     let mut run = Run::new(Sieve::new(options, &limits, follows && merges), list);
     let (mut logs, followed) =
@@ -144,6 +147,9 @@ pub fn import_with(
     let mut target = Target::with(target, &latest, progress)?;
     target.drops_field_expiry = options.drops_field_expiry;
     target.postpones = follows || !logs.is_empty();
+    if target.postpones && run.has_distant_time {
+        progress.notice(replay::MOVED);
+    }
     let source = (&*id, target.postpones);
     let claimed = claim::claim(target.connection()?, source, options, progress);
     let claimed = claimed.and_then(|()| heed(progress));
@@ -155,7 +161,7 @@ pub fn import_with(
             return Err(ImportError::Rebalanced);
         }
     }
-    claim::release(target.connection()?)?;
+    claim::release(target.connection()?, claimed.is_ok() && !options.is_dry && !merges)?;
     claimed.and_then(|()| heed(progress))?;
     run.report.share = latest.share;
     Ok(Report { unsupported: run.sieve.refused, functions: run.sieve.functions, ..run.report })
@@ -264,7 +270,7 @@ fn fetch(
                     "{label}the source is one node of a Redis Cluster, and has only its own slots: import each primary, with --merge"
                 ));
             } else if let Some(share) = share.filter(|_| follows) {
-                if share.is_partial() && !options.is_for_one_group && options.names.is_none() {
+                if share.is_partial() && options.group.is_none() && options.names.is_none() {
                     let key = "a later key of the source".into();
                     return Err(Error::Unable { key, reason: OTHER_GROUP.into() }.into());
                 }

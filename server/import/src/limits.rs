@@ -2,8 +2,8 @@
 
 use crate::check::PIECE_LEN;
 use crate::error::{OTHER_GROUP, describe};
-use crate::load::{PIECE_SIZE, WHOLE_STRING_MAX};
-use crate::{Connection, Error, Reply, Share};
+use crate::load::{PIECE_SIZE, WHOLE_STRING_MAX, now_ms};
+use crate::{Connection, Error, Reply, Share, fields};
 use slotcask_groups::hash_slot;
 use slotcask_rdb::{Group, Item, Key, Kind, StreamId};
 
@@ -36,6 +36,8 @@ pub struct Limits {
     no_types: Option<String>,
     /// The reason why fields cannot expire there.
     no_field_expiry: Option<String>,
+    /// The time of a cluster that is ahead of its clocks, or 0. It refuses earlier dates.
+    ahead_ms: i64,
     /// Set if the target has the rules of Redis Cluster.
     pub share: Option<Share>,
 }
@@ -75,6 +77,7 @@ impl Limits {
             request: size(request),
             is_cluster: target.info("cluster")?.iter().any(|(name, _)| name == "raft_role"),
             table: (size(key), size(value)),
+            ahead_ms: if let Some(Integer(time)) = fields.get(7) { *time } else { 0 },
             share: Share::of(target)?,
             no_field_expiry: match fields.get(6) {
                 Some(Reply::Bulk(text)) => Some(String::from_utf8_lossy(text).into_owned()),
@@ -218,6 +221,14 @@ impl Limits {
         if needs.has_field_expiry {
             self.admit_field_expiry(key.database, &key.name)?;
         }
+        let is_early = |at_ms| at_ms <= self.ahead_ms && at_ms > now_ms();
+        if key.expires_at_ms.into_iter().chain(needs.first_expiry_ms).any(is_early) {
+            let seconds = (self.ahead_ms - now_ms()) / 1000;
+            let reason = format!(
+                "it would expire early, because the cluster's time is {seconds} seconds ahead of its clocks"
+            );
+            return Err(Error::Unable { key: name(), reason });
+        }
         if let Some(collection_max) = self.unsplit {
             let room = row_max.saturating_sub(2 * key.name.len());
             let max = if is_string { room } else { collection_max.min(room) };
@@ -244,6 +255,10 @@ impl Limits {
 #[derive(Debug, Default)]
 pub struct Needs {
     pub has_field_expiry: bool,
+    /// A replay would move the expiry time of a field.
+    pub has_distant_time: bool,
+    /// The earliest future expiry time of a field.
+    first_expiry_ms: Option<i64>,
     /// The largest item.
     item: usize,
     /// All items but consumer groups.
@@ -255,7 +270,14 @@ pub struct Needs {
 
 impl Needs {
     pub fn add(&mut self, kind: Kind, item: Item<'_>, expires_at_ms: Option<u64>) {
-        self.has_field_expiry |= expires_at_ms.is_some();
+        if let Some(at_ms) = expires_at_ms.map(|it| i64::try_from(it).unwrap_or(i64::MAX)) {
+            let postponed = fields::postponed(at_ms);
+            self.has_field_expiry = true;
+            self.has_distant_time |= postponed != at_ms && fields::may_be_moved(postponed);
+            if self.first_expiry_ms.is_none_or(|first| at_ms < first) && at_ms > now_ms() {
+                self.first_expiry_ms = Some(at_ms);
+            }
+        }
         // A length takes one more byte for each seven bits.
         let longer = |bytes: &[u8]| bytes.len().max(1).ilog2() as usize / 7;
         let rest = match item {

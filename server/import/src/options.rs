@@ -23,8 +23,8 @@ pub struct ImportOptions {
     pub databases: Vec<u64>,
     /// The source's number for each database of the target that gets another one than its own.
     pub origins: BTreeMap<u64, u64>,
-    /// Choose only the keys that the target's group owns. Otherwise a key of another group fails the import.
-    pub is_for_one_group: bool,
+    /// Choose only these keys, which the target's group must own. Otherwise a key of another group fails the import.
+    pub group: Option<Share>,
     /// Describes the chosen names and databases; empty for all. Two imports of one source may run only with different choices.
     pub choice: String,
     /// The other members of the target's cluster, through which another import may write.
@@ -43,7 +43,7 @@ impl ImportOptions {
             names: None,
             databases: Vec::new(),
             origins: BTreeMap::new(),
-            is_for_one_group: false,
+            group: None,
             choice: String::new(),
             members: Vec::new(),
         }

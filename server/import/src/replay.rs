@@ -4,17 +4,24 @@
 //! still be on its way. Expiry times are therefore *postponed* by a constant until the cut-over. They move with their
 //! keys through `RENAME`, `COPY` and `SWAPDB`. The source sends a `DEL` for each key that expires meanwhile.
 
+use crate::fields;
 use slotcask_resp::client::number;
 
 /// About 2,230 years in milliseconds.
 const DELAY_MS: i64 = 1 << 46;
+
+/// The result of [`postponed`] for a time that is lost.
+pub(crate) const MOVED_MS: i64 = 2 * DELAY_MS;
+
+/// The warning for such a time, or for one of a field.
+pub(crate) const MOVED: &str = "warning: a replay moves some expiry times after the year 4199 (fields: 2527) to other distant years: to keep them, import a dump without --follow";
 
 /// Postpones an expiry time. Times after the year 4199 are moved out of the range of postponed ones instead.
 pub(crate) fn postponed(expires_at_ms: i64) -> i64 {
     if expires_at_ms < DELAY_MS {
         expires_at_ms.max(1) + DELAY_MS
     } else {
-        expires_at_ms.max(2 * DELAY_MS)
+        expires_at_ms.max(MOVED_MS)
     }
 }
 
@@ -171,7 +178,12 @@ pub(crate) fn warning(name: &[u8], words: &[Vec<u8>]) -> Option<&'static str> {
         let len = if name == b"XADD" { 5 } else { words.len() };
         words.iter().skip(2).take(len).any(|it| it.eq_ignore_ascii_case(option.as_bytes()))
     };
+    let time = |at: usize| words.get(at).and_then(|it| number::<i64>(it));
     match name {
+        b"SET" if (4..words.len()).any(|at| time(at) == Some(MOVED_MS)) => Some(MOVED),
+        b"PEXPIREAT" if time(2) == Some(MOVED_MS) => Some(MOVED),
+        b"HPEXPIREAT" if time(2).is_some_and(fields::may_be_moved) => Some(MOVED),
+        b"HSETEX" if time(3).is_some_and(fields::may_be_moved) => Some(MOVED),
         // `MAXLEN` depends on the source's blocks. Redis replaces the bound of `MINID ~` by the stream's first id, although
         // it has removed later entries too.
         b"XADD" | b"XTRIM" if has("ACKED") && (has("MAXLEN") || has("MINID") && has("=")) => Some(

@@ -8,7 +8,7 @@ use crate::parts::Part;
 use crate::progress::{heed, step};
 use crate::sieve::{Action, Sieve};
 use crate::target::Target;
-use crate::{Error, ImportError, Progress, Report, Stage, Unsupported};
+use crate::{Error, ImportError, Progress, Report, Stage, Unsupported, replay};
 use slotcask_groups::hash_slot;
 use slotcask_rdb::{Cause, Payload, Skipped};
 use std::collections::{BTreeSet, HashSet};
@@ -26,6 +26,8 @@ pub struct Run<'a> {
     /// The refusal of the first key of another group. No option skips such keys, because most of the data would be missing.
     first_stranger: Option<Error>,
     notices: BTreeSet<String>,
+    /// A replay would move an expiry time of the dump.
+    pub has_distant_time: bool,
 }
 
 impl<'a> Run<'a> {
@@ -37,6 +39,7 @@ impl<'a> Run<'a> {
             first_refusal: None,
             first_stranger: None,
             notices: BTreeSet::new(),
+            has_distant_time: false,
         }
     }
 
@@ -118,7 +121,12 @@ impl<'a> Run<'a> {
             match self.sieve.admit(&key, &needs) {
                 Err(error) => self.refuse((key.database, &key.name), error),
                 Ok(_) if load::has_expired(&key, 0) => self.report.imported.expired += 1,
-                Ok(_) => self.report.imported.keys += 1,
+                Ok(_) => {
+                    let postponed = key.expires_at_ms.map(replay::postponed);
+                    self.has_distant_time |=
+                        needs.has_distant_time || postponed == Some(replay::MOVED_MS);
+                    self.report.imported.keys += 1;
+                }
             }
         };
         let skipped = repeated.map_or(Ok(reader.into_skipped()), Err)?;

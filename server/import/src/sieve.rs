@@ -86,8 +86,7 @@ impl<'a> Sieve<'a> {
 
     /// Returns whether a key is chosen.
     pub fn has(&self, database: u64, name: &[u8]) -> bool {
-        self.options.has(database, name)
-            && (!self.options.is_for_one_group || self.limits.owns(name))
+        self.options.has(database, name) && (self.options.group.is_none() || self.limits.owns(name))
     }
 
     /// The target's number for a database, if it is chosen and has a place.
@@ -554,7 +553,12 @@ impl Routing<'_, '_> {
             Ok::<(), Error>(())
         })?;
         match self.sieve.admit(&key, &needs) {
-            Ok(database) => self.actions.push(Action::Restore(Key { database, ..key }, bytes)),
+            Ok(database) => {
+                if needs.has_distant_time || expires_at_ms == Some(replay::MOVED_MS) {
+                    self.notice(replay::MOVED);
+                }
+                self.actions.push(Action::Restore(Key { database, ..key }, bytes));
+            }
             Err(error) => self.refuse((database, &key.name), error),
         }
         Ok(())

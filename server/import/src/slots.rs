@@ -3,16 +3,28 @@
 use crate::error::is_outage;
 use crate::{Connection, Error, Reply};
 use slotcask_groups::{HashSlots, hash_slot};
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The keys that a server with `--redis-cluster` answers for.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Eq)]
 #[non_exhaustive]
 pub struct Share {
     /// The hash slots of its group; all if the server does not tell.
     pub hash_slots: HashSlots,
     /// Tells the user that other groups have keys, or may have.
     pub warning: Option<String>,
+    /// A hash of the hash slots of all groups; `None` if the server does not tell. Runs for different groups cover each hash
+    /// slot once if they have seen the same layout.
+    pub layout: Option<String>,
+}
+
+/// A move between two other groups changes no key of this one.
+impl PartialEq for Share {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.hash_slots, &self.warning) == (&other.hash_slots, &other.warning)
+    }
 }
 
 impl Share {
@@ -27,9 +39,9 @@ impl Share {
         if !fields.chunks(2).any(|pair| pair == mode) {
             return Ok(None);
         }
-        let (text, warning) = match of_node(server) {
+        let ((text, all), warning) = match of_nodes(server) {
             Err(Error::Refused { answer, .. }) if !is_outage(&answer) => (
-                format!("0-{}", hash_slot::COUNT - 1),
+                (format!("0-{}", hash_slot::COUNT - 1), BTreeSet::new()),
                 Some(format!(
                     "warning: the server may be one of several groups, but it refused CLUSTER NODES: {answer}"
                 )),
@@ -40,9 +52,13 @@ impl Share {
             let (first, last) = word.split_once('-').unwrap_or((word, word));
             first.parse().ok().zip(last.parse().ok())
         };
-        let hash_slots = HashSlots::new(text.split(' ').filter_map(range));
-        let hash_slots = hash_slots.ok_or_else(|| server.foreign())?;
-        let mut share = Self { hash_slots, warning };
+        let parse = |text: &str| HashSlots::new(text.split(' ').filter_map(range));
+        let hash_slots = parse(&text).ok_or_else(|| server.foreign())?;
+        let owners = all.iter().filter_map(|it| parse(it)).filter(|it| !it.is_empty());
+        let owners = String::from_iter(BTreeSet::from_iter(owners.map(|it| format!("{it};"))));
+        let layout =
+            warning.is_none().then(|| format!("{:08x}", xxh3_64(owners.as_bytes()) as u32));
+        let mut share = Self { hash_slots, warning, layout };
         if share.is_partial() {
             share.warning = Some(format!(
                 "warning: this covers only one of several groups, with {} of 16384 hash slots: run the command for each group",
@@ -73,6 +89,11 @@ pub fn beside(name: &[u8], key: &[u8]) -> Vec<u8> {
 
 /// Returns the slots of a node or of its primary, with those that are moving, in the words of `CLUSTER NODES`.
 pub fn of_node(source: &mut Connection) -> Result<String, Error> {
+    of_nodes(source).map(|(own, _)| own)
+}
+
+/// As [`of_node`], and also for each node.
+fn of_nodes(source: &mut Connection) -> Result<(String, BTreeSet<String>), Error> {
     let Reply::Bulk(text) = source.ask(&[b"CLUSTER", b"NODES"])? else {
         return Err(source.foreign());
     };
@@ -80,5 +101,6 @@ pub fn of_node(source: &mut Connection) -> Result<String, Error> {
     let nodes =
         || text.lines().map(|line| line.split(' ').collect::<Vec<_>>()).filter(|it| it.len() >= 8);
     let own = nodes().find(|node| node[2].contains("myself")).ok_or_else(|| source.foreign())?;
-    Ok(nodes().find(|node| node[0] == own[3]).unwrap_or(own)[8..].join(" "))
+    let slots = |node: Vec<&str>| node[8..].join(" ");
+    Ok((slots(nodes().find(|node| node[0] == own[3]).unwrap_or(own)), nodes().map(slots).collect()))
 }

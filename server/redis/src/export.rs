@@ -2,6 +2,7 @@
 
 use crate::error::CommandError;
 use crate::keyspace::Keyspace;
+use crate::keyspace::dates::Lead;
 use crate::keyspace::owners::part_key;
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
 use crate::keyspace::timers::{Timer, is_timer_key};
@@ -27,6 +28,7 @@ pub struct Export {
     foreign: HashSlots,
     dialect: Dialect,
     now_ms: u64,
+    lead: Lead,
 }
 
 /// The table of parts in the snapshot.
@@ -95,6 +97,7 @@ impl Export {
                     foreign,
                     dialect: Dialect::Redis,
                     now_ms,
+                    lead: keyspace.lead(),
                 });
             }
         }
@@ -184,7 +187,8 @@ impl Export {
                     hash.set_time(self.now_ms).map_err(|error| unreadable(error.into()))?;
                 }
                 let ((kind, len), name) = (value.shape(), name.to_vec());
-                let expires_at_ms = deadline_ms.map(|at| at.try_into().unwrap_or(i64::MAX));
+                let expires_at_ms =
+                    deadline_ms.map(|at| self.lead.to_date(at).try_into().unwrap_or(i64::MAX));
                 writer.timed_key(
                     &Key { database, name, kind, expires_at_ms },
                     len as u64,
@@ -192,7 +196,8 @@ impl Export {
                 )?;
                 let mut written = Ok(());
                 let visited = value.visit(|item, expires_at_ms| {
-                    written = writer.timed_item(item, expires_at_ms);
+                    written =
+                        writer.timed_item(item, expires_at_ms.map(|it| self.lead.to_date(it)));
                     written.is_ok()
                 });
                 written.and(visited.map_err(unreadable))

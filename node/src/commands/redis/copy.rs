@@ -1,7 +1,7 @@
 //! `redis copy`: exports chosen keys of a closed store to a temporary dump, and adds them to a running server.
 
 use super::scratch::Scratch;
-use super::{add_hash_slots, expect_no_move};
+use super::{GroupArgs, add_hash_slots, expect_no_move};
 use crate::errors::{Exit, Failure};
 use crate::opening;
 use crate::output::Output;
@@ -58,9 +58,8 @@ pub struct CopyArgs {
     /// Count the keys and name the first ones, but write nothing
     #[arg(long)]
     dry_run: bool,
-    /// Copy only the keys of this server's group. Run the command for each group
-    #[arg(long)]
-    this_group: bool,
+    #[command(flatten)]
+    group: GroupArgs,
     /// The table of database 0 in DIR, as for `serve`
     #[arg(long, value_name = "NAME", default_value = "keys")]
     table: String,
@@ -94,9 +93,10 @@ impl CopyArgs {
         // A wrong address or secret should show before a long export.
         Remote::connect(&address, &self.secret)?;
         let share = share(&address, &self.secret)?;
+        let owned = self.group.covered(share.as_ref())?;
         let store = opening::for_reading(&dir, output.wait())?;
         let other_tables = self.other_tables(&store)?;
-        let owned = share.as_ref().filter(|_| self.this_group);
+        let owned = owned.as_ref();
         let (file, missing, excluded) =
             self.export(store, &selection, owned.map(|it| &it.hash_slots))?;
 

@@ -80,7 +80,8 @@ impl ExportArgs {
         match place {
             Place::Server(address) => {
                 let share = share(&address, &ours.secret)?;
-                let doubted = share.iter().filter(|it| !ours.this_group || !it.is_partial());
+                let covered = ours.group.covered(share.as_ref())?;
+                let doubted = share.iter().filter(|it| covered.is_none() || !it.is_partial());
                 doubted.flat_map(|it| &it.warning).for_each(|text| stages.notice(text));
                 let wire = Box::new(Remote::connect(&address, &ours.secret)?.into_wire());
                 Connection::new(Side::Source, wire)
@@ -89,12 +90,11 @@ impl ExportArgs {
                         Some(dialect) => slotcask_import::export_in(it, file, dialect, stages),
                     })
                     .map_err(|error| explain(&error, None))?;
-                let covered = share.filter(|_| ours.this_group);
                 expect_no_move(covered.as_ref(), &address, &ours.secret).map(|()| covered)
             }
             Place::Dir(dir) => {
                 let store = opening::for_reading(&dir, wait).map_err(advise_address)?;
-                if !ours.this_group && store.requires(&Feature::HASH_SLOTS) {
+                if ours.group.this_group.is_none() && store.requires(&Feature::HASH_SLOTS) {
                     stages.notice("warning: the store is a copy of one group: export each group, with --this-group");
                 }
                 let table = store.open_cask(&ours.table)?;

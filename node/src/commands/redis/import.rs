@@ -6,7 +6,7 @@ use crate::commands::cluster;
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
 use crate::progress::Stages;
-use crate::remote::{Place, Remote};
+use crate::remote::{Place, Remote, share};
 use crate::text::{count, insert_stored, printable};
 use crate::{opening, signals};
 use serde_json::{Map, Value, json};
@@ -107,7 +107,13 @@ impl ImportArgs {
             stages.notice(&warning);
         }
         match &place {
-            Place::Server(address) => options.members = self.other_members(address),
+            Place::Server(address) => {
+                if self.ours.group.this_group.is_some() {
+                    options.group =
+                        self.ours.group.covered(share(address, &self.ours.secret)?.as_ref())?;
+                }
+                options.members = self.other_members(address);
+            }
             Place::Dir(dir) if is_new && dir.to_string_lossy().parse::<u16>().is_ok() => {
                 stages.notice("warning: the target is a new directory: name a server as HOST:PORT");
             }
@@ -172,7 +178,6 @@ impl ImportArgs {
         (options.is_dry, options.skips_unsupported) = (self.dry_run, self.skip_unsupported);
         options.drops_field_expiry = self.drop_field_expiry;
         options.databases.clone_from(&self.databases);
-        options.is_for_one_group = self.ours.this_group;
         if self.patterns.len() + self.skip.len() + self.databases.len() > 0 {
             let choice = (&self.patterns, &self.skip, &self.databases, &self.renumber);
             options.choice = format!("{choice:?}");
@@ -258,7 +263,7 @@ impl ImportArgs {
             "functions": report.functions, "modules": report.modules,
         });
         add_hash_slots(
-            report.share.as_ref().filter(|_| self.ours.this_group),
+            report.share.as_ref().filter(|_| self.ours.group.this_group.is_some()),
             &mut object,
             &mut text,
         );

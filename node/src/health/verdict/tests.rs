@@ -58,6 +58,7 @@ fn vitals_give_the_verdict_of_their_member_and_of_the_others() {
         (0, json!({ "paused": true }), "paused", Failing, Failing),
         (1, json!({ "paused": true }), "paused", Failing, Degraded),
         (1, json!({ "encrypted": false }), "key_missing", Degraded, Degraded),
+        (1, json!({ "unfinished_import": true }), "import", Degraded, Degraded),
         (1, json!({ "encrypted": null }), "", Healthy, Healthy),
         (1, json!({ "backup": { "error": "no room" } }), "backup", Degraded, Degraded),
         (1, json!({ "archive": null }), "archive_missing", Degraded, Degraded),

@@ -77,8 +77,8 @@ fn each_group_follows_its_part_of_a_source() {
         assert!(complaint(&import, 2).contains("--this-group"));
     }
     assert_eq!(groups.ask(0, "GET b"), "'old'");
-    let imports = [0, 1]
-        .map(|at| following_with(&redis, &groups.servers[at], "--merge --this-group --strict"));
+    let options = format!("--merge --strict {}", groups.this_group(0));
+    let imports = [0, 1].map(|at| following_with(&redis, &groups.servers[at], &options));
     ask(Client::to(redis.address), "MSET a 1 b 2 c 3 d 4,DEL c d,SADD s 1,SUNIONSTORE {s}t s {s}u");
     for (mut import, notices) in imports {
         import.signal("INT");
@@ -104,7 +104,7 @@ fn a_move_during_an_import_fails_it() {
     let Some(redis) = Redis::start(&groups.place) else { return };
     groups.await_answer(0, "SET b old", "OK");
     assert_eq!(Client::to(redis.address).ask("SET a session EX 600"), "OK");
-    let imports = [(0, "--flush"), (1, "--merge --this-group")]
+    let imports = [(0, "--flush"), (1, &format!("--merge {}", groups.this_group(1)))]
         .map(|(at, options)| following_with(&redis, &groups.servers[at], options));
     groups.shift(0, 1, (A, A));
     for (mut import, notices) in imports {
@@ -112,6 +112,26 @@ fn a_move_during_an_import_fails_it() {
         assert_eq!(import.ended().code(), Some(6));
         assert!(String::from_iter(notices).contains("import into each group again"));
     }
+}
+
+#[test]
+fn a_move_between_the_imports_for_two_groups_fails_the_second() {
+    let (groups, from) = (Groups::new(2), Place::new());
+    groups.await_answer(0, "SET b old", "OK");
+    groups.shift(0, 1, (A, A));
+    run(&["load", &from.db(), "keys", &from.file("rows", "a\tnew\nb\tnew\n"), "--kind=cask"], 0);
+    let (dump, this_group) = (groups.dir("dump"), groups.this_group(0));
+    run(&["redis", "export", &from.db(), &dump], 0);
+    let import = |at, this_group: &str, code| {
+        complaint(&["redis", "import", &dump, &groups.address(at), "--merge", this_group], code)
+    };
+    import(0, &this_group, 0);
+    // Neither run would choose `a`.
+    groups.shift(1, 0, (A, A));
+    let (text, this_group) = (import(1, &this_group, 6), groups.this_group(1));
+    assert!(text.contains(&this_group), "{text}");
+    [0, 1].into_iter().for_each(|at| drop(import(at, &this_group, 0)));
+    assert_eq!(ask(groups.client(0), "GET a,GET b"), "'new' 'new'");
 }
 
 #[test]
@@ -126,8 +146,8 @@ fn a_move_during_a_copy_fails_it() {
         let text = groups.ask(1, "INFO commandstats");
         text.split("cmdstat_").find(|it| it.starts_with("cluster")).map(str::to_owned)
     };
-    let (before, to) = (calls(), groups.address(1));
-    let mut copy = slotcask(&["redis", "copy", &from.db(), &to, "a", "--this-group", "--wait=120"]);
+    let (this_group, before, to) = (groups.this_group(1), calls(), groups.address(1));
+    let mut copy = slotcask(&["redis", "copy", &from.db(), &to, "a", &this_group, "--wait=120"]);
     let copy = copy.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     wait_for("the question of the copy", || (calls() != before).then_some(()));
     groups.shift(0, 1, (A, A));

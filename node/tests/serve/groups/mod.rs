@@ -66,6 +66,13 @@ impl Groups {
         self.servers[at].address.to_string()
     }
 
+    /// The option `--this-group` with the layout that a group sees.
+    fn this_group(&self, at: usize) -> String {
+        let export = ["redis", "export", &self.address(at), "-", "--this-group"];
+        let text = crate::migration::complaint(&export, 2);
+        text.split_whitespace().find(|it| it.starts_with("--this-group=")).unwrap().to_owned()
+    }
+
     fn client(&self, at: usize) -> Client {
         self.servers[at].client()
     }

@@ -10,32 +10,36 @@ use crate::common::{FOUND_AT_ONCE, Server, run, serve, slotcask};
 /// A command; its exit code; words of its output; and the values of `a` and `b` afterwards, which both begin as `old`.
 ///
 /// `@one` owns `b`, and `@two` owns `a`. The store `@both` and its dump `@both.rdb` have both keys as `new`. Other words
-/// with `@` are files, or the further addresses of the groups.
+/// with `@` are files, the further addresses of the groups, or the option with their layout.
 const ROWS: &str = "\
 redis import @both.rdb @one --flush | 2 | --this-group | old old
 redis import @both.rdb @two --merge | 2 | --this-group | old old
 redis import @both.rdb @one --flush --skip-unsupported | 2 | --this-group | old old
-redis import @both.rdb @one --this-group | 2 | not empty | old old
+redis import @both.rdb @one @this-group | 2 | not empty | old old
 redis import @both.rdb @one --flush --match typo | 2 | choose none | old old
 redis import @both.rdb @one --flush --match b --renumber 0=1 --strict | 2 | last database is 0 | old old
 redis import @both.rdb @one --flush --match b --strict | 1 | one of several groups | old old
 redis import @both.rdb @one --flush --match b | 0 | one of several groups | old new
-redis import @both.rdb @two --flush --this-group --strict | 0 | not chosen: 1 key | new old
-redis import @both.rdb @one --flush --this-group --user no-flush | 6 | refused FLUSHALL | old old
-redis import @both.rdb @one --flush --this-group --user no-restore | 6 | refused RESTORE | old old
-redis import @both.rdb @two --merge --this-group --json | 0 | \"hash_slots\":\"8192-16383\" | new old
+redis import @both.rdb @two --flush @this-group --strict | 0 | not chosen: 1 key | new old
+redis import @both.rdb @one --flush @this-group --user no-flush | 6 | refused FLUSHALL | old old
+redis import @both.rdb @one --flush @this-group --user no-restore | 6 | refused RESTORE | old old
+redis import @both.rdb @two --merge @this-group --json | 0 | \"hash_slots\":\"8192-16383\" | new old
+redis import @both.rdb @two --flush --this-group | 2 | --this-group= | old old
+redis import @both.rdb @two --flush --this-group=0 | 6 | start again for each group | old old
+redis copy @both @two a --replace --this-group=0 | 6 | start again for each group | old old
+redis export @two @2.rdb --this-group=0 | 6 | start again for each group | old old
 redis copy @both @one --match * --replace | 2 | --this-group | old old
 redis copy @both @two a --replace | 0 | 1 key | new old
-redis copy @both @one a b --replace --this-group | 0 | 1 key | old new
-redis copy @both @one --match a* --this-group | 0 | left out 1 key | old old
-redis copy @both @one a --this-group | 0 | 8192 of 16384 hash slots: 0-8191 | old old
-redis copy @both @one --match typo --this-group | 1 | lacks chosen keys | old old
+redis copy @both @one a b --replace @this-group | 0 | 1 key | old new
+redis copy @both @one --match a* @this-group | 0 | left out 1 key | old old
+redis copy @both @one a @this-group | 0 | 8192 of 16384 hash slots: 0-8191 | old old
+redis copy @both @one --match typo @this-group | 1 | lacks chosen keys | old old
 redis copy @both @one b --replace --user no-restore | 2 | refused RESTORE | old old
 redis export @one @1.rdb | 0 | one of several groups | old old
 redis export @one @2.rdb --strict | 1 | wrote no dump | old old
-redis export @two @2.rdb --strict --this-group | 0 | wrote 1 key | old old
-redis export @two @4.rdb --this-group | 0 | hash slots: 8192-16383 | old old
-redis export @one @5.rdb --strict --this-group --user no-cluster | 1 | refused CLUSTER NODES | old old
+redis export @two @2.rdb --strict @this-group | 0 | wrote 1 key | old old
+redis export @two @4.rdb @this-group | 0 | hash slots: 8192-16383 | old old
+redis export @one @5.rdb --strict @this-group --user no-cluster | 1 | refused CLUSTER NODES | old old
 cluster import @one @both keys | 2 | another group | old old
 backup @one monday | 0 | one of several groups | old old
 redis export @backups/monday @3.rdb | 0 | a copy of one group | old old
@@ -122,10 +126,12 @@ fn a_verb_covers_all_groups_or_says_so_and_its_dry_run_agrees() {
     let both = groups.dir("both");
     run(&["load", &both, "keys", &groups.place.file("rows", "a\tnew\nb\tnew\n"), "--kind=cask"], 0);
     run(&["redis", "export", &both, &groups.dir("both.rdb")], 0);
+    let this_group = groups.this_group(0);
     let word = |word: &str| match word.strip_prefix('@') {
         Some("one") => groups.address(0),
         Some("two") => groups.address(1),
         Some("two-members") => groups.members[1].clone(),
+        Some("this-group") => this_group.clone(),
         Some("etcd") => etcd.clone(),
         Some(name) => groups.dir(name),
         None => word.to_owned(),

@@ -47,9 +47,9 @@ pub fn dump(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         }
         _ => Version::V10,
     };
-    let mut writer = PayloadWriter::new(kind, version);
+    let (mut writer, lead) = (PayloadWriter::new(kind, version), context.server.keyspace.lead());
     value.visit(|item, expires_at_ms| {
-        writer.push_timed(item, expires_at_ms);
+        writer.push_timed(item, expires_at_ms.map(|it| lead.to_date(it)));
         writer.size() <= max
     })?;
     if writer.size() > max {
@@ -91,7 +91,9 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let until = match integer(arguments.get(2))? {
         ..0 => return Err(CommandError::text("ERR Invalid TTL value, must be >= 0")),
         0 => Until::Forever,
-        ttl if is_absolute => Clock::UnixMillis.deadline(ttl, "restore")?,
+        ttl if is_absolute => {
+            context.server.keyspace.dated(Clock::UnixMillis.deadline(ttl, "restore")?)
+        }
         ttl => Clock::Millis.deadline(ttl, "restore")?,
     };
     let payload = payload(arguments.get(3))?;
@@ -131,8 +133,8 @@ pub fn extend(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-/// Answers with the maximum bytes of a collection, a transaction, a command, a key and a value. The last elements are the
-/// reasons why new types and expiring fields are refused, or null.
+/// Answers with the maximum bytes of a collection, a transaction, a command, a key and a value. Then come the reasons why
+/// new types and expiring fields are refused, or null; and the time before which future dates are refused, or 0.
 fn limits(context: &mut Context<'_>, unsplit_max: i64) -> Done {
     let (keyspace, request) = (&context.server.keyspace, context.server.settings.request.size);
     let table = keyspace.table().info();
@@ -140,7 +142,8 @@ fn limits(context: &mut Context<'_>, unsplit_max: i64) -> Done {
         Err(reason @ CommandError::NotUpgraded(_)) => Some(reason),
         other => other.map(|()| None)?,
     };
-    context.replies.array(7);
+    let early_dates = keyspace.early_dates(context.view.now_ms()?);
+    context.replies.array(8);
     context.replies.integer(unsplit_max);
     for size in [keyspace.transaction_max(), request, table.key_len, table.value_len] {
         context.replies.integer(i64::try_from(size).unwrap_or(i64::MAX));
@@ -152,6 +155,7 @@ fn limits(context: &mut Context<'_>, unsplit_max: i64) -> Done {
             None => context.replies.null(),
         }
     }
+    context.replies.count(early_dates.map_or(0, |dates| dates.end));
     Ok(())
 }
 
@@ -228,10 +232,14 @@ fn write_collection<C: Type + Restorable>(
         Some(stored) => context.view.open_stored(stored)?,
         None => context.view.new_collection(),
     };
-    let mut has_items = false;
-    collection.set_time(context.view.now_ms()?)?;
-    items(context, payload, |item, expires_at_ms| {
+    let (keyspace, now_ms) = (&context.server.keyspace, context.view.now_ms()?);
+    let (mut has_items, mut lead) = (false, None);
+    collection.set_time(now_ms)?;
+    items(context, payload, |item, date_ms| {
         has_items = true;
+        let expires_at_ms =
+            date_ms.map(|it| lead.get_or_insert_with(|| keyspace.lead()).to_time(it));
+        expires_at_ms.map(|at_ms| keyspace.has_passed(at_ms, now_ms)).transpose()?;
         match collection.add_timed(item, expires_at_ms)? {
             Added::New => Ok(()),
             Added::Repeated if stored.is_some() => Ok(()),

@@ -63,7 +63,7 @@ pub fn set(
     name: &'static str,
 ) -> Done {
     let conditions = Conditions::parse(arguments)?;
-    let until = clock.deadline(integer(arguments.get(2))?, name)?;
+    let until = context.server.keyspace.dated(clock.deadline(integer(arguments.get(2))?, name)?);
     let key = arguments.get(1);
     let may = context.view.expiry(key)?.is_some_and(|old| conditions.allow(until, old));
     if may {
@@ -101,15 +101,21 @@ pub fn pttl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// `EXPIRETIME key`, in seconds since 1970.
 pub fn expiretime(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    show(context, arguments, |deadline_ms, _| (deadline_ms + 500) / 1000)
+    let lead = context.server.keyspace.lead();
+    show(context, arguments, |deadline_ms, _| (lead.to_date(deadline_ms) + 500) / 1000)
 }
 
 /// `PEXPIRETIME key`, in milliseconds since 1970.
 pub fn pexpiretime(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    show(context, arguments, |deadline_ms, _| deadline_ms)
+    let lead = context.server.keyspace.lead();
+    show(context, arguments, |deadline_ms, _| lead.to_date(deadline_ms))
 }
 
-fn show(context: &mut Context<'_>, arguments: Arguments<'_>, number: fn(u64, u64) -> u64) -> Done {
+fn show(
+    context: &mut Context<'_>,
+    arguments: Arguments<'_>,
+    number: impl Fn(u64, u64) -> u64,
+) -> Done {
     match context.view.expiry(arguments.get(1))? {
         None => context.replies.integer(-2),
         Some(Expiry::Never) => context.replies.integer(-1),

@@ -243,7 +243,9 @@ pub fn client(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             context.replies.bulk_or_null(name);
         }
         Some("SETNAME") => {
-            *client.name.lock() = client_name(arguments.get(2))?;
+            let name = client_name(arguments.get(2))?;
+            let old = std::mem::replace(&mut *client.name.lock(), name.clone());
+            clients.imports.rename(client.id, (&old, &name));
             context.replies.ok();
         }
         Some("SETINFO") => modes::set_info(context, arguments)?,

@@ -5,8 +5,8 @@ use crate::commands::command::{Command, Route, commands};
 use crate::commands::conditions::{self, Comparison};
 use crate::commands::options::{Clock, integer, is};
 use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, ranges};
-use crate::keyspace::Until;
 use crate::keyspace::view::View;
+use crate::keyspace::{Keyspace, Until};
 use crate::lanes::Lane;
 use crate::types::strings::Text;
 use slotcask_format::record::VALUE_LEN_MAX;
@@ -137,6 +137,7 @@ impl<'a> SetOptions<'a> {
     fn parse(
         mut words: impl Iterator<Item = &'a [u8]>,
         command: &'static str,
+        keyspace: &Keyspace,
     ) -> Result<Self, CommandError> {
         let (mut options, mut time) = (Self::default(), None);
         let is_set = command == "set";
@@ -158,7 +159,7 @@ impl<'a> SetOptions<'a> {
         }
         match time {
             Some(Time::At(clock, number)) => {
-                options.until = Some(clock.positive_deadline(number, command)?);
+                options.until = Some(keyspace.dated(clock.positive_deadline(number, command)?));
             }
             Some(Time::Word) => options.keep = true,
             None => {}
@@ -176,7 +177,7 @@ pub fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         context.replies.ok();
         return Ok(());
     }
-    let options = SetOptions::parse(arguments.from(3), "set")?;
+    let options = SetOptions::parse(arguments.from(3), "set", &context.server.keyspace)?;
     let view = &mut context.view;
     let old = if options.get { view.value(key)? } else { None };
     let mut may = match options.exists {
@@ -323,7 +324,7 @@ fn end_of_pairs(arguments: Arguments<'_>) -> Result<usize, CommandError> {
 /// `MSETEX count key value ... [NX | XX]`, with the expiry options of `SET`: writes all keys or none.
 fn msetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (end, view) = (end_of_pairs(arguments)?, &mut context.view);
-    let options = SetOptions::parse(arguments.from(end), "msetex")?;
+    let options = SetOptions::parse(arguments.from(end), "msetex", &context.server.keyspace)?;
     let pairs = (2..end).step_by(2).map(|at| (arguments.get(at), arguments.get(at + 1)));
     let mut may = true;
     if let Some(expected) = options.exists {
@@ -393,7 +394,7 @@ pub fn getex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         (Some(_), Time::Word) => drop(expiry::remove(context, key)?),
         (Some(_), Time::At(clock, number)) => {
             let until = clock.positive_deadline(number, "getex")?;
-            context.view.expire(key, until)?;
+            context.view.expire(key, context.server.keyspace.dated(until))?;
         }
     }
     context.tally.read(value.is_some());

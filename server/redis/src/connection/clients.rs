@@ -8,6 +8,7 @@ use crate::backend::tls_ports::TlsPorts;
 use crate::client::{Client, Ended, Phase};
 use crate::commands::encodings::Encodings;
 use crate::commands::{Session, find, last_command};
+use crate::connection::imports::Imports;
 use crate::connection::registry::Registry;
 use crate::effects::notice::Notice;
 use crate::effects::{self, Effects};
@@ -119,6 +120,8 @@ pub struct Clients {
     pub waiters: Arc<Waiters>,
     /// Memory for the buffers of all connections.
     pub buffers: Buffers,
+    /// The imports through this server.
+    pub imports: Imports,
     /// Commands that took long.
     pub slow_log: SlowLog,
     /// Clients that have sent `MONITOR`.
@@ -163,6 +166,7 @@ impl Clients {
             channels: Arc::new(Channels::new(settings.buffers_max)),
             waiters: Arc::default(),
             buffers: Buffers::new(settings.buffers_max),
+            imports: Imports::default(),
             slow_log: SlowLog::default(),
             monitors: Arc::default(),
             encodings: Encodings::default(),
@@ -409,12 +413,7 @@ impl Clients {
     /// Removes a closed connection.
     pub fn remove(&self, client: &Client) {
         self.all.lock().remove(client.id);
-        // An import clears its name when it has finished.
-        if client.name.lock().starts_with("slotcask-import:") {
-            tracing::warn!(
-                "an import has ended unfinished, so keys may be missing or may not expire: repeat it with --flush before clients use this server"
-            );
-        }
+        self.imports.end(client.id);
         client.close_pushes();
     }
 

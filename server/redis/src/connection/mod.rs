@@ -3,6 +3,7 @@
 pub mod answer_memory;
 pub mod clients;
 pub mod handshake;
+pub mod imports;
 pub mod loading;
 pub mod outbox;
 pub mod registry;

@@ -9,6 +9,7 @@
 pub mod absent;
 pub mod audience;
 pub mod build;
+pub mod dates;
 pub mod feature;
 pub mod frozen;
 pub mod locks;

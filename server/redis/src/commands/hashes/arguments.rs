@@ -2,6 +2,7 @@
 
 use crate::commands::CommandError;
 use crate::commands::options::{Clock, at_least, integer, is, text};
+use crate::keyspace::Keyspace;
 use slotcask_resp::Arguments;
 use std::ops::Range;
 
@@ -58,23 +59,29 @@ fn counted(
     }
 }
 
-/// The time from which a clock counts, and its unit, in milliseconds.
-pub const fn scale(clock: Clock, now_ms: u64) -> (u64, u64) {
+/// The store's time, and its keyspace.
+pub type Now<'a> = (u64, &'a Keyspace);
+
+/// The store's time from which a clock counts, and its unit, in milliseconds.
+pub fn scale(clock: Clock, (now_ms, keyspace): Now<'_>) -> (u64, u64) {
     match clock {
         Clock::Seconds => (now_ms, 1000),
         Clock::Millis => (now_ms, 1),
-        Clock::UnixSeconds => (0, 1000),
-        Clock::UnixMillis => (0, 1),
+        Clock::UnixSeconds => (keyspace.lead().to_time(0), 1000),
+        Clock::UnixMillis => (keyspace.lead().to_time(0), 1),
     }
 }
 
 /// Parses an expiry time, which may have passed.
-pub fn time(number: &[u8], clock: Clock, now_ms: u64, command: &'static str) -> Result<u64> {
+pub fn time(number: &[u8], clock: Clock, now: Now<'_>, command: &'static str) -> Result<u64> {
     let number =
         u64::try_from(integer(number)?).or_else(|_| fail("invalid expire time, must be >= 0"))?;
-    let (base_ms, unit_ms) = scale(clock, now_ms);
+    let (base_ms, unit_ms) = scale(clock, now);
     let at_ms = number.saturating_mul(unit_ms).saturating_add(base_ms);
-    if at_ms > TIME_MAX_MS { Err(CommandError::ExpireTime { command }) } else { Ok(at_ms) }
+    match at_ms <= TIME_MAX_MS || now.1.lead().to_date(at_ms) <= TIME_MAX_MS {
+        true => Ok(at_ms),
+        false => Err(CommandError::ExpireTime { command }),
+    }
 }
 
 /// The condition for replacing the expiry time of a field.
@@ -147,7 +154,7 @@ pub struct Options {
 
 impl Options {
     /// Parses the arguments after the key, in any order.
-    pub fn parse(arguments: Arguments<'_>, now_ms: u64, is_set: bool) -> Result<Self> {
+    pub fn parse(arguments: Arguments<'_>, now: Now<'_>, is_set: bool) -> Result<Self> {
         let (command, no_time, width) =
             if is_set { ("hsetex", "KEEPTTL", 2) } else { ("hgetex", "PERSIST", 1) };
         let mut options = Self { keeps_times: !is_set, ..Self::default() };
@@ -176,7 +183,7 @@ impl Options {
                 if is_last {
                     return fail("missing expire time");
                 }
-                options.expires_at_ms = Some(time(arguments.get(at), clock, now_ms, command)?);
+                options.expires_at_ms = Some(time(arguments.get(at), clock, now, command)?);
                 at += 1;
             } else if is_set && (is(word, "FXX") || is(word, "FNX")) {
                 if options.fields_exist.replace(is(word, "FXX")).is_some() {

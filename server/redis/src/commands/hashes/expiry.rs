@@ -32,7 +32,7 @@ pub fn set(
 ) -> Done {
     let (mut hash, now_ms) =
         (context.view.open_or_new::<Hash>(arguments.get(1))?, context.view.now_ms()?);
-    let at_ms = time(arguments.get(2), clock, now_ms, name)?;
+    let at_ms = time(arguments.get(2), clock, (now_ms, &context.server.keyspace), name)?;
     let (condition, fields) = Condition::parse(arguments)?;
     let has_passed = context.view.has_passed(at_ms)?;
     let (fields, mut has_changed) = (words(arguments, fields), false);
@@ -76,7 +76,7 @@ pub fn hpersist(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 pub fn show(context: &mut Context<'_>, arguments: Arguments<'_>, clock: Clock) -> Done {
     let (hash, fields) =
         (context.read_or_empty::<Hash>(arguments.get(1))?, only_fields(arguments)?);
-    let (base_ms, unit_ms) = scale(clock, context.view.now_ms()?);
+    let (base_ms, unit_ms) = scale(clock, (context.view.now_ms()?, &context.server.keyspace));
     context.replies.array(fields.len());
     for field in fields {
         match hash.expiry(field)? {
@@ -95,7 +95,7 @@ pub fn hgetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (mut hash, now_ms) =
         (context.view.open_or_new::<Hash>(arguments.get(1))?, context.view.now_ms()?);
     let Options { fields, expires_at_ms, keeps_times, .. } =
-        Options::parse(arguments, now_ms, false)?;
+        Options::parse(arguments, (now_ms, &context.server.keyspace), false)?;
     expires_at_ms.map(|at_ms| context.view.has_passed(at_ms)).transpose()?;
     let (fields, mut has_changed) = (words(arguments, fields), false);
     hash.set_time(now_ms)?;
@@ -114,7 +114,7 @@ pub fn hgetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// `HSETEX key [NX | XX] [FNX | FXX] [EX | PX | EXAT | PXAT time | KEEPTTL] FIELDS count field value ...`.
 pub fn hsetex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (key, now_ms) = (arguments.get(1), context.view.now_ms()?);
-    let options = Options::parse(arguments, now_ms, true)?;
+    let options = Options::parse(arguments, (now_ms, &context.server.keyspace), true)?;
     options.expires_at_ms.map(|at_ms| context.view.has_passed(at_ms)).transpose()?;
     let all = words(arguments, options.fields);
     let (fields, values) = (all.clone().step_by(2), all.skip(1).step_by(2));

@@ -9,40 +9,11 @@ use crate::lanes::may_block;
 use crate::types::value::lifetime;
 use slotcask::{CaskTable, Error, Excerpt, WriteOptions};
 use slotcask_collections::Hash;
-use std::time::UNIX_EPOCH;
-
-/// The largest lead of the store's time that counts as normal. A leader's clock, and that of the one before it, may each be
-/// 2 seconds off.
-const LEAD_MAX_MS: u64 = 5000;
 
 impl<'a> View<'a> {
-    /// Returns whether an expiry time from a client has passed.
-    ///
-    /// # Errors
-    /// If it has passed only because the store's time is ahead of the clock.
+    /// See [`Keyspace::has_passed`](crate::Keyspace::has_passed).
     pub fn has_passed(&mut self, at_ms: u64) -> Result<bool, CommandError> {
-        let now_ms = self.now_ms()?;
-        // A time to live of 0 gives `now_ms` itself.
-        if at_ms >= now_ms {
-            return Ok(at_ms == now_ms);
-        }
-        let is_early = |clock_ms| clock_ms < at_ms && clock_ms + LEAD_MAX_MS < now_ms;
-        let mut clock_ms = UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as u64);
-        let mut remedy = "set the clock. If it is right, stop the server, and run `slotcask repair DIR --reset-time --yes`";
-        if let Some(cluster) = &self.keyspace.feature.cluster {
-            // The clocks of the majority count. An offset needs a lock, so only a lead asks for it.
-            if is_early(clock_ms) {
-                clock_ms = clock_ms.saturating_add_signed(-cluster.status().clock_offset_ms);
-            }
-            remedy = "wait until the members' clocks reach the cluster's time";
-        }
-        if !is_early(clock_ms) {
-            return Ok(true);
-        }
-        let seconds = (now_ms - clock_ms) / 1000;
-        Err(CommandError::Text(format!(
-            "ERR the store's time is {seconds} seconds ahead of the clock, and past this expiry time: give a time to live instead, or {remedy}"
-        )))
+        self.keyspace.has_passed(at_ms, self.now_ms()?)
     }
 
     /// The time that judges the fields of a head which [`View::stored`] has returned.
