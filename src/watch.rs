@@ -41,7 +41,7 @@ macro_rules! watched {
 
             fn check(&self) -> Result<()> {
                 refuse_in_update()?;
-                self.check_readable()
+                self.check_readable().map(|()| self.store.log_expiries())
             }
 
             fn shard_of(&self, key: &[u8]) -> Result<usize> {
@@ -79,7 +79,7 @@ impl WatchedTable for LargeTable {
 
     fn check(&self) -> Result<()> {
         refuse_in_update()?;
-        self.check_readable()
+        self.check_readable().map(|()| self.store.log_expiries())
     }
 
     fn shard_of(&self, key: &[u8]) -> Result<usize> {

@@ -175,6 +175,9 @@ impl Store {
                     };
                     guard.repeat_range_delete(table, record)
                 }
+                ([record], _) if record.kind == RecordKind::Skip && record.table != 0 => {
+                    guard.log_unnamed(record.table)
+                }
                 _ => guard.write_batch(&steps, Absent::Skipped).map(drop),
             }
         })

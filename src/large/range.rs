@@ -4,7 +4,7 @@ use super::LargeTable;
 use crate::expiry::Expiry;
 use crate::reentry::refuse_in_update;
 use crate::store::readable;
-use slotcask_large::{Cursor, LargeError, Row, View};
+use slotcask_large::{Cursor, Gap, LargeError, Row, View};
 #[cfg(doc)]
 use slotcask_shard::Error;
 use slotcask_shard::{KeySpan, Result, between_writes, prefix_end};
@@ -175,7 +175,7 @@ impl Iterator for LargeRange {
 impl LargeTable {
     /// Lets later readers jump over a gap in the part at this position.
     #[cold]
-    pub(crate) fn mark_gap(&self, at: usize, seen: (&View, u64), gap: KeySpan) {
+    pub(crate) fn mark_gap(&self, at: usize, seen: (&View, u64), gap: Gap) {
         // This thread may hold a shard lock inside an `update` or a waker.
         if let Some((shard, part)) = self.parts().nth(at)
             && let Some(shard) = self.store.shards.get(shard)

@@ -36,6 +36,18 @@ impl Store {
 }
 
 impl StoreInner {
+    /// Begins the epoch for a watcher, if it would otherwise wait for the first write to learn of expiries.
+    pub(crate) fn log_expiries(&self) {
+        let may_write = !self.options.keeps_time && self.check_writable("log expiries").is_ok();
+        if may_write
+            && self.epoch.lock().pending.is_some()
+            && self.shards.iter().any(|shard| shard.has_expiries())
+            && let Err(error) = self.begin_epoch()
+        {
+            tracing::warn!(%error, "could not begin an epoch; watchers learn of expiries only after the first successful write");
+        }
+    }
+
     /// Begins the epoch of this opening. The epoch is committed by replacing the history file. No record of the epoch
     /// is appended before that.
     ///

@@ -18,6 +18,8 @@ const TAG_HISTORY: u16 = 1;
 const TAG_SLOTS: u16 = 2;
 /// Tag of the layers of large tables; see [`crate::superblock::FEATURE_LARGE_TABLES`].
 const TAG_LARGE: u16 = 3;
+/// Tag of [`ManifestState::unnamed`].
+const TAG_UNNAMED: u16 = 4;
 
 /// A segment that has left the log and is kept for readers of its history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +32,7 @@ pub struct KeptSegment {
 
 /// Appends the optional fields that are not empty.
 pub(crate) fn encode(state: &ManifestState, out: &mut Writer) {
-    let ManifestState { history, tables, large, .. } = state;
+    let ManifestState { history, tables, large, unnamed, .. } = state;
     let mut field = Writer::new();
     for segment in history {
         field.u64(segment.generation).u64(segment.first_sequence);
@@ -44,6 +46,9 @@ pub(crate) fn encode(state: &ManifestState, out: &mut Writer) {
     let mut field = Writer::new();
     layer::state::encode(large, &mut field);
     push(TAG_LARGE, field, out);
+    let mut field = Writer::new();
+    unnamed.iter().for_each(|table| _ = field.u32(*table));
+    push(TAG_UNNAMED, field, out);
 }
 
 fn push(tag: u16, field: Writer, out: &mut Writer) {
@@ -76,6 +81,10 @@ pub(crate) fn decode(reader: &mut Reader<'_>, state: &mut ManifestState) -> Resu
             decode_slots(&mut field, &mut state.tables)?;
         } else if tag == TAG_LARGE {
             state.large = layer::state::decode(&mut field, state.generation_last)?.into();
+        } else if tag == TAG_UNNAMED {
+            while field.remaining() > 0 {
+                state.unnamed.insert(field.u32()?);
+            }
         }
     }
     Ok(())

@@ -14,6 +14,7 @@ use crate::layout::layout;
 use crate::reason::Reason;
 use crate::schema::{Ddl, TableSchema};
 use crate::superblock::SEGMENT_SIZE_MAX;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, IntoBytes};
@@ -207,6 +208,8 @@ pub struct ManifestState {
     pub history: Vec<KeptSegment>,
     /// The layers of large tables, by id. They may include tables that only the log creates.
     pub large: Arc<[LargeState]>,
+    /// The tables that have lost expired rows without a record. The log will tell their watchers once it can.
+    pub unnamed: BTreeSet<u32>,
 }
 
 impl ManifestState {

@@ -78,7 +78,7 @@ pub enum RecordKind {
     /// Reserved for resynchronising a follower: voids the former content of a location.
     Reset = 9,
     /// A no-op that takes up a sequence. Followers log it to keep their sequences equal to the
-    /// leader's.
+    /// leader's. With a table, it tells watchers that expired rows leave that table.
     Skip = 10,
     /// Adds the rows of a sorted file to a table. The value is a [`crate::sorted::encode_load`].
     Load = 11,

@@ -7,6 +7,7 @@ mod order;
 mod source;
 
 pub(crate) use batch::Batch;
+pub use gaps::Gap;
 pub(crate) use source::{Origin, Source};
 
 use crate::error::Result;

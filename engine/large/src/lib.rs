@@ -9,7 +9,7 @@
 //! | `home`, `memory`, `blocks` | what the files of a shard share |
 //! | `writer`, `file`, `verify` | write, read and check one file |
 //! | `memtable`, `layers`, `part` | the rows of a table |
-//! | `cursor` | reads all of them in key order |
+//! | `cursor`, `expired` | read all of them in key order; find the expired ones |
 //! | `output`, `merge`, `policy`, `dead` | spills, bulk loads and merges, and when they are due |
 
 #![forbid(unsafe_code)]
@@ -19,6 +19,7 @@ mod cursor;
 mod dead;
 mod errand;
 mod error;
+mod expired;
 mod file;
 mod home;
 mod layers;
@@ -31,9 +32,10 @@ mod policy;
 mod verify;
 mod writer;
 
-pub use cursor::Cursor;
+pub use cursor::{Cursor, Gap};
 pub use dead::Dead;
 pub use error::{LargeError, Result};
+pub use expired::Expired;
 pub use file::LayerFile;
 pub use home::{Counters, Home, Settings, Sizes};
 pub use layers::{Layer, Layers, Piece};

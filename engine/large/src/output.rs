@@ -86,13 +86,18 @@ pub struct Spill {
 
 impl Spill {
     /// Writes the frozen memtables of a table; `None` if it has none. Rows that have expired at
-    /// `now_ms` lose their values.
+    /// the time that `now_ms` returns lose their values. It is called once the rows are chosen.
     ///
     /// # Errors
     /// Errors of the disk. No file is left.
-    pub fn write(part: &Part, now_ms: u64, host: &mut dyn Host) -> Result<Option<Self>> {
+    pub fn write(
+        part: &Part,
+        now_ms: impl FnOnce() -> u64,
+        host: &mut dyn Host,
+    ) -> Result<Option<Self>> {
         let version = part.version();
         let Some(newest) = version.frozen.first() else { return Ok(None) };
+        let now_ms = now_ms();
         let (layers, last) = (&version.layers, newest.rows.read().last);
         let style = Style::of(part, layers.bytes(), layers.bytes() == 0);
         let cursor =

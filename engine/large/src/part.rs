@@ -307,15 +307,23 @@ impl View {
     /// A cursor before the first row of a range.
     #[must_use]
     pub fn cursor(&self, span: &KeySpan, descending: bool) -> Cursor {
+        Cursor::new(self.memtables().chain(self.layers().origins()), span, descending)
+            .finding_gaps()
+    }
+
+    pub(crate) fn memtables(&self) -> impl Iterator<Item = Origin> {
         let (version, marks) = (&self.version, self.moment.marks.clone());
         let active = Origin::Memtable(Arc::clone(&version.active), self.sequence(), marks);
-        let memtables = std::iter::once(active).chain(version.frozen.iter().map(Origin::frozen));
-        Cursor::new(memtables.chain(version.layers.origins()), span, descending).finding_gaps()
+        std::iter::once(active).chain(version.frozen.iter().map(Origin::frozen))
+    }
+
+    pub(crate) fn layers(&self) -> &Layers {
+        &self.version.layers
     }
 }
 
 impl Layers {
-    fn origins(&self) -> impl Iterator<Item = Origin> {
+    pub(crate) fn origins(&self) -> impl Iterator<Item = Origin> {
         self.filled().rev().cloned().map(Origin::Layer)
     }
 

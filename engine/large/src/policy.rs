@@ -51,6 +51,12 @@ impl Layers {
         })
     }
 
+    /// The earliest expiry time of a row.
+    #[must_use]
+    pub fn first_expiry_ms(&self) -> Option<u64> {
+        self.pieces().map(|piece| piece.state.first_expiry_ms).filter(|at| *at != 0).min()
+    }
+
     /// The next time at which expired rows may make a merge due.
     #[must_use]
     pub fn next_expiry_ms(&self, now_ms: u64) -> Option<u64> {

@@ -181,12 +181,14 @@ impl Shard {
             let is_small = |table| state.table_ref(table).is_some_and(|table| table.is_small());
             (catalogue.states(is_small), catalogue.ddl.clone(), catalogue.table_last)
         };
+        let unnamed = self.unnamed_with(&leaving.merged.vanished);
         let committed = self.log.commit_checkpoint_with(
             redo,
             |state| {
                 state.tables = states;
                 state.ddl = ddl;
                 state.table_last = table_last;
+                state.unnamed.extend(unnamed);
                 if upkeep.merge.is_none() || !mutants::active("merge_forgets_checkpoint") {
                     self.list_leaving(&leaving, state);
                 }

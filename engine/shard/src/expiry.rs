@@ -15,11 +15,13 @@ mod named;
 mod release;
 mod space;
 mod stale;
+mod unnamed;
 
 pub(crate) use casks::RemovalCause;
 pub use leased::LeasedKey;
 pub(crate) use space::Freeing;
 pub(crate) use stale::Passes;
+pub(crate) use unnamed::Unnamed;
 
 use crate::apply::{Change, Row, ShardGuard, WriteBlocked};
 use crate::context::index_hash;
@@ -87,15 +89,19 @@ impl Shard {
         }
         let mut casks = self.expire_casks(now)?;
         let mut slots = self.expire_slots(now)?;
-        while (casks.is_refused() || slots.is_refused()) && self.log.try_grow().unwrap_or(false) {
+        let mut large = self.sweep_large();
+        let lacks_room = |all: [Taken; 3]| all.into_iter().any(Taken::is_refused);
+        while lacks_room([casks, slots, large]) && self.log.try_grow().unwrap_or(false) {
             casks = casks.then(self.expire_casks(now)?);
             slots = slots.then(self.expire_slots(now)?);
+            large = large.then(self.sweep_large());
         }
-        if (casks.is_refused() || slots.is_refused()) && self.checkpoint_would_free(upkeep) {
+        if lacks_room([casks, slots, large]) && self.checkpoint_would_free(upkeep) {
             // Free log space, as a blocked writer would.
             self.trim_log_held(upkeep, &mut || self.between())?;
         }
-        upkeep.freeing.lacks_room = casks.is_refused() || slots.is_refused();
+        upkeep.freeing.lacks_room = lacks_room([casks, slots, large]);
+        self.settle_unnamed()?;
         let (casks, slots) = (casks.count(), slots.count());
         let more_expire = casks >= EXPIRE_AT_ONCE || slots == EXPIRE_AT_ONCE;
         if more_expire {
@@ -103,7 +109,8 @@ impl Shard {
         }
         self.forget_stale(now);
         self.evict_due()?;
-        Ok(self.remove_stale_keys(&mut upkeep.passes, more_expire) || casks + slots > 0)
+        Ok(self.remove_stale_keys(&mut upkeep.passes, more_expire)
+            || casks + slots + large.count() > 0)
     }
 
     /// Makes the next round of expiry follow at once.

@@ -81,7 +81,7 @@ const GIVE_UP_BYTES: u64 = 1 << 20;
 pub struct DepartingSegments {
     /// The new data files.
     data: Vec<DataFileState>,
-    merged: Merged,
+    pub(crate) merged: Merged,
     /// Segments that are no longer needed: they had no cask records, or their needed records were copied.
     gone: Vec<u64>,
 }
@@ -320,6 +320,7 @@ impl Shard {
                         continue;
                     }
                 }
+                guard.owe(gone.table);
                 guard.remove_unlogged((gone.table, &keydir), gone.hash, &gone.key);
             }
         }
@@ -575,8 +576,10 @@ impl Shard {
         for input in inputs.iter().filter(|_| mutants::active("merge_removes_too_early")) {
             let _ = slotcask_cask::remove_data(&self.env, &self.cask_ident(), input);
         }
+        let unnamed = self.unnamed_with(&merged.vanished);
         // On a full disk, the inputs must not be kept as history.
         let committed = self.log.commit_merge(!running.full, |state| {
+            state.unnamed.extend(unnamed);
             state.data.retain(|file| !inputs.contains(file));
             state.data.extend(merged.outputs.iter().map(|output| output.state));
             state.data.sort_unstable_by_key(|file| file.generation);

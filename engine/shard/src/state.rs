@@ -54,6 +54,8 @@ pub struct ShardState {
     pub loaded: Vec<(u64, DataFileState)>,
     /// Expiry times of cask records.
     pub expiry: RecordDeadlines,
+    /// Expiries that the log tells without their keys.
+    pub(crate) unnamed: crate::expiry::Unnamed,
     /// Expiry times of slots.
     pub slot_expiry: Deadlines<SlotPlace>,
     /// Number of entries in `slot_expiry` after the last cleanup of stale ones.

@@ -40,8 +40,8 @@ pub enum MapChange<K, V> {
     },
     /// A range of keys was deleted, or the map was cleared.
     Removed(Removed<K>),
-    /// Values expired before the watch began, and the log does not name their keys. Only a watch that starts from an
-    /// earlier position gets this.
+    /// Values have expired, and the log does not name their keys: check those that have a time to live. A watch gets this
+    /// if it starts from an earlier position, or if the store had to free the rows before it could name them.
     Unnamed,
     /// All changes up to [`Changes::position`] have been reported; see [`MapWatch::progress`].
     Progress,

@@ -33,7 +33,7 @@ pub(crate) enum What<'a> {
     },
     Delete,
     Expire,
-    /// Hashes of the expired keys.
+    /// Hashes of the expired keys; none if any key may have expired.
     Expired(Vec<KeyHash>),
     /// End of the range, exclusive.
     DeleteRange(Option<&'a [u8]>),
@@ -80,6 +80,7 @@ impl<'a> Change<'a> {
                     DdlAction::Clear => What::Clear,
                 }
             }
+            RecordKind::Skip if table != 0 => What::Expired(Vec::new()),
             RecordKind::Grow | RecordKind::Reset | RecordKind::Skip | RecordKind::Load => {
                 What::Nothing
             }
@@ -156,8 +157,8 @@ impl<'a> Change<'a> {
                         false => EventKind::Expire { key, previous },
                     }
                 }
-                (Scope::Key(_), _) => return Ok(None),
-                (Scope::Range(_), _) => EventKind::ExpireUnnamed { count: hashes.len() },
+                (Scope::Key(_), _) if !hashes.is_empty() => return Ok(None),
+                _ => EventKind::ExpireUnnamed { count: hashes.len() },
             },
             What::DeleteRange(end) if filter.scope.overlaps(self.record.key, *end) => {
                 let (start, end) = (self.key(), end.map(Arc::from));

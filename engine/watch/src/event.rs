@@ -23,7 +23,7 @@ crate::event_types! {
         /// Values of the table expired or were evicted, and the log does not name their keys. Watched keys may be among
         /// them.
         ExpireUnnamed {
-            /// Number of these values.
+            /// Number of these values; 0 if they were not counted.
             count: usize,
         },
         /// A range of keys was deleted. Each affected shard reports its own part; see [`Event::removes`].

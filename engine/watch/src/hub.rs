@@ -328,6 +328,7 @@ impl<S: Source> Hub<S> {
                 routes.of_key(self.source.ident().hash_seed, change.record.key, &mut found);
             }
             What::DeleteRange(end) => routes.of_range(change.record.key, *end, &mut found),
+            What::Expired(hashes) if hashes.is_empty() => routes.all().for_each(found),
             What::Expired(hashes) => {
                 hashes.iter().for_each(|hash| routes.of_hash(*hash, &mut found));
                 routes.of_ranges().for_each(found);

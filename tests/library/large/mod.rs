@@ -4,6 +4,7 @@ mod calls;
 #[cfg(feature = "replication")]
 mod copies;
 mod dead_rows;
+mod expiry_events;
 mod faults;
 mod gaps;
 mod loads;

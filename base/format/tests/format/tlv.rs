@@ -151,7 +151,8 @@ fn manifest_states_come_back() {
         })
         .collect();
     let bare = ManifestState { clean: None, ddl: None, ..ManifestState::default() };
-    for state in [full, many, bare] {
+    let owing = ManifestState { unnamed: [2, 9].into(), ..full.clone() };
+    for state in [full, many, bare, owing] {
         assert_eq!(ManifestState::decode(&state.encode()), Ok(state));
     }
 }

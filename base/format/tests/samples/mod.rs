@@ -508,6 +508,7 @@ pub fn manifest_state() -> ManifestState {
         data: Vec::new(),
         history: Vec::new(),
         large: Default::default(),
+        unnamed: Default::default(),
     }
 }
 

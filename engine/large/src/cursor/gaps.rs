@@ -12,12 +12,23 @@ const STEPS_MIN: u64 = 16;
 /// This many bytes of a dead value count as a further step.
 const STEP_BYTES: usize = 256;
 
+/// A range without a live row.
+#[derive(Debug)]
+pub struct Gap {
+    /// All of it.
+    pub span: KeySpan,
+    /// If it has expired rows: the part that the reader has crossed before the first of them.
+    pub unexpired: Option<KeySpan>,
+}
+
 /// The steps since the last live row.
 #[derive(Debug, Default)]
 pub(super) struct Run {
     steps: u64,
     /// The key of the first step. It may be that of the last live row, so no gap includes it.
     first: Vec<u8>,
+    /// The key of its first expired row.
+    expired: Option<Vec<u8>>,
     /// Number of live rows before the run.
     rows: u64,
 }
@@ -56,7 +67,7 @@ impl Cursor {
     pub fn advance_live(
         &mut self,
         (span, now_ms): (&KeySpan, u64),
-        note: impl FnOnce(KeySpan),
+        note: impl FnOnce(Gap),
     ) -> Result<bool> {
         let has_row = loop {
             let has_row = self.advance()?;
@@ -66,12 +77,17 @@ impl Cursor {
             let source = &self.sources[self.order.first()];
             self.run.step(source.key());
             self.run.weigh(source);
+            if self.run.expired.is_none() && source.row().value.is_some() {
+                self.run.expired = Some(source.key().to_vec());
+            }
         };
-        if self.run.steps > 0
-            && std::mem::take(&mut self.run.steps) / STEPS_MIN > self.run.rows
-            && let Some(gap) = self.gap(span)
-        {
-            note(gap);
+        if self.run.steps > 0 {
+            let expired = self.run.expired.take();
+            if std::mem::take(&mut self.run.steps) / STEPS_MIN > self.run.rows
+                && let Some(gap) = self.gap(span, expired)
+            {
+                note(gap);
+            }
         }
         self.run.rows += 1;
         Ok(has_row)
@@ -79,13 +95,18 @@ impl Cursor {
 
     /// The keys of the run that has ended at the current row, or at the end of `span`.
     #[cold]
-    fn gap(&self, span: &KeySpan) -> Option<KeySpan> {
+    fn gap(&self, span: &KeySpan, expired: Option<Vec<u8>>) -> Option<Gap> {
+        let all = self.run_until(span, (!self.order.is_empty()).then(|| self.row().key));
+        let unexpired = expired.map(|key| self.run_until(span, Some(&key)));
+        (!all.is_empty()).then_some(Gap { span: all, unexpired })
+    }
+
+    fn run_until(&self, span: &KeySpan, next: Option<&[u8]>) -> KeySpan {
         let first = (self.run.rows > 0).then_some(self.run.first.as_slice());
-        let next = (!self.order.is_empty()).then(|| self.row().key);
         let (below, above) = if self.descending { (next, first) } else { (first, next) };
         let mut start = below.map_or_else(|| span.start.clone(), successor);
         let mut end = above.or(span.end.as_deref()).map(<[u8]>::to_vec);
         end.iter_mut().chain([&mut start]).for_each(|bound| bound.truncate(BOUND_LEN_MAX));
-        Some(KeySpan { start, end }).filter(|gap| !gap.is_empty())
+        KeySpan { start, end }
     }
 }

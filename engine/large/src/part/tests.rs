@@ -45,7 +45,7 @@ fn first(part: &Part, descending: bool) -> (Vec<u8>, usize) {
         steps += 1;
     }
     let mut cursor = view.cursor(&all, descending);
-    assert!(cursor.advance_live((&all, 0), |gap| _ = part.mark_gap(&view, gap)).unwrap());
+    assert!(cursor.advance_live((&all, 0), |gap| _ = part.mark_gap(&view, gap.span)).unwrap());
     (cursor.row().key.to_vec(), steps)
 }
 

@@ -10,7 +10,7 @@ use slotcask_format::layer::filter::filter_hash;
 use slotcask_format::range_delete::{RangeDelete, Removed};
 use slotcask_format::record::{LARGE_SLOT, RecordKind};
 use slotcask_format::span::KeySpan;
-use slotcask_large::{InMemory, Part, Row, View};
+use slotcask_large::{Gap, InMemory, Part, Row, View};
 use std::sync::atomic::Ordering::Acquire;
 
 impl ShardGuard<'_> {
@@ -49,14 +49,23 @@ impl ShardGuard<'_> {
         self.written = self.written.max(if is_put { Written::FixedPut } else { Written::Removal });
         let (value, expires_ms) = (is_put.then_some(change.value), change.expires_ms.unwrap_or(0));
         if !is_put || expires_ms != 0 {
-            self.state().large.removals.note_row(table);
+            let large = &mut self.state().large;
+            large.removals.note_row(table);
+            if expires_ms != 0 {
+                large.expiries.note(table, expires_ms);
+            }
         }
         self.note_grown(part.write(&Row { key: change.key, value, expires_ms }, sequence));
     }
 
     /// Tells snapshots, long transactions and watchers of the change at `sequence`, before it is applied.
     #[cold]
-    pub(super) fn note_large(&mut self, (table, part): (u32, &Part), key: &[u8], sequence: u64) {
+    pub(super) fn note_large(
+        &mut self,
+        (table, part): (u32, &Part),
+        (kind, key): (RecordKind, &[u8]),
+        sequence: u64,
+    ) {
         let shard = self.shard;
         let Some(past) = self.state().past.as_deref_mut() else { return };
         past.keep_large(table, part);
@@ -67,7 +76,9 @@ impl ShardGuard<'_> {
                 InMemory::Value(value, expires_ms) => OldValue::Copied(value, expires_ms),
                 InMemory::Below(layers) => OldValue::Below(layers),
             };
-            past.watched.add(sequence, Old { value, now_ms: shard.timer.now_ms(&shard.env) });
+            let now_ms =
+                if kind == RecordKind::Expire { 0 } else { shard.timer.now_ms(&shard.env) };
+            past.watched.add(sequence, Old { value, now_ms });
         }
     }
 
@@ -106,11 +117,15 @@ impl ShardGuard<'_> {
 
     /// Marks a range in which a reader has found no row that is live at `now_ms`; see
     /// [`Part::mark_gap`]. It needs no record, because it changes no result from that time on.
-    pub fn mark_gap(&mut self, table: (u32, &Part), (view, now_ms): (&View, u64), gap: KeySpan) {
+    pub fn mark_gap(&mut self, table: (u32, &Part), (view, now_ms): (&View, u64), gap: Gap) {
         // The time of one thread can be ahead of that of a driven store.
         if self.shard.timer.driven.as_ref().is_none_or(|driven| now_ms <= driven.load(Acquire)) {
-            self.keep_large(table.0, table.1);
-            self.note_grown(table.1.mark_gap(view, gap));
+            let shorter = gap.unexpired.filter(|_| !self.may_hide_expired(table.0, now_ms));
+            let span = shorter.unwrap_or(gap.span);
+            if !span.is_empty() {
+                self.keep_large(table.0, table.1);
+                self.note_grown(table.1.mark_gap(view, span));
+            }
         }
     }
 
@@ -126,6 +141,7 @@ impl ShardGuard<'_> {
         }
         self.admit_large(true)?;
         self.keep_large(table.id, part);
+        row.expiry().inspect(|at_ms| self.state().large.expiries.note(table.id, *at_ms));
         self.note_grown(part.write(row, self.last_sequence()));
         Ok(())
     }

@@ -24,7 +24,7 @@ impl ShardGuard<'_> {
         sequence: u64,
     ) {
         if let Row::Large(table, part) = row {
-            return self.note_large((table, part), key, sequence);
+            return self.note_large((table, part), (kind, key), sequence);
         }
         let (Row::Fixed(SlotPlace { table, .. }, ..) | Row::Cask(table, ..)) = row else { return };
         self.keep_for_readers(row, Some(key), kind == RecordKind::Put);

@@ -85,8 +85,11 @@ impl Shard {
     }
 
     fn list_layers(&self, listing: &mut Listing, edits: &[Edit<'_>]) -> Result<bool> {
-        let (mut tables, unlisted): (Vec<_>, _) = {
-            let guard = self.lock();
+        let (mut tables, unlisted, (unnamed, expired)): (Vec<_>, _, _) = {
+            let mut guard = self.lock();
+            guard.settle();
+            let unnamed = &mut guard.state().unnamed;
+            let expiries = (unnamed.list(), unnamed.logged);
             let large = &guard.state_ref().large;
             (
                 large
@@ -95,6 +98,7 @@ impl Shard {
                     .map(|(id, part)| (*id, Arc::clone(part), part.layers()))
                     .collect(),
                 large.unlisted,
+                expiries,
             )
         };
         let (mut new, mut removed) = (Vec::new(), 0);
@@ -129,11 +133,12 @@ impl Shard {
         // After a crash, other records would get the sequences of rows that only the layers have.
         let spilled = states.iter().map(|table| table.spilled).max().unwrap_or(0);
         if !mutants::active("listed_before_log") {
-            self.wait_durable(spilled.max(unlisted.unwrap_or(0)), None)?;
+            self.wait_durable(spilled.max(unlisted.unwrap_or(0)).max(expired), None)?;
         }
         let commit = || {
             self.log.commit_state(|state| {
                 state.large = Arc::clone(&states);
+                state.unnamed.extend(&unnamed);
                 // A clock that is set back must not bring back the rows next to a dropped one.
                 state.time_floor_ms =
                     edits.iter().map(|edit| edit.now_ms).fold(state.time_floor_ms, u64::max);

@@ -109,6 +109,7 @@ impl LargeLoad {
                         layers,
                     };
                     shard.commit_layers(&[edit])?;
+                    shard.lock().state().large.note_layers(self.table);
                     // Deletes on a full disk need the reserve. If it lacks, the next put gets the error.
                     _ = shard.hold_large_reserve();
                     return Ok(());

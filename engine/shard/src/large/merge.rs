@@ -101,9 +101,18 @@ impl Shard {
         !is_held && self.log.poison_cause().is_none()
     }
 
+    pub(super) fn lacks_space(&self) -> bool {
+        self.large.is_short.load(Relaxed) || self.log.is_refused()
+    }
+
     fn urge(&self) -> Urge {
-        let is_short = self.large.is_short.load(Relaxed) || self.log.is_refused();
-        if is_short { Urge::Space } else { Urge::Usual }
+        if self.lacks_space() { Urge::Space } else { Urge::Usual }
+    }
+
+    /// The time by which a table's merges drop expired rows.
+    fn merge_time(&self, table: u32) -> u64 {
+        let now_ms = self.timer.now_ms(&self.env);
+        self.lock().drop_time(table, now_ms)
     }
 
     /// Adds the tables for which a merge may have become due.
@@ -125,12 +134,13 @@ impl Shard {
         (table, part): (u32, Option<Arc<Part>>),
         (urge, now): (Urge, Duration),
     ) -> Result<bool> {
-        let now_ms = self.timer.now_ms(&self.env);
+        let now_ms = self.merge_time(table);
         let at = merges.choose((table, part.as_deref()), urge, (now, now_ms));
         let (Some(at), Some(part)) = (at, part) else { return Ok(false) };
         let running = merges.tables.entry(table).or_default();
         running.steps += 1;
         let (job, retry) = &mut running.jobs[at];
+        self.lock().dropping(table, now_ms);
         let stepped = self.add_step(steps, (table, &part), (at, job), now_ms);
         stepped.inspect_err(|_| retry.fail(self.env.clock.monotonic())).map(|()| true)
     }
@@ -271,10 +281,10 @@ impl Shard {
             return self.run_large_merges();
         }
         let Some(mut merges) = self.large.merges.try_lock() else { return false };
-        let times = (self.env.clock.monotonic(), self.timer.now_ms(&self.env));
-        let urge = self.urge();
+        let (now, urge) = (self.env.clock.monotonic(), self.urge());
         self.find_merges(&mut merges, urge);
         let has_work = merges.turns().into_iter().any(|table| {
+            let times = (now, self.merge_time(table));
             merges.choose((table, self.large_part(table).as_deref()), urge, times).is_some()
         });
         self.note_stuck(&merges);
@@ -282,7 +292,7 @@ impl Shard {
         if has_work && self.large.merger.start() {
             self.large.merger.bell.ring();
         } else if has_work {
-            if let Err(error) = self.step_large(self.urge(), times.0) {
+            if let Err(error) = self.step_large(self.urge(), now) {
                 self.log_failed_merge(&error);
             }
             self.bell.ring();
@@ -300,7 +310,11 @@ impl Shard {
         if !self.large.is_used() {
             return Ok(false);
         }
-        let (mut done, mut first) = (false, Ok(()));
+        // Without room for the records of a sweep, the merge must still free space.
+        let swept = self
+            .finish_sweeps()
+            .or_else(|it| if it.is_out_of_resources() { Ok(()) } else { Err(it) });
+        let (mut done, mut first) = (false, swept);
         let mut left = self
             .large_parts()
             .into_iter()
@@ -350,7 +364,7 @@ impl Shard {
     ) -> Result<bool> {
         let Some(part) = self.large_part(table) else { return Ok(false) };
         let running = merges.tables.entry(table).or_default();
-        let (layers, now_ms) = (part.layers(), self.timer.now_ms(&self.env));
+        let (layers, now_ms) = (part.layers(), self.merge_time(table));
         running.jobs.retain(|(job, _)| job.era == layers.era);
         if !is_begun {
             // Each step has left the table whole, so the running merges need not end first.

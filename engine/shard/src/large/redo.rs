@@ -105,6 +105,7 @@ impl LargeRedo {
     pub(crate) fn create(&mut self, table: u32, schema: &TableSchema) {
         let layers = self.waiting.remove(&table).unwrap_or_default();
         self.state.parts.insert(table, Part::new(&self.home, schema.compression.is_some(), layers));
+        self.state.note_layers(table);
     }
 
     /// Redoes a clear, unless the layers are from after it.
@@ -115,12 +116,15 @@ impl LargeRedo {
     }
 
     /// Redoes a change of keys. Returns false if its table is no large one.
-    pub(crate) fn apply(&self, record: &Record<'_>) -> Result<bool> {
+    pub(crate) fn apply(&mut self, record: &Record<'_>) -> Result<bool> {
         let Some(part) = self.state.parts.get(&record.table) else { return Ok(false) };
         let applied = match record.kind {
             _ if record.sequence <= part.spilled() => Ok(0),
             RecordKind::RangeDelete => span_of(record).map(|span| part.mark(span, record.sequence)),
-            _ => row_of(record).map(|row| part.write(&row, record.sequence)),
+            _ => row_of(record).map(|row| {
+                row.expiry().inspect(|at_ms| self.state.expiries.note(record.table, *at_ms));
+                part.write(&row, record.sequence)
+            }),
         };
         let corrupt = |reason| {
             Error::corrupt(

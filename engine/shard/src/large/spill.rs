@@ -66,7 +66,12 @@ impl Shard {
             true
         };
         for (table, part) in self.large_parts() {
-            match Spill::write(&part, now_ms, &mut Borrower { shard: self, leaves: 0, goes_on }) {
+            let time_ms = || {
+                let mut guard = self.lock();
+                let time_ms = guard.drop_time(table, now_ms);
+                guard.dropping(table, time_ms)
+            };
+            match Spill::write(&part, time_ms, &mut Borrower { shard: self, leaves: 0, goes_on }) {
                 Ok(spill) => spills.extend(spill.map(|spill| (table, part, spill))),
                 Err(error) => {
                     failed = Err(Error::of_large(error, self.id()));

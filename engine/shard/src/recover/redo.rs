@@ -3,6 +3,7 @@
 use crate::catalogue::{Catalogue, CatalogueEntry, Tables, is_on_shard};
 use crate::context::{ShardContext, index_hash};
 use crate::error::{Error, Result};
+use crate::expiry::Unnamed;
 use crate::large::LargeRedo;
 use crate::recover::cask::CaskRedo;
 use crate::report::ShardRecovery;
@@ -50,6 +51,7 @@ pub struct Redo<'a> {
     pub(super) void_records: u64,
     /// Number of records in the log that expire rows or drop a table.
     expired: u64,
+    unnamed: Unnamed,
 }
 
 impl<'a> Redo<'a> {
@@ -92,6 +94,7 @@ impl<'a> Redo<'a> {
             },
             void_records: 0,
             expired: 0,
+            unnamed: Unnamed::of(&manifest.unnamed),
             ident,
         };
         for table in &manifest.tables {
@@ -160,6 +163,7 @@ impl<'a> Redo<'a> {
             loaded: self.cask.loaded,
             expiry: self.cask.deadlines.unwrap_or_default(),
             expired_found: self.expired,
+            unnamed: self.unnamed,
             ..ShardState::default()
         };
         let seed = self.context.hash_seed;

@@ -1,0 +1,264 @@
+//! Watchers learn of each expired row, so a mirror never keeps one.
+
+use super::{key, stats};
+use crate::common::{ROOT, Random, crash, seed_count, tiny, with_seeds};
+use slotcask::watch::{EventKind, Position, Previous, Watcher};
+use slotcask::{LargeTable, Options, Store, WriteOptions};
+use slotcask_io::sim::{SimClock, env_of};
+use slotcask_io::{Env, SimDisk, SimOptions};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+struct World {
+    disk: SimDisk,
+    clock: Arc<SimClock>,
+    options: Options,
+    store: Store,
+    table: LargeTable,
+}
+
+impl World {
+    fn new(options: Options) -> Self {
+        Self::on(SimDisk::new(SimOptions::default()), Arc::default(), options)
+    }
+
+    fn on(disk: SimDisk, clock: Arc<SimClock>, options: Options) -> Self {
+        let env = Env { clock: clock.clone(), ..env_of(1, &disk) };
+        let store = options.clone().open_in(env, ROOT).unwrap();
+        Self { table: store.large("t").unwrap(), disk, clock, options, store }
+    }
+
+    fn put(&self, row: u64, seconds: u64) {
+        let ttl = WriteOptions::new().ttl(Duration::from_secs(seconds));
+        self.table.put_with(key(row), [7; 100], &ttl).unwrap();
+    }
+
+    fn rest(&self, seconds: u64) {
+        self.clock.advance(Duration::from_secs(seconds));
+        while self.store.poll().unwrap() {}
+    }
+
+    /// Returns the events so far, without `Created`.
+    fn events(&self, watcher: &mut Watcher) -> Vec<EventKind> {
+        self.store.sync().unwrap();
+        let next = || {
+            while self.store.poll().unwrap() {}
+            watcher.recv_timeout(Duration::ZERO)
+        };
+        std::iter::from_fn(next).map(|it| it.kind).filter(|it| *it != EventKind::Created).collect()
+    }
+
+    fn keys(&self) -> BTreeSet<Vec<u8>> {
+        self.table.scan().unwrap().map(|row| row.unwrap().0).collect()
+    }
+}
+
+/// Applies events as the manual teaches. Returns the number of those without keys.
+fn follow(mirror: &mut BTreeSet<Vec<u8>>, world: &World, watcher: &mut Watcher) -> usize {
+    let mut unnamed = 0;
+    for event in world.events(watcher) {
+        match event {
+            EventKind::Put { key, .. } => drop(mirror.insert(key.to_vec())),
+            EventKind::Delete { key, .. } | EventKind::Expire { key, .. } => {
+                mirror.remove(&*key);
+            }
+            EventKind::ExpireUnnamed { .. } => {
+                mirror.retain(|key| world.table.contains(key).unwrap());
+                unnamed += 1;
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+    unnamed
+}
+
+/// Follows for a second, and checks that the mirror has the live rows, and none that had expired before.
+fn catch_up(mirror: &mut BTreeSet<Vec<u8>>, world: &World, watcher: &mut Watcher) -> usize {
+    let before = world.keys();
+    world.rest(1);
+    let unnamed = follow(mirror, world, watcher);
+    assert_eq!(
+        (mirror.difference(&before).count(), world.keys().difference(mirror).count()),
+        (0, 0)
+    );
+    unnamed
+}
+
+/// Writes, reads, spills and merges, and lets time pass without upkeep.
+fn churn(world: &World, random: &mut Random) {
+    for _ in 0..random.below(60) {
+        let (row, seconds) = (random.below(300), 1 + random.below(8));
+        match random.below(40) {
+            0 => world.store.checkpoint().unwrap(),
+            1 => drop(world.store.merge().unwrap()),
+            2 => (row..row + 60).for_each(|row| world.put(row, seconds)),
+            3..=5 => drop(world.table.first().unwrap()),
+            6 => drop(world.table.last().unwrap()),
+            7..=9 => world.clock.advance(Duration::from_millis(random.below(2000))),
+            10 => world.table.put(key(row), "stays").unwrap(),
+            11..=14 => world.table.erase(key(row)).unwrap(),
+            _ => world.put(row, seconds),
+        }
+    }
+}
+
+#[test]
+fn a_running_watch_gets_the_key_of_each_expired_row() {
+    with_seeds(seed_count(20), |seed| {
+        let world = World::new(tiny(1 + seed as u32 % 2).history_size(16 << 20));
+        let (mut random, mut mirror) = (Random(seed), BTreeSet::new());
+        let mut watcher = world.table.watch().start().unwrap();
+        for _ in 0..12 {
+            churn(&world, &mut random);
+            assert_eq!(catch_up(&mut mirror, &world, &mut watcher), 0);
+        }
+    });
+}
+
+#[test]
+fn a_resumed_watch_learns_of_rows_that_expired_in_its_absence() {
+    let unnamed = std::cell::Cell::new(0);
+    with_seeds(seed_count(20), |seed| {
+        let mut world = World::new(tiny(1 + seed as u32 % 2).history_size(16 << 20));
+        let (mut random, mut mirror) = (Random(seed), BTreeSet::new());
+        let mut position: Position = world.table.watch().start().unwrap().position();
+        for _ in 0..12 {
+            // The watcher's absence begins with the next poll.
+            world.rest(0);
+            churn(&world, &mut random);
+            world.clock.advance(Duration::from_secs(random.below(6)));
+            match random.below(5) {
+                0 => drop(world.store.merge().unwrap()),
+                1 => drop(world.table.first().unwrap()),
+                _ => {}
+            }
+            world = match random.below(3) {
+                0 => World::on(crash(&world.disk), world.clock, world.options),
+                1 => {
+                    world.store.close().unwrap();
+                    World::on(world.disk, world.clock, world.options)
+                }
+                _ => world,
+            };
+            let mut watcher = world.table.watch().from(position).start().unwrap();
+            unnamed.set(unnamed.get() + catch_up(&mut mirror, &world, &mut watcher));
+            position = watcher.position();
+        }
+    });
+    assert!(unnamed.get() > 0);
+}
+
+#[test]
+fn a_watch_of_one_key_gets_the_expired_value_or_a_hint() {
+    let world = World::new(tiny(1).history_size(1 << 20));
+    world.put(1, 5);
+    world.put(2, 20);
+    world.store.checkpoint().unwrap();
+    let mut watcher = world.table.watch().key(key(1)).previous(true).start().unwrap();
+    world.rest(6);
+    let (key_1, previous) = (key(1).as_bytes().into(), Previous::Value([7; 100].into()));
+    assert_eq!(world.events(&mut watcher), [EventKind::Expire { key: key_1, previous }]);
+    drop(watcher);
+    let position = world.table.watch().key(key(2)).start().unwrap().position();
+    world.rest(0);
+    world.rest(20);
+    world.store.merge().unwrap();
+    let mut watcher = world.table.watch().key(key(2)).from(position).start().unwrap();
+    assert_eq!(world.events(&mut watcher)[0], EventKind::ExpireUnnamed { count: 0 });
+}
+
+#[test]
+fn an_opening_without_writes_hides_no_expiry_of_any_table() {
+    for (is_large, merges) in [(false, false), (false, true), (true, false), (true, true)] {
+        let reopened = |world: World| {
+            world.store.close().unwrap();
+            World::on(world.disk, world.clock, world.options)
+        };
+        let resume = |world: &World, from: Position| {
+            let cask = world.store.cask("c").unwrap();
+            let watch = if is_large { world.table.watch() } else { cask.watch() };
+            let mut watcher = watch.from(from).start().unwrap();
+            (0..3).for_each(|_| world.rest(1));
+            (world.events(&mut watcher), watcher.position())
+        };
+        let world = World::new(tiny(1).history_size(1 << 20));
+        let (cask, ttl) = (world.store.cask("c").unwrap(), Duration::from_secs(5));
+        cask.put_with(key(1), "v", &WriteOptions::new().ttl(ttl)).unwrap();
+        world.put(1, 5);
+        // These move the row to a data file, beside dead ones.
+        (0..400).for_each(|_| cask.put("other", [7; 100]).unwrap());
+        world.store.checkpoint().unwrap();
+        let position = cask.watch().start().unwrap().position();
+        let mut world = reopened(world);
+        world.rest(10);
+        if merges {
+            world.store.merge().unwrap();
+            world = reopened(world);
+        }
+        let (events, position) = resume(&world, position);
+        match &events[..] {
+            [EventKind::Expire { .. }] if !merges => {}
+            [EventKind::ExpireUnnamed { .. }] if merges || is_large => {}
+            other => panic!("{is_large} {merges}: {other:?}"),
+        }
+        assert_eq!(resume(&reopened(world), position).0, [], "{is_large} {merges}");
+    }
+}
+
+#[test]
+fn a_sweep_reads_only_files_with_expired_rows_and_nothing_at_rest() {
+    let world = World::new(tiny(1).segment_size(256 << 10).log_size(4 << 20));
+    super::fill(&world.table, 40_000, 1);
+    world.put(20_000, 100);
+    world.store.merge().unwrap();
+    let mut watcher = world.table.watch().start().unwrap();
+    let reads_within = |seconds| {
+        let before = stats(&world.store);
+        (0..seconds).for_each(|_| world.rest(1));
+        let after = stats(&world.store);
+        (after.large_reads - before.large_reads, after.last_sequence - before.last_sequence)
+    };
+    assert_eq!(reads_within(90), (0, 0));
+    let ((reads, records), before) = (reads_within(20), stats(&world.store).large_reads);
+    assert_eq!((records, world.events(&mut watcher).len()), (1, 1));
+    assert_eq!(world.table.len().unwrap(), 39_999);
+    assert!(3 * reads < stats(&world.store).large_reads - before, "{reads} reads");
+    // A checkpoint spills the removal.
+    reads_within(90);
+    assert_eq!(reads_within(90), (0, 0));
+}
+
+#[test]
+fn a_table_without_watchers_logs_no_expired_key() {
+    let world = World::new(tiny(1).segment_size(256 << 10).log_size(4 << 20));
+    (0..1000).for_each(|row| world.put(row, 5));
+    world.store.checkpoint().unwrap();
+    let before = stats(&world.store).last_sequence;
+    (0..60).for_each(|_| world.rest(1));
+    let after = stats(&world.store);
+    assert_eq!((after.last_sequence - before, after.large_bytes), (1, 0));
+}
+
+#[cfg(feature = "replication")]
+#[test]
+fn watchers_of_a_follower_get_expired_keys() {
+    use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions, MapChange};
+    let (dir, patience) = (tempfile::tempdir().unwrap(), Duration::from_secs(120));
+    let store = Options::new().shards(2).log_size(32 << 20).open(dir.path().join("a")).unwrap();
+    let map = store.large_map::<u64, u64>("m").unwrap();
+    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let (path, address) = (dir.path().join("b"), leader.address().to_string());
+    let follower = Follower::start(path, address, FollowerOptions::new()).unwrap();
+    assert!(follower.wait_until_current(patience));
+    let copy = follower.store().unwrap().large_map::<u64, u64>("m").unwrap();
+    let (mut changes, mut left) = (copy.watch().start().unwrap(), BTreeSet::from_iter(0..50));
+    let ttl = WriteOptions::new().ttl(Duration::from_secs(1));
+    left.iter().for_each(|row| map.put_with(row, row, &ttl).unwrap());
+    while !left.is_empty() {
+        match changes.recv_timeout(patience).expect("an event").unwrap() {
+            MapChange::Expire { key } => assert!(left.remove(&key)),
+            other => assert!(matches!(other, MapChange::Put { .. }), "{other:?}"),
+        }
+    }
+}
