@@ -262,3 +262,34 @@ fn watchers_of_a_follower_get_expired_keys() {
         }
     }
 }
+
+#[cfg(feature = "replication")]
+#[test]
+fn a_promoted_follower_tells_of_rows_that_it_has_dropped() {
+    use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions};
+    let (dir, patience) = (tempfile::tempdir().unwrap(), Duration::from_secs(120));
+    let store = Options::new().log_size(32 << 20).open(dir.path().join("a")).unwrap();
+    let table = store.large("t").unwrap();
+    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let (path, address) = (dir.path().join("b"), leader.address().to_string());
+    let follower = Follower::start(&path, address, FollowerOptions::new()).unwrap();
+    assert!(follower.wait_until_current(patience));
+    let copy = follower.store().unwrap();
+    let mut watcher = copy.open_large("t").unwrap().watch().no_puts().start().unwrap();
+    table.put_with("k", "v", &WriteOptions::new().ttl(Duration::from_secs(3))).unwrap();
+    leader.wait_replicas(1, patience).unwrap();
+    drop(leader);
+    crate::layers::until("the expiry", || !copy.open_large("t").unwrap().contains("k").unwrap());
+    copy.checkpoint().and(copy.merge()).unwrap();
+    let position = watcher.position();
+    drop((watcher, copy));
+    let promoted = follower.promote().unwrap();
+    watcher = promoted.open_large("t").unwrap().watch().no_puts().from(position).start().unwrap();
+    let mut events = std::iter::from_fn(|| watcher.recv_timeout(patience)).map(|it| it.kind);
+    let event = events.find(|it| *it != EventKind::Created);
+    // On a slow machine, the leader may have logged the expiry.
+    assert!(
+        matches!(event, Some(EventKind::ExpireUnnamed { .. } | EventKind::Expire { .. })),
+        "{event:?}"
+    );
+}

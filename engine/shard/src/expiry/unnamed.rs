@@ -1,7 +1,8 @@
 //! Tells watchers that expired rows have gone without their keys, by a skip record that names the table.
 //!
-//! Merges also run while the log takes no record: before the first write of an opening, and on a full disk. The table then
-//! *owes* its record. The manifest that drops the rows lists such tables, so the debt outlasts the opening.
+//! Merges also run while the log takes no record: before the first write of an opening, on a full disk, and on a follower
+//! until its promotion. The table then *owes* its record. The
+//! manifest that drops the rows lists such tables, so the debt outlasts the opening.
 
 use crate::apply::{ShardGuard, WriteBlocked};
 use crate::error::{Error, Result};
@@ -47,11 +48,9 @@ impl ShardGuard<'_> {
         Ok(())
     }
 
-    /// Notes that expired rows of a table go without their keys. A follower logs only its leader's records.
+    /// Notes that expired rows of a table go without their keys.
     pub(crate) fn owe(&mut self, table: u32) {
-        if !self.shard.role.follows() {
-            self.state().unnamed.owing.insert(table);
-        }
+        self.state().unnamed.owing.insert(table);
     }
 
     /// Logs the owed records, as far as the log takes them.
@@ -70,7 +69,7 @@ impl Shard {
     /// Returns the tables to list in the manifest that drops these expired rows of cask tables.
     pub(crate) fn unnamed_with(&self, vanished: &[Vanished]) -> BTreeSet<u32> {
         let mut guard = self.lock();
-        if !guard.state_ref().epoch_open {
+        if !guard.state_ref().epoch_open || self.role.follows() {
             vanished.iter().for_each(|gone| guard.owe(gone.table));
         }
         guard.state().unnamed.list()

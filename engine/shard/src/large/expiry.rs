@@ -83,10 +83,9 @@ impl LargeState {
 }
 
 impl ShardGuard<'_> {
-    /// The state of a table, unless it has no expiring rows. A follower logs only its leader's records.
+    /// The state of a table, unless it has no expiring rows.
     fn expiring(&mut self, table: u32) -> Option<&mut Expiring> {
-        let follows = self.shard.role.follows();
-        self.state().large.expiries.tables.get_mut(&table).filter(|_| !follows)
+        self.state().large.expiries.tables.get_mut(&table)
     }
 
     /// Returns the time of the rows that may go: `now_ms`, or less if later ones wait for a sweep.
@@ -95,6 +94,7 @@ impl ShardGuard<'_> {
         let waits = due_ms <= now_ms
             && now_ms - due_ms < PATIENCE_MS
             && !self.shard.lacks_space()
+            && !self.shard.role.follows()
             && self.shard.names_expired(table);
         if waits { due_ms - 1 } else { now_ms }
     }
