@@ -80,12 +80,12 @@ impl Store {
         Ok(health)
     }
 
-    /// Returns how far the store's time is ahead of the clock, if [`Store::health`] reports that, and otherwise 0. A server
+    /// Returns how far the store's time is ahead of the clock, or 0 up to a second. A server
     /// adds it to the dates of its clients.
     #[doc(hidden)]
     #[must_use]
     pub fn clock_lead_ms(&self) -> u64 {
-        self.inner.timer.lead_ms(&self.inner.env, crate::health::CLOCK_OFF_MS.unsigned_abs())
+        self.inner.timer.lead_ms(&self.inner.env, 1000)
     }
 
     fn judge_migrations(&self, health: &mut Health) {

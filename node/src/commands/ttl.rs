@@ -65,20 +65,24 @@ pub fn run(args: &TtlArgs, output: &mut Output) -> Result<Exit, Failure> {
     };
     let table = AnyTable::open(&store, &args.at.table)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;
-    if let Some(vanish) = change {
+    // Dates follow the clock, also if the store's time is ahead.
+    let lead_ms = store.clock_lead_ms();
+    let dated = args.at_ms.map(|at_ms| Vanish::At(at_ms.saturating_add(lead_ms)));
+    if let Some(vanish) = dated.or(change) {
         marks::check_change(&store, &args.at.table)?;
         table.set_expiry(&key, vanish)?;
     }
     let expiry = table.expiry(&key)?;
     store.close()?;
-    let deadline_ms = expiry.and_then(|expiry| expiry.deadline_ms());
+    let deadline_ms =
+        expiry.and_then(|expiry| expiry.deadline_ms()).map(|it| it.saturating_sub(lead_ms));
     let left_ms = expiry.and_then(|expiry| expiry.left()).map(|left| left.as_millis());
     let left_ms = left_ms.map(|left| u64::try_from(left).unwrap_or(u64::MAX));
     let text = match expiry {
         None => String::new(),
         Some(Expiry::Never) => "never".to_owned(),
-        Some(Expiry::At { deadline_ms, .. }) => {
-            format!("{} ms left, until {deadline_ms}", left_ms.unwrap_or(0))
+        Some(Expiry::At { .. }) => {
+            format!("{} ms left, until {}", left_ms.unwrap_or(0), deadline_ms.unwrap_or(0))
         }
     };
     let mut object = Map::new();

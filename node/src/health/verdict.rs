@@ -370,7 +370,7 @@ impl<'a> Found<'a> {
         }
         if vitals.unfinished_import {
             let what = "an import has ended unfinished, so keys may be missing or may not expire";
-            let next = "repeat it with --flush. If the keys are right by now, remove the file was-imported-in-part from this server's directory";
+            let next = "repeat it through this server with --flush, which removes ALL keys. To keep others, remove only the imported ones, repeat it with --merge, and remove the file was-imported-in-part from this server's directory";
             self.add(Degraded, "import", what, next);
         }
         if vitals.paused {

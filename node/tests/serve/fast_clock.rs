@@ -80,8 +80,14 @@ fn a_single_server_keeps_the_dates_of_its_clients() {
         assert_eq!(restore(&mut client, date_ms), ["OK", "OK"]);
         [false, true].into_iter().for_each(|it| assert_dated(&mut client, it, date_ms));
     }
+    let claim = format!("XCLAIM s g c 0 1-1 TIME {} FORCE", now_ms() - 1_200_000);
+    ["XADD s 1-1 a b", "XGROUP CREATE s g 0", &claim]
+        .into_iter()
+        .for_each(|it| drop(client.ask(it)));
     run(&["redis", "export", &server.address.to_string(), &path(&place, "live")], 0);
     stop(server);
+    let shown = json(&["ttl", &place.db(), "keys", "k", "--at", &date_ms.to_string()], 0);
+    assert_eq!(shown["deadline_ms"], date_ms);
     run(&["redis", "export", &place.db(), &path(&place, "closed")], 0);
     // The dates survive a restart, and the way through a dump to a store without a lead and back.
     for (dump, dir) in
@@ -95,8 +101,26 @@ fn a_single_server_keeps_the_dates_of_its_clients() {
             );
         }
         [false, true].into_iter().for_each(|it| assert_dated(&mut server.client(), it, date_ms));
+        // The entry was delivered 20 minutes ago.
+        let is_idle =
+            |ms| server.client().ask(&format!("XPENDING s g IDLE {ms} - + 1")).contains("1-1");
+        assert_eq!([600_000, 1_800_000].map(is_idle), [true, false]);
         let past = format!("PEXPIREAT k {}", now_ms() - 1000);
         assert_eq!([&*past, "EXISTS k"].map(|it| server.client().ask(it)), [":1", ":0"]);
         stop(server);
     }
+}
+
+#[test]
+fn a_former_leader_that_is_ahead_of_its_successor_is_degraded() {
+    let (place, replicate) = (ahead(), crate::addresses::free_address().to_string());
+    let leader = Server::start(&place.db(), &["--replicate", &replicate]);
+    let other = crate::addresses::free_address().to_string();
+    let options = ["--leader-addr", &replicate, "--replicate", &other];
+    let follower = Server::start(&path(&place, "follower"), &options);
+    crate::replicated::await_answer(follower.address, "GET k", "'v'");
+    run(&["switchover", &follower.address.to_string()], 0);
+    crate::common::wait_for("the problem", || {
+        leader.client().ask("SLOTCASK HEALTH").contains("its copy is ahead").then_some(())
+    });
 }

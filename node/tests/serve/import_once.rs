@@ -91,6 +91,22 @@ fn health_reports_an_unfinished_import_until_its_keys_are_replaced() {
 }
 
 #[test]
+fn a_cut_over_notices_a_client_that_still_writes() {
+    let place = Place::new();
+    let Some(redis) = Redis::start(&place) else { return };
+    let (server, mut source) = (Server::start(&place.db(), &[]), Client::to(redis.address));
+    let (mut import, _notices) = following_with(&redis, &server, "--flush");
+    crate::replicated::await_answer(redis.address, "INCR count", ":3");
+    import.signal("INT");
+    let status = wait_for("the end of the import", || {
+        source.ask("INCR count");
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        import.child.try_wait().unwrap()
+    });
+    assert_eq!(status.code(), Some(1));
+}
+
+#[test]
 fn a_replay_warns_if_it_moves_a_distant_expiry_time() {
     let place = Place::new();
     let Some(redis) = Redis::start(&place) else { return };

@@ -11,6 +11,9 @@ use crate::{Connect, Connection, Error, ImportError, Progress, Side, Stage, expi
 use slotcask_resp::client::{self, Reply};
 use std::time::{Duration, Instant};
 
+/// A cut-over ends only after the source has had no write for this long, because its clients may still be running.
+const QUIET: Duration = Duration::from_secs(1);
+
 /// A source that is followed.
 pub struct Followed {
     pub feed: Feed,
@@ -28,8 +31,9 @@ pub fn follow(
     progress: &mut dyn Progress,
 ) -> Result<(), ImportError> {
     let Followed { mut feed, connect, slots } = source;
-    let replayed =
-        replay_all(&mut feed, &connect, run, target, progress).and_then(|()| match slots {
+    let mut quiet_at = Instant::now();
+    let replayed = replay_all((&mut feed, &mut quiet_at), &connect, run, target, progress)
+        .and_then(|()| match slots {
             Some(slots) if slots != slots::of_node(&mut Connection::to_source(&connect)?)? => {
                 Err(ImportError::Resharded)
             }
@@ -43,7 +47,9 @@ pub fn follow(
         action => matches!(action, Action::Notice(_)),
     };
     let end = feed.offset + feed.backlog();
-    while feed.offset < end {
+    while feed.offset < end
+        || quiet_at.checked_duration_since(Instant::now()).is_some_and(|left| feed.is_ready(left))
+    {
         let (Ok(words), mut actions) = (next(&mut feed), Vec::new()) else { break };
         if run.sieve.route(words, now_ms(), &mut actions).is_err()
             || !actions.iter().all(is_harmless)
@@ -62,7 +68,7 @@ fn next(feed: &mut Feed) -> Result<Words, Error> {
 }
 
 fn replay_all(
-    feed: &mut Feed,
+    (feed, quiet_at): (&mut Feed, &mut Instant),
     connect: &Connect,
     run: &mut Run<'_>,
     target: &mut Target,
@@ -103,7 +109,11 @@ fn replay_all(
                 continue;
             }
         }
+        let writes = run.report.imported.writes;
         run.replay(transaction(feed)?, target, progress)?;
+        if run.report.imported.writes > writes {
+            *quiet_at = Instant::now() + QUIET;
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::check::PIECE_LEN;
 use crate::error::{OTHER_GROUP, describe};
 use crate::load::{PIECE_SIZE, WHOLE_STRING_MAX, now_ms};
-use crate::{Connection, Error, Reply, Share, fields};
+use crate::{Connection, Error, Reply, Share, fields, replay};
 use slotcask_groups::hash_slot;
 use slotcask_rdb::{Group, Item, Key, Kind, StreamId};
 
@@ -135,7 +135,7 @@ impl Limits {
         if database == 0 { self.table.0 } else { 65_535 }
     }
 
-    /// Fails if the target would refuse a command for its sizes. `key` has the source's database, and `database` is the target's.
+    /// Fails if the target would refuse a command for its sizes or its time. `key` has the source's database, and `database` is the target's.
     pub fn admit_write(
         &self,
         key: (u64, &[u8]),
@@ -147,6 +147,9 @@ impl Limits {
                 .first()
                 .is_some_and(|name| names.iter().any(|it| name.eq_ignore_ascii_case(it.as_bytes())))
         };
+        if self.ahead_ms > 0 {
+            self.admit_times(key, replay::expiry_of(words).flatten())?;
+        }
         let has_parts = self.unsplit.is_none()
             && is(&["SET", "SETNX", "GETSET", "MSET", "MSETNX", "APPEND", "SETRANGE", "PFADD"]);
         let (lens, row_max) = (|| words.iter().map(Vec::len), self.transaction.min(ROW_MAX));
@@ -173,6 +176,22 @@ impl Limits {
             let reason = format!("has {what} of {size} bytes, and the limit is {max}");
             Err(Error::Limit { key: describe(key.0, key.1), reason })
         })
+    }
+
+    /// Fails for a future expiry time that the target has passed.
+    fn admit_times(
+        &self,
+        key: (u64, &[u8]),
+        times: impl IntoIterator<Item = i64>,
+    ) -> Result<(), Error> {
+        if !times.into_iter().any(|at_ms| at_ms <= self.ahead_ms && at_ms > now_ms()) {
+            return Ok(());
+        }
+        let seconds = (self.ahead_ms - now_ms()) / 1000;
+        let reason = format!(
+            "it would expire early, because the cluster's time is {seconds} seconds ahead of its clocks"
+        );
+        Err(Error::Unable { key: describe(key.0, key.1), reason })
     }
 
     /// Fails if no field can expire in the target.
@@ -221,14 +240,12 @@ impl Limits {
         if needs.has_field_expiry {
             self.admit_field_expiry(key.database, &key.name)?;
         }
-        let is_early = |at_ms| at_ms <= self.ahead_ms && at_ms > now_ms();
-        if key.expires_at_ms.into_iter().chain(needs.first_expiry_ms).any(is_early) {
-            let seconds = (self.ahead_ms - now_ms()) / 1000;
-            let reason = format!(
-                "it would expire early, because the cluster's time is {seconds} seconds ahead of its clocks"
-            );
-            return Err(Error::Unable { key: name(), reason });
-        }
+        // A replayed `RESTORE` has a postponed time.
+        let times = key.expires_at_ms.map(|it| replay::original(it).unwrap_or(it));
+        self.admit_times(
+            (key.database, &key.name),
+            times.into_iter().chain(needs.first_expiry_ms),
+        )?;
         if let Some(collection_max) = self.unsplit {
             let room = row_max.saturating_sub(2 * key.name.len());
             let max = if is_string { room } else { collection_max.min(room) };

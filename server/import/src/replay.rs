@@ -172,18 +172,37 @@ fn stream_write(mut words: Vec<Vec<u8>>) -> Step {
     Step::Write(words)
 }
 
+/// Returns the original of the expiry time in a translated write, if it has one. The original is `None` if it may be lost.
+pub(crate) fn expiry_of(words: &[Vec<u8>]) -> Option<Option<i64>> {
+    let is = |at: usize, text: &str| {
+        words.get(at).is_some_and(|it| it.eq_ignore_ascii_case(text.as_bytes()))
+    };
+    let time = |at: usize| number::<i64>(words.get(at)?);
+    let of_key = |at| {
+        time(at).and_then(|it| if it == MOVED_MS { Some(None) } else { original(it).map(Some) })
+    };
+    let of_field = |at| {
+        time(at).and_then(|it| {
+            if fields::may_be_moved(it) { Some(None) } else { fields::original(it).map(Some) }
+        })
+    };
+    match () {
+        () if is(0, "SET") => of_key((3..words.len()).find(|at| is(*at, "PXAT"))? + 1),
+        () if is(0, "PEXPIREAT") => of_key(2),
+        () if is(0, "HPEXPIREAT") => of_field(2),
+        () if is(0, "HSETEX") && is(2, "PXAT") => of_field(3),
+        () => None,
+    }
+}
+
 /// Returns a warning for a write whose result depends on the source's internals. `name` is in upper case.
 pub(crate) fn warning(name: &[u8], words: &[Vec<u8>]) -> Option<&'static str> {
     let has = |option: &str| {
         let len = if name == b"XADD" { 5 } else { words.len() };
         words.iter().skip(2).take(len).any(|it| it.eq_ignore_ascii_case(option.as_bytes()))
     };
-    let time = |at: usize| words.get(at).and_then(|it| number::<i64>(it));
     match name {
-        b"SET" if (4..words.len()).any(|at| time(at) == Some(MOVED_MS)) => Some(MOVED),
-        b"PEXPIREAT" if time(2) == Some(MOVED_MS) => Some(MOVED),
-        b"HPEXPIREAT" if time(2).is_some_and(fields::may_be_moved) => Some(MOVED),
-        b"HSETEX" if time(3).is_some_and(fields::may_be_moved) => Some(MOVED),
+        _ if expiry_of(words).is_some_and(|it| it.is_none()) => Some(MOVED),
         // `MAXLEN` depends on the source's blocks. Redis replaces the bound of `MINID ~` by the stream's first id, although
         // it has removed later entries too.
         b"XADD" | b"XTRIM" if has("ACKED") && (has("MAXLEN") || has("MINID") && has("=")) => Some(

@@ -39,7 +39,7 @@ impl Share {
         if !fields.chunks(2).any(|pair| pair == mode) {
             return Ok(None);
         }
-        let ((text, all), warning) = match of_nodes(server) {
+        let ((text, owners), warning) = match of_nodes(server) {
             Err(Error::Refused { answer, .. }) if !is_outage(&answer) => (
                 (format!("0-{}", hash_slot::COUNT - 1), BTreeSet::new()),
                 Some(format!(
@@ -52,10 +52,9 @@ impl Share {
             let (first, last) = word.split_once('-').unwrap_or((word, word));
             first.parse().ok().zip(last.parse().ok())
         };
-        let parse = |text: &str| HashSlots::new(text.split(' ').filter_map(range));
-        let hash_slots = parse(&text).ok_or_else(|| server.foreign())?;
-        let owners = all.iter().filter_map(|it| parse(it)).filter(|it| !it.is_empty());
-        let owners = String::from_iter(BTreeSet::from_iter(owners.map(|it| format!("{it};"))));
+        let hash_slots = HashSlots::new(text.split(' ').filter_map(range));
+        let hash_slots = hash_slots.ok_or_else(|| server.foreign())?;
+        let owners = String::from_iter(owners);
         let layout =
             warning.is_none().then(|| format!("{:08x}", xxh3_64(owners.as_bytes()) as u32));
         let mut share = Self { hash_slots, warning, layout };
@@ -92,7 +91,7 @@ pub fn of_node(source: &mut Connection) -> Result<String, Error> {
     of_nodes(source).map(|(own, _)| own)
 }
 
-/// As [`of_node`], and also for each node.
+/// As [`of_node`], and also the slots of each owner with their epoch, which each move raises.
 fn of_nodes(source: &mut Connection) -> Result<(String, BTreeSet<String>), Error> {
     let Reply::Bulk(text) = source.ask(&[b"CLUSTER", b"NODES"])? else {
         return Err(source.foreign());
@@ -101,6 +100,7 @@ fn of_nodes(source: &mut Connection) -> Result<(String, BTreeSet<String>), Error
     let nodes =
         || text.lines().map(|line| line.split(' ').collect::<Vec<_>>()).filter(|it| it.len() >= 8);
     let own = nodes().find(|node| node[2].contains("myself")).ok_or_else(|| source.foreign())?;
-    let slots = |node: Vec<&str>| node[8..].join(" ");
-    Ok((slots(nodes().find(|node| node[0] == own[3]).unwrap_or(own)), nodes().map(slots).collect()))
+    let owners = nodes().filter(|node| node.len() > 8);
+    let owners = owners.map(|node| format!("{} {};", node[6], node[8..].join(" "))).collect();
+    Ok((nodes().find(|node| node[0] == own[3]).unwrap_or(own)[8..].join(" "), owners))
 }

@@ -197,7 +197,9 @@ impl Export {
                 let mut written = Ok(());
                 let visited = value.visit(|item, expires_at_ms| {
                     written =
-                        writer.timed_item(item, expires_at_ms.map(|it| self.lead.to_date(it)));
+                        self.lead.convert(Lead::to_date, (item, expires_at_ms), |item, at| {
+                            writer.timed_item(item, at)
+                        });
                     written.is_ok()
                 });
                 written.and(visited.map_err(unreadable))

@@ -25,6 +25,10 @@ def check_dates(binary: str, ahead: Server, right: Server, dump: Path) -> None:
         for dry in (["--dry-run"], []):
             done = attempt(binary, "redis", "import", dump, text(ahead), "--flush", *dry)
             assert done.returncode in (1, 2) and "expire early" in done.stdout + done.stderr, done
+        log = dump.with_suffix(".aof")
+        log.write_text(f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words))
+        done = attempt(binary, "redis", "import", log, text(ahead), "--flush")
+        assert done.returncode == 2 and "expire early" in done.stderr, done
         ask(right.address, "FLUSHALL")
 
 

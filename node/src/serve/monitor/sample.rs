@@ -198,7 +198,9 @@ fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
     if let Some((server, host)) = &scene.running {
         let limit = &server.clients.maxmemory;
         vitals.keys = server.keyspace.databases().map(|(_, table)| table.len()).sum();
-        vitals.unfinished_import = server.clients.imports.is_unfinished(vitals.keys == 0);
+        // A group may have given its keys to another.
+        let is_empty = vitals.keys == 0 && !args.redis_cluster;
+        vitals.unfinished_import = server.clients.imports.is_unfinished(is_empty);
         vitals.clients = server.clients.count() as u64;
         vitals.at_clients_max = server.clients.count() >= server.clients.max();
         // Writes run on the leader, so a pause of writes has no effect elsewhere.

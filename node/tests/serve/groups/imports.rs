@@ -132,6 +132,9 @@ fn a_move_between_the_imports_for_two_groups_fails_the_second() {
     assert!(text.contains(&this_group), "{text}");
     [0, 1].into_iter().for_each(|at| drop(import(at, &this_group, 0)));
     assert_eq!(ask(groups.client(0), "GET a,GET b"), "'new' 'new'");
+    // The same set of hash slots in another group is another layout.
+    groups.shift(0, 1, (0, 16_383));
+    import(0, &this_group, 6);
 }
 
 #[test]

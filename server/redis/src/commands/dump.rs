@@ -4,6 +4,7 @@ use crate::commands::elements::expect_work;
 use crate::commands::options::{Clock, integer, is};
 use crate::commands::{CommandError, Context, Done};
 use crate::keyspace::Until;
+use crate::keyspace::dates::Lead;
 use crate::types::collections::Type;
 use crate::types::items::{Added, Any, Restorable};
 use slotcask_collections::{Hash, List, Set, SortedSet, Stream, UNSPLIT_MAX};
@@ -49,7 +50,7 @@ pub fn dump(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     };
     let (mut writer, lead) = (PayloadWriter::new(kind, version), context.server.keyspace.lead());
     value.visit(|item, expires_at_ms| {
-        writer.push_timed(item, expires_at_ms.map(|it| lead.to_date(it)));
+        lead.convert(Lead::to_date, (item, expires_at_ms), |item, at| writer.push_timed(item, at));
         writer.size() <= max
     })?;
     if writer.size() > max {
@@ -233,14 +234,15 @@ fn write_collection<C: Type + Restorable>(
         None => context.view.new_collection(),
     };
     let (keyspace, now_ms) = (&context.server.keyspace, context.view.now_ms()?);
-    let (mut has_items, mut lead) = (false, None);
+    let (mut has_items, lead) = (false, keyspace.lead());
     collection.set_time(now_ms)?;
     items(context, payload, |item, date_ms| {
         has_items = true;
-        let expires_at_ms =
-            date_ms.map(|it| lead.get_or_insert_with(|| keyspace.lead()).to_time(it));
-        expires_at_ms.map(|at_ms| keyspace.has_passed(at_ms, now_ms)).transpose()?;
-        match collection.add_timed(item, expires_at_ms)? {
+        let added = lead.convert(Lead::to_time, (item, date_ms), |item, expires_at_ms| {
+            expires_at_ms.map(|at_ms| keyspace.has_passed(at_ms, now_ms)).transpose()?;
+            Ok::<_, CommandError>(collection.add_timed(item, expires_at_ms)?)
+        });
+        match added? {
             Added::New => Ok(()),
             Added::Repeated if stored.is_some() => Ok(()),
             Added::Repeated | Added::Invalid => Err(bad_format()),

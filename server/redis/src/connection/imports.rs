@@ -65,7 +65,7 @@ impl Imports {
             state.is_unfinished = true;
             state.running.values_mut().for_each(|is_later| *is_later = false);
             tracing::warn!(
-                "an import has ended unfinished, so keys may be missing or may not expire: repeat it with --flush before clients use this server"
+                "an import has ended unfinished, so keys may be missing or may not expire: repeat it before clients use this server; `slotcask health` has the steps"
             );
         }
     }

@@ -6,6 +6,7 @@
 
 use super::{Keyspace, Until};
 use crate::error::CommandError;
+use slotcask_rdb::{Consumer, Item};
 use std::ops::Range;
 use std::time::UNIX_EPOCH;
 
@@ -26,6 +27,26 @@ impl Lead {
     /// The date of an expiry time. A dump has no date 0.
     pub fn to_date(self, time_ms: u64) -> u64 {
         time_ms.saturating_sub(self.0).max(1)
+    }
+
+    /// Calls `f` with an item of a dump and its expiry time, after `how` has converted all their times.
+    pub fn convert<T>(
+        self,
+        how: fn(Self, u64) -> u64,
+        (item, expires_at_ms): (Item<'_>, Option<u64>),
+        f: impl FnOnce(Item<'_>, Option<u64>) -> T,
+    ) -> T {
+        let (Item::Group(group), 1..) = (item, self.0) else {
+            return f(item, expires_at_ms.map(|it| how(self, it)));
+        };
+        let mut group = group.clone();
+        for Consumer { seen_at_ms, active_at_ms, pending, .. } in &mut group.consumers {
+            let deliveries = pending.iter_mut().map(|it| &mut it.delivered_at_ms);
+            for time in deliveries.chain([seen_at_ms, active_at_ms]).filter(|it| **it > 0) {
+                *time = how(self, *time as u64) as i64;
+            }
+        }
+        f(Item::Group(&group), None)
     }
 }
 

@@ -5,6 +5,7 @@ use super::ids::{start, strict};
 use super::{refuse, write_entry, write_id};
 use crate::commands::options::{at_least, integer, is, text};
 use crate::commands::{CommandError, Context, Done};
+use crate::keyspace::Keyspace;
 use slotcask_collections::stream::{Id, Pending};
 use slotcask_resp::Arguments;
 
@@ -51,7 +52,7 @@ struct Claim {
 impl Claim {
     fn parse<'a>(
         mut words: impl Iterator<Item = &'a [u8]>,
-        now: u64,
+        (now, keyspace): (u64, &Keyspace),
     ) -> Result<Self, CommandError> {
         let mut claim = Self::default();
         while let Some(word) = words.next() {
@@ -66,7 +67,10 @@ impl Claim {
                 Some((name @ "IDLE", ms)) => {
                     claim.delivered_at = Some((now as i64).saturating_sub(number(name, ms)?));
                 }
-                Some((name @ "TIME", ms)) => claim.delivered_at = Some(number(name, ms)?),
+                Some((name @ "TIME", ms)) => {
+                    let date_ms = u64::try_from(number(name, ms)?);
+                    claim.delivered_at = date_ms.ok().map(|it| keyspace.lead().to_time(it) as i64);
+                }
                 Some((name, count)) => claim.deliveries = u64::try_from(number(name, count)?).ok(),
                 None if is(word, "FORCE") => claim.is_forced = true,
                 None if is(word, "JUSTID") => claim.has_only_ids = true,
@@ -84,7 +88,7 @@ pub fn xclaim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let ids: Vec<Id> = arguments.from(5).map_while(|word| strict(word).ok()).collect();
     context.expect_answers(ids.len())?;
     let now = context.view.now_ms()?;
-    let claim = Claim::parse(arguments.from(5 + ids.len()), now)?;
+    let claim = Claim::parse(arguments.from(5 + ids.len()), (now, &context.server.keyspace))?;
     let delivered_at =
         claim.delivered_at.and_then(|at| u64::try_from(at).ok()).unwrap_or(now).min(now);
     let mut visit = Visit::begin(context, (arguments.get(1), stream, group), arguments.get(3))?;
