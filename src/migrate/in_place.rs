@@ -47,7 +47,7 @@ impl Store {
     /// # Errors
     /// As [`Store::migrate_rows`] and [`Store::rename_table`]; errors of the functions that open the maps;
     /// [`Error::Options`] if one of them uses another name. After an error of a row or of `f`, the next call starts over. After
-    /// a crash, it resumes if `f` converts the copied rows as before.
+    /// a crash, it resumes if `f` converts the copied rows as before, and the new map lies on one shard.
     pub fn migrate_in_place<O: StoreMap, N: StoreMap>(
         &self,
         name: &str,
@@ -231,10 +231,10 @@ impl Store {
             Some(types) => types == (N::Key::type_name(), N::Value::value_name()),
             None => schema.kind != TableKind::Fixed || lens == N::Key::LEN.zip(N::Value::VALUE_LEN),
         };
-        // Such a run repeats steps, and would take the second of two equal rows for a repetition.
+        // Such a run has copies beyond its cursor, which no comparison covers.
         let is_spread = schema.placement == Placement::Hashed && self.shard_count() > 1;
         let has_kind = (schema.kind == TableKind::Large) == N::Table::IS_LARGE;
-        Ok(has_types && has_kind && !(is_spread && self.inner.options.strict_migrations))
+        Ok(has_types && has_kind && !is_spread)
     }
 
     /// The progress of the migration `name` since `map` was frozen.

@@ -86,13 +86,23 @@ where
     pub(super) fn finish(&self, convert: Convert<'_, R>) -> Outcome<bool, R> {
         // A migration in place has compared its copies before it opened their map.
         if !self.is_in_place() {
-            return self.compare_copies(convert).and_then(|()| self.copy_rest(convert));
+            let mut ahead = None;
+            let result =
+                self.compare_copies(convert).and_then(|()| self.copy_rest(&mut ahead, convert));
+            // The program may correct its function now, and the next call compares only the rows before the cursor.
+            if let (Err(_), Some(cursor)) = (&result, ahead) {
+                drop(
+                    self.barrier()
+                        .and_then(|()| self.guard.transact(&SOON, |it| self.save(it, &cursor))),
+                );
+            }
+            return result;
         }
         let store = self.new.placed().filter(|_| self.is_cache()).map(|it| it.store().clone());
         let shards = || store.iter().flat_map(|it| &it.shards);
         let evicted = || shards().map(|it| it.stats_in_memory().evicted).sum::<u64>();
         let before = evicted();
-        let result = self.copy_rest(convert).and_then(|has_completed| {
+        let result = self.copy_rest(&mut None, convert).and_then(|has_completed| {
             if evicted() != before {
                 let (what, remedy) = (
                     "has evicted rows from its new map",
@@ -117,9 +127,8 @@ where
         result
     }
 
-    fn copy_rest(&self, convert: Convert<'_, R>) -> Outcome<bool, R> {
-        // The cursor, while the guard has an older one.
-        let mut ahead = None;
+    /// `ahead` is the cursor, while the guard has an older one.
+    fn copy_rest(&self, ahead: &mut Option<Cursor>, convert: Convert<'_, R>) -> Outcome<bool, R> {
         for count in 1_u64.. {
             let stepped = step(&self.guard, &SOON, |transaction, limit| {
                 if self.is_complete(transaction)? {
@@ -134,6 +143,7 @@ where
             };
             if !left.is_empty() {
                 if is_first {
+                    *ahead = None;
                     // An earlier cursor must be void before its witness appears again.
                     self.barrier()?;
                 }
@@ -155,7 +165,7 @@ where
                     self.barrier()?;
                     self.guard.transact(&SOON, |transaction| self.save(transaction, &cursor))?;
                 }
-                ahead = Some(cursor);
+                *ahead = Some(cursor);
             }
             if !self.is_atomic() && (count == 1 || is_last) {
                 self.barrier()?;

@@ -1,9 +1,9 @@
 //! A program changes its function or its maps between two runs. No result mixes them, or lacks rows, in silence.
 
-use super::Kind::{Cask, Large, Slots, Unordered};
+use super::Kind::{Cask, PinnedLarge, Slots, Unordered};
 use super::{Any, ROWS, convert, failure, merged_tables, options, records, stop};
 use crate::common::{ROOT, assert_says, world};
-use slotcask::{CaskOptions, Result, Store};
+use slotcask::{CaskOptions, LargeOptions, Result, Store};
 
 fn stores() -> impl Iterator<Item = (Store, bool)> {
     [(1, false), (1, true), (4, false), (4, true)].into_iter().map(|(shards, is_strict)| {
@@ -67,7 +67,8 @@ fn a_killed_run_in_place_resumes_with_the_same_function() {
             Any::Plain(map) => Ok(map),
             _ => unreachable!(),
         };
-        let new = |name: &str| store.large_map::<u32, u32>(name);
+        let new =
+            |name: &str| store.large_map_with::<u32, u32>(name, LargeOptions::new().pinned(1));
         let mut calls = 0;
         stop(|hook| {
             store.migrate_in_place("001", "old", old, new, |key, value| {
@@ -78,7 +79,7 @@ fn a_killed_run_in_place_resumes_with_the_same_function() {
         let before = records(&store);
         assert!(store.migrate_in_place("001", "old", old, new, convert).unwrap());
         assert!(records(&store) - before < u64::from(ROWS) / 2, "{kind:?}");
-        Large.check(&store, "old");
+        PinnedLarge.check(&store, "old");
     }
 }
 
@@ -104,13 +105,15 @@ fn a_copy_notices_another_function_and_a_seeded_map() {
 
 #[test]
 fn a_copy_notices_a_function_that_differs_in_one_late_row() {
-    let changes = [Some((500, 0)), Some((5000, 500)), None];
+    let changes = [Some((700, 0)), Some((5000, 700)), None];
     for (change, (store, is_strict)) in
         changes.into_iter().flat_map(|it| stores().map(move |of| (it, of)))
     {
-        copy(&store, 0, 550).unwrap_err();
         let [old, new] = ["old", "new"].map(|name| store.map::<u32, u32>(name).unwrap());
-        let f = |key, value| if key == 500 { change } else { Some((key, value)) };
+        // On several shards, the third step has no cursor of its own.
+        old.put_many(&Vec::from_iter((ROWS..900).map(|key| (key, key)))).unwrap();
+        copy(&store, 0, 850).unwrap_err();
+        let f = |key, value| if key == 700 { change } else { Some((key, value)) };
         match store.migrate_rows("001", &old, &new, f) {
             Err(error) if is_strict => assert_says(&error, &["converts otherwise"]),
             done => assert!(!is_strict && done.unwrap() && merged_tables(&store).is_some()),
