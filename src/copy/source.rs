@@ -42,6 +42,7 @@ impl ReplicaReader {
         for shard in &store.inner.shards {
             shard.role.accept_followers();
         }
+        store.inner.log_expiries();
         let durable = store.inner.durable_cursors();
         let complete = durable.iter().map(|_| Mutex::default()).collect();
         let holds = durable.iter().map(|_| Arc::default()).collect();

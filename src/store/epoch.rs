@@ -36,7 +36,7 @@ impl Store {
 }
 
 impl StoreInner {
-    /// Begins the epoch for a watcher, if it would otherwise wait for the first write to learn of expiries.
+    /// Begins the epoch for watchers, here or on followers, if they would otherwise wait for the first write to learn of expiries.
     pub(crate) fn log_expiries(&self) {
         let may_write = !self.options.keeps_time && self.check_writable("log expiries").is_ok();
         if may_write

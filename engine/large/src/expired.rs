@@ -1,4 +1,4 @@
-//! Finds expired rows. It reads the memtables, and of the layers only the ranges of files that have such a row.
+//! Finds the rows that expire first. It reads the memtables, and of the layers only the ranges of files with such a row.
 
 use crate::cursor::Cursor;
 use crate::error::Result;
@@ -11,57 +11,48 @@ const BYTES_MAX: u64 = 2 << 20;
 /// Bytes that a row counts beside its key and value.
 const ROW_BYTES: usize = 32;
 
-/// The result of [`View::expired`].
+/// The result of [`View::expiring`].
 #[derive(Debug, Default)]
-pub struct Expired {
-    /// The keys whose newest rows have expired, ascending.
-    pub keys: Vec<Vec<u8>>,
-    /// No other row of the searched range expires earlier.
-    pub next_ms: Option<u64>,
-    /// Bytes of those other rows.
+pub struct Expiring {
+    /// The expiry times and keys of the newest rows, ascending by key.
+    pub rows: Vec<(u64, Vec<u8>)>,
+    /// Bytes of the searched rows that have not expired.
     pub passed: u64,
     /// The first key that was not searched.
     pub rest: Option<Vec<u8>>,
 }
 
 impl View {
-    /// Searches the first rows from the key `start` on for those that have expired at `now_ms`.
+    /// Searches the first rows from the key `start` on for those that have expired at `now_ms`, or expire before `end_ms`.
     ///
     /// # Errors
     /// Fails if a block cannot be read.
-    pub fn expired(&self, start: &[u8], now_ms: u64) -> Result<Expired> {
-        let (mut span, mut found) =
-            (KeySpan { start: start.to_vec(), end: None }, Expired::default());
-        let mut note = |at_ms| found.next_ms = found.next_ms.into_iter().chain(at_ms).min();
-        let mut needs_layers = false;
-        for piece in self.layers().pieces().filter(|it| it.state.span.ends_after(start)) {
-            let (own, first_ms) = (&piece.state.span, piece.state.first_expiry_ms);
-            if !piece.has_expired(now_ms) {
-                note(Some(first_ms).filter(|at_ms| *at_ms != 0));
-                continue;
-            }
-            needs_layers |= own.contains(start);
-            let end = if own.contains(start) { own.end.clone() } else { Some(own.start.clone()) };
+    pub fn expiring(&self, start: &[u8], (now_ms, end_ms): (u64, u64)) -> Result<Expiring> {
+        let is_wanted = |at_ms: u64| at_ms != 0 && (at_ms <= now_ms || at_ms < end_ms);
+        let (mut span, mut needs_layers) = (KeySpan { start: start.to_vec(), end: None }, false);
+        let files = self.layers().pieces().map(|piece| &piece.state);
+        for file in files.filter(|it| it.span.ends_after(start) && is_wanted(it.first_expiry_ms)) {
+            let has_start = file.span.contains(start);
+            let end = if has_start { file.span.end.clone() } else { Some(file.span.start.clone()) };
             span.clip(&KeySpan { start: Vec::new(), end });
+            needs_layers |= has_start;
         }
         let layers = self.layers().origins().filter(|_| needs_layers);
         let mut cursor = Cursor::new(self.memtables().chain(layers), &span, false);
-        let (mut rest, mut bytes) = (span.end.clone(), 0);
+        let (mut found, mut bytes) = (Expiring { rest: span.end, ..Expiring::default() }, 0);
         while cursor.advance()? {
             let row = cursor.row();
-            if found.keys.len() == KEYS_MAX || bytes >= BYTES_MAX {
-                rest = Some(row.key.to_vec());
+            if found.rows.len() == KEYS_MAX || bytes >= BYTES_MAX {
+                found.rest = Some(row.key.to_vec());
                 break;
             }
             let size = (row.key.len() + row.value.map_or(0, <[u8]>::len) + ROW_BYTES) as u64;
             bytes += size;
-            if row.value.is_some() && row.live(now_ms).is_none() {
-                found.keys.push(row.key.to_vec());
-            } else {
-                note(row.expiry());
-                found.passed += size;
+            found.passed += if (1..=now_ms).contains(&row.expires_ms) { 0 } else { size };
+            if is_wanted(row.expires_ms) {
+                found.rows.push((row.expires_ms, row.key.to_vec()));
             }
         }
-        Ok(Expired { rest, ..found })
+        Ok(found)
     }
 }

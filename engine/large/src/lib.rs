@@ -35,7 +35,7 @@ mod writer;
 pub use cursor::{Cursor, Gap};
 pub use dead::Dead;
 pub use error::{LargeError, Result};
-pub use expired::Expired;
+pub use expired::Expiring;
 pub use file::LayerFile;
 pub use home::{Counters, Home, Settings, Sizes};
 pub use layers::{Layer, Layers, Piece};

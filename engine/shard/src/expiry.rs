@@ -89,12 +89,12 @@ impl Shard {
         }
         let mut casks = self.expire_casks(now)?;
         let mut slots = self.expire_slots(now)?;
-        let mut large = self.sweep_large();
+        let mut large = self.expire_large();
         let lacks_room = |all: [Taken; 3]| all.into_iter().any(Taken::is_refused);
         while lacks_room([casks, slots, large]) && self.log.try_grow().unwrap_or(false) {
             casks = casks.then(self.expire_casks(now)?);
             slots = slots.then(self.expire_slots(now)?);
-            large = large.then(self.sweep_large());
+            large = large.then(self.expire_large());
         }
         if lacks_room([casks, slots, large]) && self.checkpoint_would_free(upkeep) {
             // Free log space, as a blocked writer would.

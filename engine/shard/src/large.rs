@@ -8,7 +8,7 @@
 //! | `merge` | runs the merges of all tables, a step at a time |
 //! | `steps` | commits the steps of small tables together |
 //! | `dead` | spills memtables that hold back dead rows |
-//! | `expiry` | tells watchers of expired rows |
+//! | `expiries`, `expiry` | the known expiry times; tells watchers of expired rows |
 //! | `agenda` | tables by the time at which they need attention |
 //! | `pace` | lets merges give way to readers |
 //! | `space` | the reserve for a full disk |
@@ -20,6 +20,7 @@ mod admit;
 mod agenda;
 mod commit;
 mod dead;
+mod expiries;
 mod expiry;
 mod image;
 mod load;
@@ -60,7 +61,7 @@ pub struct LargeState {
     /// Bytes that earlier tables with unlogged rows have left in memtables.
     unlogged_bytes: u64,
     pub(crate) removals: dead::Removals,
-    pub(crate) expiries: expiry::Expiries,
+    pub(crate) expiries: expiries::Expiries,
 }
 
 impl LargeState {
@@ -76,7 +77,7 @@ impl LargeState {
             part.clear(sequence);
             self.unlisted = Some(sequence);
             self.removals.note_range(table);
-            self.expiries.forget(table);
+            self.expiries.tables.remove(&table);
         }
     }
 

@@ -230,6 +230,44 @@ fn a_sweep_reads_only_files_with_expired_rows_and_nothing_at_rest() {
 }
 
 #[test]
+fn scattered_expiries_cost_one_sweep_and_a_few_reads_each() {
+    let world = World::new(tiny(1).segment_size(256 << 10).log_size(4 << 20));
+    super::fill(&world.table, 40_000, 1);
+    (0..100).for_each(|at| world.put(at * 397, 100 + at));
+    world.store.merge().unwrap();
+    let mut watcher = world.table.watch().no_puts().start().unwrap();
+    (0..105).for_each(|_| world.rest(1));
+    (0..100).for_each(|at| world.put(at * 397 + 1, 1 + at));
+    let before = stats(&world.store).large_reads;
+    (0..110).for_each(|_| world.rest(1));
+    let reads = stats(&world.store).large_reads - before;
+    assert!(reads < 300 && world.events(&mut watcher).len() == 200, "{reads} reads");
+}
+
+#[test]
+fn more_rows_expire_than_a_list_holds() {
+    let options = tiny(1).segment_size(4 << 20).log_size(64 << 20).history_size(256 << 20);
+    let world = World::new(options.durability(slotcask::Durability::Buffered));
+    let mut watcher = world.table.watch().no_puts().start().unwrap();
+    // Long keys fill the list of 8 MiB three times.
+    let long = |row: u64| format!("{row:01000}");
+    let put = |row, seconds| {
+        let ttl = WriteOptions::new().ttl(Duration::from_secs(seconds));
+        world.table.put_with(long(row), "v", &ttl).unwrap();
+    };
+    (0..20_000).for_each(|row| put(row, 5 + row * 7919 % 30));
+    let mut left = BTreeSet::from_iter((0..24_000).map(|row| long(row).into_bytes()));
+    for second in 0..60 {
+        (0..200).filter(|_| second < 20).for_each(|at| put(20_000 + 200 * second + at, 1 + at % 9));
+        world.rest(1);
+        for event in world.events(&mut watcher) {
+            assert!(matches!(&event, EventKind::Expire { key, .. } if left.remove(&**key)));
+        }
+    }
+    assert_eq!(left.len(), 0);
+}
+
+#[test]
 fn a_table_without_watchers_logs_no_expired_key() {
     let world = World::new(tiny(1).segment_size(256 << 10).log_size(4 << 20));
     (0..1000).for_each(|row| world.put(row, 5));
@@ -292,4 +330,18 @@ fn a_promoted_follower_tells_of_rows_that_it_has_dropped() {
         matches!(event, Some(EventKind::ExpireUnnamed { .. } | EventKind::Expire { .. })),
         "{event:?}"
     );
+}
+
+#[cfg(feature = "replication")]
+#[test]
+fn a_reopened_leader_logs_expiries_without_a_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Options::new().log_size(32 << 20).open(dir.path().join("a")).unwrap();
+    let (store, ttl) = (open(), WriteOptions::new().ttl(Duration::from_secs(1)));
+    store.cask("c").unwrap().put_with("k", "v", &ttl).unwrap();
+    let last = stats(&store).last_sequence;
+    store.close().unwrap();
+    let (store, options) = (open(), slotcask::LeaderOptions::new(([127, 0, 0, 1], 0).into()));
+    let _leader = slotcask::Leader::start(&store, options).unwrap();
+    crate::layers::until("the record of the expiry", || stats(&store).last_sequence > last);
 }

@@ -52,7 +52,7 @@ impl ShardGuard<'_> {
             let large = &mut self.state().large;
             large.removals.note_row(table);
             if expires_ms != 0 {
-                large.expiries.note(table, expires_ms);
+                large.expiries.note(table, expires_ms, Some(change.key));
             }
         }
         self.note_grown(part.write(&Row { key: change.key, value, expires_ms }, sequence));
@@ -141,7 +141,7 @@ impl ShardGuard<'_> {
         }
         self.admit_large(true)?;
         self.keep_large(table.id, part);
-        row.expiry().inspect(|at_ms| self.state().large.expiries.note(table.id, *at_ms));
+        row.expiry().inspect(|at_ms| self.state().large.expiries.note(table.id, *at_ms, None));
         self.note_grown(part.write(row, self.last_sequence()));
         Ok(())
     }

@@ -1,96 +1,62 @@
 //! Tells watchers of expired rows.
 //!
-//! No list in memory has the expiry times. So while a table's keys [must be named](Shard::names_expired), the shard's
-//! thread *sweeps* it: it searches for expired rows, and logs a removal for each. Spills, merges and gap marks wait for
-//! that. In other tables, and if a sweep is far behind, they drop the rows, and the table [owes](ShardGuard::owe) a record without keys.
+//! The expiry times of a large table may not fit into memory. So while its keys [must be named](Shard::names_expired),
+//! the shard's thread *sweeps* it: it logs a removal for each expired row, and [lists](super::expiries) the next ones.
+//! Another sweep is due when the list has run out. Spills, merges and gap marks wait for these removals. In other tables,
+//! and if a sweep is far behind, they drop the rows, and the table [owes](ShardGuard::owe) a record without keys.
 
 use super::LargeState;
+use super::expiries::Times;
 use crate::WaitPolicy;
 use crate::apply::{Change, Row, ShardGuard, WriteBlocked};
 use crate::error::{Error, Result};
-use crate::expiry::Taken;
+use crate::expiry::{EXPIRE_AT_ONCE, Taken};
 use crate::shard::Shard;
 use slotcask_format::record::RecordKind;
 use slotcask_format::span::KeySpan;
-use slotcask_large::{Expired, Part, View};
-use std::collections::BTreeMap;
+use slotcask_large::{Expiring, Part, View};
 
-/// Expired rows wait this long for a sweep. A sweep that has failed also waits this long.
+/// Expired rows wait this long for a sweep. A read that has failed also waits this long.
 const PATIENCE_MS: u64 = 60_000;
 /// The sweeps of a shard pass this many bytes of other rows in a millisecond, and can save up for a second.
 const BYTES_PER_MS: u64 = 32 << 10;
 const SAVED_MS: u64 = 1000;
-/// Interval between two looks for tables that need a sweep.
+/// Interval between two looks for tables with expired rows.
 const LOOK_MS: u64 = 100;
 /// Number of keys to remove while holding the shard lock.
 const KEYS_PER_HOLD: usize = 64;
 
 type Blocking<T> = std::result::Result<T, WriteBlocked>;
 
-/// The tables that may have rows with expiry times.
-#[derive(Debug, Default)]
-pub(crate) struct Expiries {
-    tables: BTreeMap<u32, Expiring>,
-    /// The time of the next look, and the time that the sweeps so far have used up.
-    look_ms: u64,
-    used_ms: u64,
-}
-
-#[derive(Debug, Default)]
-struct Expiring {
-    /// The log has the removal of each row that has expired before this time.
-    due_ms: u64,
-    /// Gap marks hide expired rows from the next sweep.
-    has_gaps: bool,
-    sweep: Option<Sweep>,
-    retry_ms: u64,
-}
-
-#[derive(Debug)]
-struct Sweep {
-    /// The first key that remains.
-    rest: Vec<u8>,
-    /// The earliest expiry time of the rows that it has passed, and of those that were written since its start.
-    next_ms: u64,
-}
-
-impl Expiries {
-    /// Notes the expiry time of a new row.
-    #[inline(never)]
-    pub(crate) fn note(&mut self, table: u32, at_ms: u64) {
-        let new = || Expiring { due_ms: at_ms, ..Expiring::default() };
-        let expiring = self.tables.entry(table).or_insert_with(new);
-        expiring.due_ms = expiring.due_ms.min(at_ms);
-        expiring.sweep.iter_mut().for_each(|it| it.next_ms = it.next_ms.min(at_ms));
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.tables.is_empty()
-    }
-
-    pub(super) fn forget(&mut self, table: u32) {
-        self.tables.remove(&table);
-    }
+/// A table at the start of a step, and the time.
+struct Seen<'a> {
+    table: u32,
+    part: &'a Part,
+    view: View,
+    now_ms: u64,
 }
 
 impl LargeState {
     /// Notes the expiry times in the layers of a table.
     pub(super) fn note_layers(&mut self, table: u32) {
         if let Some(at_ms) = self.parts.get(&table).and_then(|it| it.layers().first_expiry_ms()) {
-            self.expiries.note(table, at_ms);
+            self.expiries.note(table, at_ms, None);
         }
     }
 }
 
 impl ShardGuard<'_> {
-    /// The state of a table, unless it has no expiring rows.
-    fn expiring(&mut self, table: u32) -> Option<&mut Expiring> {
+    fn times(&mut self, table: u32) -> Option<&mut Times> {
         self.state().large.expiries.tables.get_mut(&table)
     }
 
-    /// Returns the time of the rows that may go: `now_ms`, or less if later ones wait for a sweep.
+    fn due_ms(&mut self, table: u32) -> u64 {
+        self.times(table).map_or(u64::MAX, |times| times.due_ms())
+    }
+
+    /// Returns the time of the rows that may go: `now_ms`, or less if later ones wait for their removal.
     pub(super) fn drop_time(&mut self, table: u32, now_ms: u64) -> u64 {
-        let due_ms = self.expiring(table).map_or(u64::MAX, |it| it.due_ms);
+        let due_ms = self.due_ms(table);
         let waits = due_ms <= now_ms
             && now_ms - due_ms < PATIENCE_MS
             && !self.shard.lacks_space()
@@ -102,13 +68,13 @@ impl ShardGuard<'_> {
     /// Returns whether a gap mark may hide the rows that have expired at `now_ms`. Reads alone cause no record.
     pub(crate) fn may_hide_expired(&mut self, table: u32, now_ms: u64) -> bool {
         let may = self.drop_time(table, now_ms) == now_ms;
-        self.expiring(table).into_iter().for_each(|it| it.has_gaps |= may && it.due_ms <= now_ms);
+        self.times(table).into_iter().for_each(|it| it.has_gaps |= may && it.due_ms() <= now_ms);
         may
     }
 
     /// Notes that the rows which have expired at `time_ms` are about to go, and returns that time.
     pub(super) fn dropping(&mut self, table: u32, time_ms: u64) -> u64 {
-        if self.expiring(table).is_some_and(|it| it.due_ms <= time_ms) {
+        if self.due_ms(table) <= time_ms {
             self.owe(table);
         }
         time_ms
@@ -116,44 +82,46 @@ impl ShardGuard<'_> {
 }
 
 impl Shard {
-    /// Does a step of each sweep that is due, and counts the steps. The caller holds the upkeep lock, so no spill runs.
-    pub(crate) fn sweep_large(&self) -> Taken {
-        if !self.large.is_used() {
+    /// Does a step for each table with expired rows, and counts the steps. The caller holds the upkeep lock, so no spill
+    /// runs.
+    pub(crate) fn expire_large(&self) -> Taken {
+        let now_ms = self.large.is_used().then(|| self.timer.now_ms(&self.env));
+        let Some(now_ms) =
+            now_ms.filter(|it| *it >= self.lock().state_ref().large.expiries.look_ms)
+        else {
             return Taken::All(0);
-        }
-        let (now_ms, mut guard) = (self.timer.now_ms(&self.env), self.lock());
-        let expiries = &mut guard.state().large.expiries;
-        if now_ms < expiries.look_ms.max(expiries.used_ms) {
-            return Taken::All(0);
-        }
-        drop(guard);
+        };
         let (mut steps, mut look_ms, mut is_refused) = (0, now_ms + LOOK_MS, false);
-        for table in self.due_sweeps(now_ms) {
-            let stepped = self.sweep(table);
-            steps += usize::from(stepped.is_ok());
-            is_refused |= matches!(stepped, Err(WriteBlocked::Log(_)));
-            match stepped {
-                Ok(true) => continue,
-                Ok(false) => self.expire_soon(),
-                Err(_) => {}
+        for table in self.due_tables(now_ms) {
+            let may_sweep = self.lock().state_ref().large.expiries.used_ms <= now_ms;
+            match self.step_expiry(table, (now_ms, may_sweep)) {
+                Ok(false) => continue,
+                Ok(true) => steps += 1,
+                Err(blocked) => is_refused |= matches!(blocked, WriteBlocked::Log(_)),
             }
-            look_ms = 0;
+            if self.lock().due_ms(table) <= now_ms {
+                look_ms = 0;
+            }
+        }
+        if steps > 0 && look_ms == 0 {
+            self.expire_soon();
         }
         self.lock().state().large.expiries.look_ms = look_ms;
         if is_refused { Taken::Refused(steps) } else { Taken::All(steps) }
     }
 
-    /// Sweeps at full speed, so that a merge on request finds no row that must wait.
-    pub(super) fn finish_sweeps(&self) -> Result<()> {
-        for table in self.due_sweeps(self.timer.now_ms(&self.env)) {
+    /// Removes the expired rows at full speed, so that a merge on request finds none that must wait.
+    pub(super) fn finish_expiry(&self) -> Result<()> {
+        let now_ms = self.timer.now_ms(&self.env);
+        for table in self.due_tables(now_ms) {
             loop {
                 let (upkeep, made) = (self.upkeep.lock(), self.lock().made());
                 self.check_open()?;
-                let stepped = self.sweep(table);
+                let stepped = self.step_expiry(table, (now_ms, true));
                 drop(upkeep);
                 match stepped {
-                    Ok(true) => break,
-                    Ok(false) => {}
+                    Ok(true) => {}
+                    Ok(false) => break,
                     Err(blocked) => self.wait(blocked, made, WaitPolicy::Until(None))?,
                 }
             }
@@ -161,73 +129,105 @@ impl Shard {
         Ok(())
     }
 
-    fn due_sweeps(&self, now_ms: u64) -> Vec<u32> {
+    fn due_tables(&self, now_ms: u64) -> Vec<u32> {
         let guard = self.lock();
         let may_log = guard.state_ref().accepts_records() && !self.role.follows();
         let tables = guard.state_ref().large.expiries.tables.iter().take_while(|_| may_log);
-        let due = tables.filter(|(_, it)| it.due_ms.max(it.retry_ms) <= now_ms);
+        let due = tables.filter(|(_, times)| times.due_ms() <= now_ms);
         due.map(|(table, _)| *table).filter(|table| self.names_expired(*table)).collect()
     }
 
-    /// Does a step of a table's sweep. Returns whether that has ended. A blocked step is repeated.
-    fn sweep(&self, table: u32) -> Blocking<bool> {
-        let (now_ms, mut guard) = (self.timer.now_ms(&self.env), self.lock());
+    /// Removes listed rows that have expired at `now_ms`, and does a step of a sweep that is due. Returns false if there
+    /// was nothing to do. A blocked step is repeated.
+    fn step_expiry(&self, table: u32, (now_ms, may_sweep): (u64, bool)) -> Blocking<bool> {
+        let mut guard = self.lock();
         let part = guard.state_ref().large.parts.get(&table).cloned();
-        let (Some(part), Some(expiring)) = (part, guard.expiring(table)) else { return Ok(true) };
-        let new = || Sweep { rest: Vec::new(), next_ms: u64::MAX };
-        let (start, view) = (expiring.sweep.get_or_insert_with(new).rest.clone(), part.view());
+        let times = guard.times(table).filter(|times| times.retry_ms <= now_ms);
+        let (Some(part), Some(times)) = (part, times) else { return Ok(false) };
+        let due = times.list.iter().take_while(|(at_ms, _)| *at_ms <= now_ms);
+        let due = Vec::from_iter(due.take(EXPIRE_AT_ONCE / 16).cloned());
+        let sweeps = may_sweep && times.known_ms <= now_ms;
+        if sweeps && times.rest.is_none() {
+            (times.rest, times.end_ms) = (Some(Vec::new()), u64::MAX);
+        }
+        let sweep = times.rest.clone().filter(|_| sweeps).map(|start| (start, times.end_ms));
+        let seen = Seen { table, part: &part, view: part.view(), now_ms };
         drop(guard);
-        let found = view.expired(&start, now_ms);
-        if let Ok(Expired { keys, passed, .. }) = &found {
-            let mut guard = self.lock();
-            let used_ms = &mut guard.state().large.expiries.used_ms;
-            *used_ms =
-                now_ms.saturating_sub(SAVED_MS).max(*used_ms) + passed.div_ceil(BYTES_PER_MS);
-            drop(guard);
-            keys.chunks(KEYS_PER_HOLD)
-                .try_for_each(|it| self.remove_expired((table, &part), &view, it))?;
+        let mut is_read = self.expire_listed(&seen, &due)?;
+        if let Some((start, end_ms)) = sweep {
+            match seen.view.expiring(&start, (now_ms, end_ms)) {
+                Ok(found) => self.sweep(&seen, found)?,
+                Err(_) => is_read = false,
+            }
         }
         self.flush_between();
+        // A read that fails has counted its damage. Watchers learn that they must check their keys.
         let mut guard = self.lock();
-        if guard.expiring(table).is_some_and(|it| std::mem::take(&mut it.has_gaps)) {
+        let Some(times) = guard.times(table) else { return Ok(false) };
+        times.retry_ms = if is_read { 0 } else { now_ms + PATIENCE_MS };
+        if std::mem::take(&mut times.has_gaps) || !is_read {
             guard.owe(table);
         }
-        // A clear forgets the table.
-        let Some(expiring) = guard.expiring(table) else { return Ok(true) };
-        let Some(sweep) = expiring.sweep.take() else { return Ok(true) };
-        let Ok(found) = found else {
-            // The read has counted its damage. Watchers learn that they must check their keys.
-            expiring.retry_ms = now_ms + PATIENCE_MS;
-            guard.owe(table);
-            return Ok(true);
-        };
-        match (found.rest, sweep.next_ms.min(found.next_ms.unwrap_or(u64::MAX))) {
-            (Some(rest), next_ms) => {
-                expiring.sweep = Some(Sweep { rest, next_ms });
-                return Ok(false);
-            }
-            (None, u64::MAX) => guard.state().large.expiries.forget(table),
-            (None, next_ms) => expiring.due_ms = next_ms,
-        }
-        Ok(true)
+        Ok(sweeps || !due.is_empty())
     }
 
-    /// Logs the expiry of the keys that have not changed since `view`. A clear or drop has changed all.
-    fn remove_expired(
-        &self,
-        (table, part): (u32, &Part),
-        view: &View,
-        keys: &[Vec<u8>],
-    ) -> Blocking<()> {
-        let mut guard = self.lock();
-        if !guard.state_ref().accepts_records() {
-            return Err(Error::Closed.into());
+    /// Removes the rows of due entries, unless they have been written again. Returns false if one could not be read.
+    fn expire_listed(&self, seen: &Seen<'_>, due: &[(u64, Vec<u8>)]) -> Blocking<bool> {
+        let (mut expired, mut is_read) = (Vec::new(), true);
+        for (_, key) in due {
+            match seen.view.get(key, |row| (1..=seen.now_ms).contains(&row.expires_ms)) {
+                Ok(has_expired) => expired.extend(has_expired.then_some(&key[..])),
+                Err(_) => is_read = false,
+            }
         }
-        for key in
-            keys.iter().filter(|key| !part.has_changed(&KeySpan::of_key(key), view.sequence()))
-        {
-            let change = Change::remove(key, RecordKind::Expire);
-            guard.state().unnamed.logged = guard.write(Row::Large(table, part), &change)?;
+        self.remove_expired(seen, &expired)?;
+        let mut guard = self.lock();
+        guard
+            .times(seen.table)
+            .into_iter()
+            .for_each(|times| due.iter().for_each(|it| times.unlist(it)));
+        Ok(is_read)
+    }
+
+    /// Removes the expired rows that a step of a sweep has found, and lists the others.
+    fn sweep(&self, seen: &Seen<'_>, Expiring { rows, passed, rest }: Expiring) -> Blocking<()> {
+        let (expired, later): (Vec<_>, Vec<_>) = rows.iter().partition(|it| it.0 <= seen.now_ms);
+        let mut guard = self.lock();
+        let used_ms = &mut guard.state().large.expiries.used_ms;
+        *used_ms =
+            seen.now_ms.saturating_sub(SAVED_MS).max(*used_ms) + passed.div_ceil(BYTES_PER_MS);
+        drop(guard);
+        self.remove_expired(seen, &Vec::from_iter(expired.iter().map(|(_, key)| &key[..])))?;
+        for rows in later.chunks(KEYS_PER_HOLD) {
+            let mut guard = self.lock();
+            // A clear forgets the table.
+            if guard.times(seen.table).is_some() {
+                let expiries = &mut guard.state().large.expiries;
+                rows.iter().for_each(|(at_ms, key)| expiries.note(seen.table, *at_ms, Some(key)));
+            }
+        }
+        if let Some(times) = self.lock().times(seen.table).filter(|times| times.rest.is_some()) {
+            times.rest = rest;
+            if times.rest.is_none() {
+                times.known_ms = times.end_ms;
+            }
+        }
+        Ok(())
+    }
+
+    /// Logs the expiry of the keys that have not changed since they were seen. A clear or drop has changed all.
+    fn remove_expired(&self, seen: &Seen<'_>, keys: &[&[u8]]) -> Blocking<()> {
+        let has_changed = |key| seen.part.has_changed(&KeySpan::of_key(key), seen.view.sequence());
+        for keys in keys.chunks(KEYS_PER_HOLD) {
+            let mut guard = self.lock();
+            if !guard.state_ref().accepts_records() {
+                return Err(Error::Closed.into());
+            }
+            for key in keys.iter().filter(|key| !has_changed(key)) {
+                let change = Change::remove(key, RecordKind::Expire);
+                guard.state().unnamed.logged =
+                    guard.write(Row::Large(seen.table, seen.part), &change)?;
+            }
         }
         Ok(())
     }

@@ -312,7 +312,7 @@ impl Shard {
         }
         // Without room for the records of a sweep, the merge must still free space.
         let swept = self
-            .finish_sweeps()
+            .finish_expiry()
             .or_else(|it| if it.is_out_of_resources() { Ok(()) } else { Err(it) });
         let (mut done, mut first) = (false, swept);
         let mut left = self

@@ -122,7 +122,7 @@ impl LargeRedo {
             _ if record.sequence <= part.spilled() => Ok(0),
             RecordKind::RangeDelete => span_of(record).map(|span| part.mark(span, record.sequence)),
             _ => row_of(record).map(|row| {
-                row.expiry().inspect(|at_ms| self.state.expiries.note(record.table, *at_ms));
+                row.expiry().inspect(|at_ms| self.state.expiries.note(record.table, *at_ms, None));
                 part.write(&row, record.sequence)
             }),
         };
