@@ -3,7 +3,9 @@
 use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, encode, json, serve, slotcask, wait_for};
 use crate::migration::{complaint, dump_with, following_with, path};
+use crate::replicated::await_answer;
 use crate::replies::Redis;
+use std::time::{Duration, Instant};
 
 fn words<'a>(from: &'a str, to: &'a str, options: &'a str) -> Vec<&'a str> {
     ["redis", "import", from, to].into_iter().chain(options.split(' ')).collect()
@@ -95,15 +97,18 @@ fn a_cut_over_notices_a_client_that_still_writes() {
     let place = Place::new();
     let Some(redis) = Redis::start(&place) else { return };
     let (server, mut source) = (Server::start(&place.db(), &[]), Client::to(redis.address));
-    let (mut import, _notices) = following_with(&redis, &server, "--flush");
-    crate::replicated::await_answer(redis.address, "INCR count", ":3");
-    import.signal("INT");
-    let status = wait_for("the end of the import", || {
+    // A client that the machine has stalled for a second rightly counts as stopped, so such a round is repeated.
+    let code = wait_for("a round without a stall", || {
+        let (mut import, _notices) = following_with(&redis, &server, "--flush");
+        let (began, count) = (Instant::now(), source.ask("INCR count"));
+        await_answer(server.address, "GET count", &format!("'{}'", &count[1..]));
+        import.signal("INT");
+        std::thread::sleep(Duration::from_millis(200));
         source.ask("INCR count");
-        std::thread::sleep(std::time::Duration::from_millis(50));
-        import.child.try_wait().unwrap()
+        let is_stalled = began.elapsed() > Duration::from_millis(700);
+        Some(import.ended().code()).filter(|code| !is_stalled || *code == Some(1))
     });
-    assert_eq!(status.code(), Some(1));
+    assert_eq!(code, Some(1));
 }
 
 #[test]
