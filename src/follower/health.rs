@@ -23,18 +23,22 @@ impl Follower {
         judge(&status, copy.is_some(), &mut health);
         if status.state == FollowerState::Following {
             let (leader_ms, error) = self.shared.meter.leader_time();
-            // A former leader keeps its lead, and hides values by that time.
-            let lead_ms = copy.as_ref().map_or(0, |copy| copy.clock_lead_ms());
-            let own_ms = self.shared.dir.env.clock.wall_ms() + lead_ms;
-            let offset_ms = own_ms.wrapping_sub(leader_ms).cast_signed();
+            let offset_ms =
+                self.shared.dir.env.clock.wall_ms().wrapping_sub(leader_ms).cast_signed();
             // The estimate may be ahead by its error, which must not count as an offset.
             let offset_ms =
                 0.clamp(offset_ms, offset_ms.saturating_add_unsigned(error.as_millis() as u64));
-            let next = match lead_ms > 0 && offset_ms > 0 {
-                true => {
-                    "its copy is ahead, and a promotion would end values early: set the clock. If it is right, start this follower on an empty directory"
-                }
-                false => "synchronize the clocks of both machines, and check the leader's health",
+            // A former leader keeps its lead, and hides values by that time.
+            let lead_ms = copy.as_ref().map_or(0, |copy| copy.clock_lead_ms());
+            let (offset_ms, next) = match offset_ms.saturating_add_unsigned(lead_ms) {
+                ahead_ms if ahead_ms > offset_ms.saturating_abs() => (
+                    ahead_ms,
+                    "its copy is ahead, and a promotion would end values early: set the clock. If it is right, start this follower on an empty directory",
+                ),
+                _ => (
+                    offset_ms,
+                    "synchronize the clocks of both machines, and check the leader's health",
+                ),
             };
             health.compare_clock(offset_ms, "the leader's time", next);
         }
