@@ -1,4 +1,4 @@
-"""A group whose clock was an hour ahead gives its hash slots away, and takes none. It refuses dates that it has passed."""
+"""A group whose clock was an hour ahead gives its hash slots away, and takes none. It refuses passed dates."""
 
 import time
 from contextlib import ExitStack

@@ -1,4 +1,4 @@
-//! What a shard knows of the expiry times in its large tables: a lower bound, and for swept tables the next rows.
+//! The known expiry times of a shard's large tables: a lower bound, and for swept tables the next rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -240,7 +240,7 @@ fn write_collection<C: Type + Restorable>(
         has_items = true;
         let added = lead.convert(Lead::to_time, (item, date_ms), |item, expires_at_ms| {
             expires_at_ms.map(|at_ms| keyspace.has_passed(at_ms, now_ms)).transpose()?;
-            Ok::<_, CommandError>(collection.add_timed(item, expires_at_ms)?)
+            collection.add_timed(item, expires_at_ms)
         });
         match added? {
             Added::New => Ok(()),
