@@ -311,6 +311,10 @@ impl Shard {
                 if keydir.get(gone.hash) != Some(gone.from) {
                     continue;
                 }
+                if mutants::active("store_merge_expires_silently") {
+                    guard.remove_unlogged((gone.table, &keydir), gone.hash, &gone.key);
+                    continue;
+                }
                 // A watch may resume from an earlier position. A follower logs only its leader's records.
                 let may_log = guard.state_ref().epoch_open && !self.role.follows();
                 if may_log {

@@ -19,6 +19,7 @@ planted::searches! {
         "ack_ignores_attempt" => "Error::JobLost",
     }
     migrations::a_migration_of_rows_that_fails_half_way_resumes {
-        "cursor_commits_alone" => "assertion failed: new.iter()",
+        // The next call misses the rows, and starts over.
+        "cursor_commits_alone" => "new.expiry(&100)",
     }
 }

@@ -423,7 +423,7 @@ fn a_copy_loses_the_values_that_expire_just_before_a_merge() {
     }
     store.rotate().unwrap();
     store.checkpoint().unwrap();
-    // Until its first write, a reopened store cannot log what a merge removes.
+    // The watch must begin the epoch, because the reopened store gets no write.
     store.close().unwrap();
     life.reopen(life.disk.after_kill());
     life.copy().unwrap();
