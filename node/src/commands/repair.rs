@@ -98,6 +98,7 @@ fn reopen(args: &RepairArgs, wait: Duration) -> Result<Vec<String>, Failure> {
     if args.reset_time {
         actions
             .push(format!("reset the time of the store in {dir}, and follow this machine's clock"));
+        actions.push("keep all expiry times, so that values expire later by the time that the store was ahead".to_owned());
     }
     Ok(actions)
 }
