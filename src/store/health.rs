@@ -85,7 +85,7 @@ impl Store {
     #[doc(hidden)]
     #[must_use]
     pub fn clock_lead_ms(&self) -> u64 {
-        self.inner.timer.lead_ms(&self.inner.env, 1000)
+        self.inner.timer.lead_ms(&self.inner.env)
     }
 
     fn judge_migrations(&self, health: &mut Health) {

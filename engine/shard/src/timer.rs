@@ -76,16 +76,16 @@ impl Timer {
         u64::try_from(self.base.saturating_add(elapsed).as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Returns how far this clock is ahead of the wall clock; 0 for a driven time, and if the lead is at most `normal_ms`.
+    /// Returns how far this clock is ahead of the wall clock; 0 for a driven time, and up to a second.
     /// The figure is that of the mark, so it stays the same from call to call, and across openings.
-    pub fn lead_ms(&self, env: &Env, normal_ms: u64) -> u64 {
+    pub fn lead_ms(&self, env: &Env) -> u64 {
         let now = ClockMark { time_ms: self.clock_ms(env), wall_ms: env.clock.wall_ms() };
-        if self.driven.is_some() || !now.is_needed() || now.lead_ms() <= normal_ms / 2 {
+        if self.driven.is_some() || !now.is_needed() {
             return 0;
         }
         let marked = self.marks.newest().map(ClockMark::lead_ms);
         let marked = marked.filter(|it| it.abs_diff(now.lead_ms()) < 2 * LEAD_MIN_MS);
-        Some(marked.unwrap_or(now.lead_ms())).filter(|it| *it > normal_ms).unwrap_or(0)
+        Some(marked.unwrap_or(now.lead_ms())).filter(|it| *it > 1000).unwrap_or(0)
     }
 
     /// Returns a mark for this moment, if the store needs one.

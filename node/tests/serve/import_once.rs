@@ -103,7 +103,11 @@ fn a_cut_over_notices_a_client_that_still_writes() {
         let (began, count) = (Instant::now(), source.ask("INCR count"));
         await_answer(server.address, "GET count", &format!("'{}'", &count[1..]));
         import.signal("INT");
-        std::thread::sleep(Duration::from_millis(200));
+        // The client's pause is the input. An import that does not watch the source ends within it.
+        let pause_end = Instant::now() + Duration::from_millis(200);
+        wait_for("the end of the import, or of the pause", || {
+            (import.child.try_wait().unwrap().is_some() || Instant::now() > pause_end).then_some(())
+        });
         source.ask("INCR count");
         let is_stalled = began.elapsed() > Duration::from_millis(700);
         Some(import.ended().code()).filter(|code| !is_stalled || *code == Some(1))

@@ -186,12 +186,12 @@ pub(crate) fn expiry_of(words: &[Vec<u8>]) -> Option<Option<i64>> {
             if fields::may_be_moved(it) { Some(None) } else { fields::original(it).map(Some) }
         })
     };
-    match () {
-        () if is(0, "SET") => of_key((3..words.len()).find(|at| is(*at, "PXAT"))? + 1),
-        () if is(0, "PEXPIREAT") => of_key(2),
-        () if is(0, "HPEXPIREAT") => of_field(2),
-        () if is(0, "HSETEX") && is(2, "PXAT") => of_field(3),
-        () => None,
+    match &words.first()?.to_ascii_uppercase()[..] {
+        b"SET" => of_key((3..words.len()).find(|at| is(*at, "PXAT"))? + 1),
+        b"PEXPIREAT" => of_key(2),
+        b"HPEXPIREAT" => of_field(2),
+        b"HSETEX" if is(2, "PXAT") => of_field(3),
+        _ => None,
     }
 }
 

@@ -244,8 +244,8 @@ pub fn client(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         }
         Some("SETNAME") => {
             let name = client_name(arguments.get(2))?;
-            let old = std::mem::replace(&mut *client.name.lock(), name.clone());
-            clients.imports.rename(client.id, (&old, &name));
+            clients.imports.rename(client.id, &name);
+            *client.name.lock() = name;
             context.replies.ok();
         }
         Some("SETINFO") => modes::set_info(context, arguments)?,

@@ -49,13 +49,11 @@ impl Imports {
     }
 
     /// Notes that a connection changes its name.
-    pub(crate) fn rename(&self, id: u64, (old, new): (&str, &str)) {
-        if old.starts_with(RUNNING) || new.starts_with(RUNNING) {
-            let state = &mut *self.0.lock();
-            state.is_unfinished &= !(state.running.remove(&id) == Some(true) && new == FINISHED);
-            state.running.extend(new.starts_with(RUNNING).then_some((id, true)));
-            state.save();
-        }
+    pub(crate) fn rename(&self, id: u64, name: &str) {
+        let state = &mut *self.0.lock();
+        state.is_unfinished &= !(state.running.remove(&id) == Some(true) && name == FINISHED);
+        state.running.extend(name.starts_with(RUNNING).then_some((id, true)));
+        state.save();
     }
 
     /// Notes that a connection has ended.
