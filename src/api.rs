@@ -454,7 +454,7 @@ macro_rules! table {
                 conditional::set_expiry(self, key.as_ref(), &WriteOptions::new().ttl(ttl))
             }
 
-            /// Sets the expiry time of `key`, in milliseconds since 1970. Otherwise works like `expire_in`.
+            /// Sets the expiry time of `key`, as [`WriteOptions::deadline_ms`] does. Otherwise works like `expire_in`.
             ///
             /// # Errors
             /// As `expire_in`; [`Error::Deadline`] when the time has passed.

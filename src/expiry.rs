@@ -10,7 +10,7 @@ pub enum Expiry {
     Never,
     /// The value expires at a fixed time.
     At {
-        /// Expiry time in milliseconds since 1970.
+        /// The store's time of the expiry, in milliseconds since 1970.
         deadline_ms: u64,
         /// Time remaining at the moment of the read, in whole milliseconds; never zero.
         left: Duration,

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// A clock that is off by more milliseconds is a problem. Such a step also causes a gap in an archive.
-const CLOCK_OFF_MS: i64 = 5000;
+pub(crate) const CLOCK_OFF_MS: i64 = 5000;
 
 /// How well a store does its job. A greater verdict is worse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

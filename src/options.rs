@@ -49,6 +49,7 @@ pub struct Options {
     pub(crate) batch_threads: bool,
     pub(crate) adopt_copy: bool,
     pub(crate) reset_time: bool,
+    pub(crate) converts_dates: bool,
     pub(crate) keeps_time: bool,
     /// See [`crate::driven`].
     pub(crate) is_time_driven: bool,
@@ -135,6 +136,7 @@ impl Default for Options {
             batch_threads: true,
             adopt_copy: false,
             reset_time: false,
+            converts_dates: false,
             keeps_time: false,
             is_time_driven: false,
             notes_restore: true,
@@ -314,15 +316,25 @@ impl Options {
         self
     }
 
-    /// Resets the store's clock to the machine's clock. Default: false.
+    /// Declares that the program converts dates with [`Store::time_of`], or gives none. Default: false.
     ///
-    /// Use this if the machine's clock was far ahead during earlier writes; each opening then warns in
-    /// [`crate::RecoveryReport::warnings`]. Without a reset, the store's clock never goes back: it stays ahead of
-    /// the machine's clock until the store is closed for longer than the difference.
+    /// It is then harmless that the store's time is ahead of the machine's clock. [`Store::health`] reports only a
+    /// difference that the store did not have when it was last closed.
+    #[must_use]
+    pub fn converts_dates(mut self, yes: bool) -> Self {
+        self.converts_dates = yes;
+        self
+    }
+
+    /// Turns the store's time back to the machine's clock. Default: false.
+    ///
+    /// After writes under a clock that was ahead, the store stays ahead, and works with [`Options::converts_dates`]. A
+    /// reset serves values from before that event, which then live until their original dates. All expiry times and
+    /// due times of jobs stay as they are, so the newer ones come late by the difference.
     ///
     /// Set the machine's clock first. If that clock is behind, expired values become visible again unless their space
-    /// was reclaimed, and new values with a time to live expire as soon as the clock is corrected. Values written while
-    /// the clock was wrong keep their wrong expiry times until you set new ones. No effect on read-only stores.
+    /// was reclaimed, and new values with a time to live expire as soon as the clock is corrected. No effect on read-only
+    /// stores.
     #[must_use]
     pub fn reset_time(mut self, yes: bool) -> Self {
         self.reset_time = yes;

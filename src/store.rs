@@ -16,6 +16,7 @@ mod proxy;
 mod replicas;
 mod restored;
 mod role;
+mod time;
 
 use crate::guard;
 use crate::options::{Durability, Options, WriteOptions};

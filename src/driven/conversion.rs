@@ -2,12 +2,17 @@
 
 use crate::cask::CaskOptions;
 use crate::either::MapTable;
+use crate::expiry::Expiry;
+use crate::health::CLOCK_OFF_MS;
 use crate::map::Map;
 use crate::options::WriteOptions;
+use crate::queue::QueueOf;
 use crate::store::{FIXED_TYPES, Store, TYPES};
+use slotcask_format::feature::Feature;
 use slotcask_format::history::{Epoch, EpochKind};
 use slotcask_format::schema::TableKind;
 use slotcask_shard::Result;
+use slotcask_typed::Key;
 
 /// Returns whether the store began as a backup, a follower or another copy, so that its original may have had later writes.
 ///
@@ -19,6 +24,36 @@ pub fn is_restored(store: &Store) -> Result<bool> {
         store.begin_epoch()?;
     }
     Ok(store.inner.began_as_copy())
+}
+
+/// Returns by how much a cluster, which follows the clock, would delay the expiry times and jobs of this plain store.
+/// That is its lead; or 0 if the lead is within the tolerance of clocks, or the store has no such times.
+///
+/// # Errors
+/// Errors of the store.
+pub fn delay_ms(store: &Store) -> Result<u64> {
+    let lead_ms = store.inner.timer.undriven_lead_ms(&store.inner.env);
+    Ok(if lead_ms > CLOCK_OFF_MS as u64 && has_times(store)? { lead_ms } else { 0 })
+}
+
+fn has_times(store: &Store) -> Result<bool> {
+    if super::next_expiry_ms(store).is_some() || store.requires(&Feature::FIELD_EXPIRY) {
+        return Ok(true);
+    }
+    for table in store.tables()?.into_iter().filter(|table| table.len > 0) {
+        if store.map_types(&table.name)?.is_some_and(|(key, _)| key == QueueOf::type_name()) {
+            return Ok(true);
+        }
+        if table.kind == TableKind::Fixed && table.deadlines {
+            let mut pairs = store.open_table(&table.name)?.iter();
+            while pairs.next_ref()?.is_some() {
+                if pairs.expiry() != Expiry::Never {
+                    return Ok(true);
+                }
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Begins an epoch above `number`. Later fencing tokens of the store are higher than all tokens of that epoch.

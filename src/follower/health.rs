@@ -37,7 +37,7 @@ impl Follower {
                 ),
                 _ => (
                     offset_ms,
-                    "synchronize the clocks of both machines, and check the leader's health",
+                    "synchronize the clocks of both machines. If they are right, restart the leader; if its store stays ahead, values expire late here",
                 ),
             };
             health.compare_clock(offset_ms, "the leader's time", next);

@@ -68,8 +68,9 @@ impl WriteOptions {
         self
     }
 
-    /// Sets the time at which the value expires, in milliseconds since 1970. Otherwise works like
-    /// [`WriteOptions::ttl`].
+    /// Sets the store's time at which the value expires, in milliseconds since 1970. Take it from an
+    /// [`Expiry`](crate::Expiry) or a transaction, or convert a date with [`Store::time_of`](crate::Store::time_of).
+    /// Otherwise works like [`WriteOptions::ttl`].
     #[must_use]
     pub const fn deadline_ms(mut self, deadline_ms: u64) -> Self {
         self.vanish = Some(Expiration::At(deadline_ms));

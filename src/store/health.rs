@@ -57,35 +57,8 @@ impl Store {
             store.judge_space(&mut health);
         }
         self.judge_migrations(&mut health);
-        // The time of a copy or member comes from elsewhere.
-        if !self.is_copy()
-            && !store.options.is_time_driven
-            && !store.read_only
-            && store.timer.omitted.is_none()
-        {
-            let offset_ms = store
-                .env
-                .clock
-                .wall_ms()
-                .wrapping_sub(store.timer.now_ms(&store.env))
-                .cast_signed();
-            let next = match offset_ms > 0 {
-                true => "set the clock. If it is right, restart, so that the store follows it",
-                false => {
-                    "set the clock. If it is right, stop, and run `slotcask repair DIR --reset-time --yes`"
-                }
-            };
-            health.compare_clock(offset_ms, "the store's time, by which keys expire", next);
-        }
+        self.judge_clock(&mut health);
         Ok(health)
-    }
-
-    /// Returns how far the store's time is ahead of the clock, or 0 up to a second. A server
-    /// adds it to the dates of its clients.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn clock_lead_ms(&self) -> u64 {
-        self.inner.timer.lead_ms(&self.inner.env)
     }
 
     fn judge_migrations(&self, health: &mut Health) {

@@ -178,6 +178,7 @@ impl Store {
             store.inner.drop_discarded();
         }
         store.inner.take_in_leases()?;
+        store.log_lead();
         Ok(store)
     }
 

@@ -97,6 +97,8 @@ impl ClockMark {
 #[derive(Debug)]
 pub struct ClockMarks {
     root: PathBuf,
+    /// The lead that the store had before this opening.
+    pub found_lead_ms: u64,
     state: Mutex<State>,
 }
 
@@ -119,7 +121,9 @@ impl ClockMarks {
         let mut marks: Vec<_> =
             found.map(|(time_ms, wall_ms)| ClockMark { time_ms, wall_ms }).collect();
         marks.sort_unstable();
-        Ok(Self { root: root.to_owned(), state: Mutex::new(State { marks, has_failed: false }) })
+        let found_lead_ms = marks.last().map_or(0, |mark| mark.lead_ms());
+        let state = Mutex::new(State { marks, has_failed: false });
+        Ok(Self { root: root.to_owned(), found_lead_ms, state })
     }
 
     /// Returns the mark that counts.

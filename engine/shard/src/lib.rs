@@ -79,7 +79,9 @@ pub use image::{Image, Place};
 pub use large::{Lack, LargeLoad, LargeState, LargeWork, row_of, span_of};
 pub use leases::Leases;
 pub use one_time::at_one_time;
-pub use opening::{latest, open_shards, serve_shard, settle_log, time_ahead, time_of};
+pub use opening::{
+    LEAD_ADVICE, TIME_AHEAD_MS, latest, open_shards, serve_shard, settle_log, time_ahead, time_of,
+};
 pub use record_reader::RecordReader;
 pub use recover::{OpenedShard, Redo};
 pub use report::{RecoveryReport, ShardRecovery};

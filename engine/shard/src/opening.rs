@@ -64,7 +64,11 @@ pub fn latest(floors: impl Iterator<Item = u64>) -> u64 {
 
 /// The recorded time may be this far ahead of the wall clock without a warning, because the clock
 /// soon catches up.
-const TIME_AHEAD_MS: u64 = 24 * 3600 * 1000;
+pub const TIME_AHEAD_MS: u64 = 24 * 3600 * 1000;
+
+/// What to do about a store that is ahead of the wall clock.
+pub const LEAD_ADVICE: &str = "If the clock is behind, set it. If it is right, times to live stay exact, and servers convert dates; programs do so with \
+     Store::time_of. `slotcask repair DIR --reset-time` (Options::reset_time) would delay all expiry times and queued jobs by the difference";
 
 /// Returns a warning if the store's recorded time is far ahead of the wall clock. Only the operator
 /// can tell which of the two is wrong.
@@ -72,9 +76,7 @@ pub fn time_ahead(seen_ms: u64, clock_ms: u64) -> Option<String> {
     let ahead_ms = seen_ms.saturating_sub(clock_ms);
     (ahead_ms > TIME_AHEAD_MS).then(|| {
         format!(
-            "the store was written to at a time that is {} days ahead of this machine's clock: the store goes on from that time, so expiry times \
-             that are given as dates come early by the difference. If the clock is behind, set it; if it is right, it was ahead then: forget that time with \
-             `slotcask repair DIR --reset-time --yes` (Options::reset_time)",
+            "the store was written to at a time that is {} days ahead of this machine's clock, and goes on from that time. {LEAD_ADVICE}",
             ahead_ms / TIME_AHEAD_MS
         )
     })

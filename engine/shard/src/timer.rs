@@ -72,6 +72,11 @@ impl Timer {
         if let Some(driven) = &self.driven {
             return driven.load(Ordering::Acquire).max(AHEAD_MS.get());
         }
+        self.running_ms(env)
+    }
+
+    #[inline]
+    fn running_ms(&self, env: &Env) -> u64 {
         let elapsed = env.clock.monotonic().saturating_sub(self.opened);
         u64::try_from(self.base.saturating_add(elapsed).as_millis()).unwrap_or(u64::MAX)
     }
@@ -88,6 +93,11 @@ impl Timer {
         Some(marked.unwrap_or(now.lead_ms())).filter(|it| *it > 1000).unwrap_or(0)
     }
 
+    /// Returns how far the store would be ahead of the wall clock, if its time were not driven.
+    pub fn undriven_lead_ms(&self, env: &Env) -> u64 {
+        self.running_ms(env).saturating_sub(env.clock.wall_ms())
+    }
+
     /// Returns a mark for this moment, if the store needs one.
     fn mark(&self, env: &Env) -> Option<ClockMark> {
         // Read the wall clock last, so that a pause in between cannot look like a lead.
@@ -101,9 +111,10 @@ impl Timer {
         // Read the wall clock first, so that a pause in between cannot look like a step.
         let step = || {
             let mark = ClockMark { wall_ms: env.clock.wall_ms(), time_ms: self.now_ms(env) };
-            (mark.is_behind() && self.driven.is_none()).then_some(mark)
+            mark.is_behind().then_some(mark)
         };
-        if self.omitted.is_none() {
+        // A plain store that becomes a cluster, or is refused, keeps its mark.
+        if self.omitted.is_none() && self.driven.is_none() {
             self.marks.keep(env, self.base.as_millis() as u64..self.now_ms(env), || {
                 self.mark(env).or_else(step)
             });

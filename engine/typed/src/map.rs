@@ -476,8 +476,8 @@ where
         key.lend(|key| self.table.expire(key, Some(ttl)))
     }
 
-    /// Sets the expiry time of `key`, in milliseconds since 1970. A time that has passed is refused. Returns the previous
-    /// expiry, or `None` if the key is absent.
+    /// Sets the expiry time of `key` to a time of the store, in milliseconds since 1970; `Store::time_of` converts a date.
+    /// A time that has passed is refused. Returns the previous expiry, or `None` if the key is absent.
     pub fn expire_at<Q: AsKey<K> + ?Sized>(
         &self,
         key: &Q,

@@ -1,11 +1,11 @@
 //! `repair`: lists possible repairs, and performs them with `--yes`.
 
 use crate::errors::{Exit, Failure};
-use crate::opening::{environment, patiently};
+use crate::opening::{environment, for_reading, patiently};
 use crate::output::Output;
 use crate::text::count;
 use serde_json::json;
-use slotcask::tools;
+use slotcask::{Store, tools};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,8 +17,9 @@ the directory in any case.
 --adopt is for a directory that was copied from another store, or lost its lock file. The store gets a new identity, \
 so that it cannot be confused with the original. No process may have it open.
 
---reset-time is for a store that was written to while the clock was far ahead; `check` and `stat` warn of this. The \
-store then follows the current clock, which must be right: if it is behind, expired values return.
+--reset-time is for a store that was written to while the clock was ahead. Such a store works without it, but the \
+values from before that event expire early. The reset gives them their dates back, and delays all newer expiry times \
+and jobs. The clock must be right: if it is behind, expired values return.
 
 Examples:
   slotcask repair db
@@ -84,6 +85,8 @@ fn text(actions: &[String], beyond: &[String], yes: bool) -> String {
 
 /// Performs the repairs that require opening the store.
 fn reopen(args: &RepairArgs, wait: Duration) -> Result<Vec<String>, Failure> {
+    let lead = |store: Store| (store.clock_lead_ms() + 500) / 1000;
+    let lead_seconds = if args.reset_time { lead(for_reading(&args.dir, wait)?) } else { 0 };
     if args.yes {
         let options = crate::keys::options().create(false).lock_timeout(wait);
         options.adopt_copy(args.adopt).reset_time(args.reset_time).open(&args.dir)?.close()?;
@@ -98,7 +101,11 @@ fn reopen(args: &RepairArgs, wait: Duration) -> Result<Vec<String>, Failure> {
     if args.reset_time {
         actions
             .push(format!("reset the time of the store in {dir}, and follow this machine's clock"));
-        actions.push("keep all expiry times, so that values expire later by the time that the store was ahead".to_owned());
+    }
+    if lead_seconds > 0 {
+        actions.push(format!(
+            "make each expiry time, and each job of a queue, come {lead_seconds} s later than without the reset"
+        ));
     }
     Ok(actions)
 }

@@ -174,10 +174,6 @@ impl Serving {
 
     /// Checks the disk until the sender of `stop` is dropped. It needs its own thread, because it hangs with the disk.
     pub fn watch_disk(&self, server: &Server, stop: &Receiver<()>) {
-        // Dates of expiry are judged by the store's time, which one start with a fast clock has moved for good.
-        for problem in self.store.health().problems.iter().filter(|it| it.code == "clock") {
-            tracing::warn!("{}: {}", problem.what, problem.next);
-        }
         let mut full = None;
         loop {
             match (self.store.quick_stats(), &self.role) {

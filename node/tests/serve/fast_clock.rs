@@ -1,9 +1,12 @@
 //! A store whose time is ahead of the clock must not end values before their dates. The scenario `groups clocks`
 //! covers clusters.
 
-use crate::common::{Client, Place, Server, encode, json, run};
+use crate::addresses::free_address;
+use crate::common::{Client, Place, Server, encode, json, run, serve, slotcask};
+use crate::large_tables::refused;
 use crate::migration::path;
 use slotcask_rdb::{Item, Kind, PayloadWriter, Version};
+use std::collections::BTreeSet;
 
 /// Each gives the key `k` or the field `f` of `h` the date `@`.
 const DATED: [&str; 7] = [
@@ -113,9 +116,9 @@ fn a_single_server_keeps_the_dates_of_its_clients() {
 
 #[test]
 fn a_former_leader_that_is_ahead_of_its_successor_is_degraded() {
-    let (place, replicate) = (ahead(), crate::addresses::free_address().to_string());
+    let (place, replicate) = (ahead(), free_address().to_string());
     let leader = Server::start(&place.db(), &["--replicate", &replicate]);
-    let other = crate::addresses::free_address().to_string();
+    let other = free_address().to_string();
     let options = ["--leader-addr", &replicate, "--replicate", &other];
     let follower = Server::start(&path(&place, "follower"), &options);
     crate::replicated::await_answer(follower.address, "GET k", "'v'");
@@ -123,4 +126,39 @@ fn a_former_leader_that_is_ahead_of_its_successor_is_degraded() {
     crate::common::wait_for("the problem", || {
         leader.client().ask("SLOTCASK HEALTH").contains("its copy is ahead").then_some(())
     });
+}
+
+#[test]
+fn a_server_that_has_kept_its_lead_needs_no_reset() {
+    let place = ahead();
+    let server = Server::start(&place.db(), &[]);
+    let report = json(&["health", &server.address.to_string()], 0);
+    assert_eq!(report["verdict"], "healthy");
+    stop(server);
+    let plan = run(&["repair", &place.db(), "--reset-time"], 1);
+    assert!(plan.contains("3600 s later"), "{plan}");
+}
+
+#[test]
+fn a_store_that_is_ahead_founds_a_cluster_only_if_nothing_would_expire_late() {
+    for line in ["EXPIRE k 600", "HEXPIRE h 600 FIELDS 1 f", "PING"] {
+        let place = ahead();
+        let server = Server::start(&place.db(), &[]);
+        assert!(!server.client().ask(line).starts_with('-'));
+        stop(server);
+        let (db, to) = (place.db(), path(&place, "member"));
+        let (address, secret) =
+            (free_address().to_string(), place.file("secret", "a secret that members share"));
+        let member = ["--cluster", &address, "--cluster-secret-file", &secret];
+        if line != "PING" {
+            let marks = || std::fs::read_dir(&db).unwrap().map(|it| it.unwrap().file_name());
+            let before = BTreeSet::from_iter(marks());
+            let reason = "its values would expire 3600 s late";
+            refused(slotcask(&["cluster", "reset", &db, &to, &address]), reason);
+            refused(serve(&db, &member), reason);
+            assert_eq!(BTreeSet::from_iter(marks()), before, "a refusal keeps the lead");
+            run(&["repair", &db, "--reset-time", "--yes"], 0);
+        }
+        crate::replicated::await_answer(Server::start(&db, &member).address, "GET k", "'v'");
+    }
 }

@@ -18,7 +18,7 @@ fn with_large(table: &str) -> Place {
 }
 
 #[track_caller]
-fn refused(mut command: Command, words: &str) {
+pub fn refused(mut command: Command, words: &str) {
     let output = command.output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(2) && said.contains(words), "{said}");

@@ -49,6 +49,8 @@ struct Source {
     term: u64,
     /// True if clients may have seen writes that the source lacks.
     may_lag: bool,
+    /// See [`driven::delay_ms`].
+    delay_ms: u64,
 }
 
 impl Source {
@@ -62,13 +64,23 @@ impl Source {
             return Err(refusal);
         }
         let may_lag = is_member || driven::is_restored(&store)?;
+        let delay_ms = if is_member { 0 } else { driven::delay_ms(&store)? };
         let mut term = u64::from(store.history().last());
         store.close()?;
         if let Some(log) = log_of(env, dir)? {
             term = term.max(log.group(GroupId(0)).state().vote.map_or(0, |vote| vote.term));
             log.close()?;
         }
-        Ok(Self { term, may_lag })
+        Ok(Self { term, may_lag, delay_ms })
+    }
+
+    /// Refuses a store whose values would expire late in a cluster.
+    fn check_time(self) -> Result<()> {
+        let seconds @ 1.. = (self.delay_ms + 500) / 1000 else { return Ok(()) };
+        Err(refused(format!(
+            "the store is ahead of the clock, so its values would expire {seconds} s late in a cluster, and its jobs would wait as long: \
+             set the clock if it is behind. Otherwise import the store into an empty cluster, or accept the delay with `slotcask repair DIR --reset-time --yes`"
+        )))
     }
 
     /// Ends the membership that the copy of this source records. Returns a term above all that clients may have seen.
@@ -191,7 +203,7 @@ pub fn leave_in(env: Env, from: impl AsRef<Path>, to: impl AsRef<Path>) -> Resul
 
 /// Turns the copy of a member's store into a plain store, whose epoch is above `term`.
 pub(super) fn make_plain(env: &Env, store: &Store, term: u64) -> Result<()> {
-    let term = Source { term, may_lag: true }.retire(env, store, |_| Ok(()))?;
+    let term = Source { term, may_lag: true, delay_ms: 0 }.retire(env, store, |_| Ok(()))?;
     driven::begin_epoch_above(store, u32::try_from(term).unwrap_or(u32::MAX))?;
     store::forget_entries(store)?;
     driven::writing(|| record_types(store))?;
@@ -218,7 +230,7 @@ fn record_types(store: &Store) -> slotcask::Result<()> {
 /// Fencing tokens of the new cluster are higher than all of the earlier one, if this machine's clock is right.
 ///
 /// # Errors
-/// If `dir` is not empty, or `from` is in use or has large tables; errors of the store.
+/// If `dir` is not empty, or `from` is in use, has large tables, or has expiry times and is ahead of the clock; errors of the store.
 pub fn reset(from: impl AsRef<Path>, dir: impl AsRef<Path>, address: &str) -> Result<u64> {
     reset_with(from, dir, address, |_| Ok(()))
 }
@@ -257,6 +269,7 @@ pub fn reset_in(
     }
     let target = Target::begin(&env, &dir).map_err(of_target)?;
     let source = Source::of(&env, &from, adoption::check)?;
+    source.check_time()?;
     let (mut identity, index) = create(&env, (&from, source), target.dir(), address, advance)?;
     mark_unconfirmed(&env, target.dir())?;
     let mut cluster = [0; 16];
@@ -338,6 +351,11 @@ fn stage(
     let staged = dir.join(STAGED);
     // Refuses a store that is in use, also by another conversion.
     let source = Source::of(env, from, adoption::check)?;
+    match source.check_time() {
+        // A cluster that restores its archive has no operator at hand, and its time stood still before.
+        Err(error) if from != dir => tracing::warn!(%error, "the restore goes on"),
+        checked => checked?,
+    }
     // The store may have changed since an earlier conversion completed its copy.
     if let Err(slotcask::Error::NotAStore { .. }) = Target::check(env, &staged) {
         env.disk.remove_dir_all(&staged)?;

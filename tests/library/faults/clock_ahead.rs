@@ -1,14 +1,14 @@
 //! The store was written while the clock was ten years ahead, and the clock is now correct. Every opening and every
-//! check warns, until `reset_time` is used. Values then expire at the right time, and no other data is lost.
+//! check warns, until `reset_time` is used. New values expire at the right time with and without it, and no data is lost.
 
 use crate::common::{ROOT, tiny};
 use slotcask::tools::{Severity, check};
-use slotcask::{CaskOptions, Expiry, Options, Store, TableOptions, WriteOptions};
+use slotcask::{CaskOptions, Expiry, Options, Retry, Store, TableOptions, WriteOptions, driven};
 use slotcask_io::sim::SimClock;
 use slotcask_io::{Clock, Env, SimOptions, sim_env};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 const HOUR_MS: u64 = 3600 * 1000;
 const TEN_YEARS_MS: u64 = 10 * 365 * 24 * HOUR_MS;
@@ -160,5 +160,68 @@ fn a_clock_that_was_behind_expires_nothing_when_it_is_set_right() {
         assert_eq!(both_have(&world.open(tiny(2)), 100), [false; 2], "{behind_ms} ms behind");
         let files = world.env.disk.list(Path::new(ROOT)).unwrap();
         assert!(!files.iter().any(|file| file.name.starts_with("clock-")), "{files:?}");
+    }
+}
+
+#[test]
+fn a_converted_date_is_kept_with_and_without_a_lead() {
+    for world in [World::new(), written_ahead()] {
+        let store = world.open(tiny(2));
+        let date = UNIX_EPOCH + Duration::from_millis(world.clock.wall_ms() + HOUR_MS);
+        let options = WriteOptions::new().deadline_ms(store.time_of(date));
+        store.cask("c").unwrap().put_with("offer", "x", &options).unwrap();
+        drop(store);
+        let is_live = || world.open(tiny(2)).cask("c").unwrap().contains("offer").unwrap();
+        world.clock.advance(Duration::from_secs(3599));
+        assert!(is_live());
+        world.clock.advance(Duration::from_secs(2));
+        assert!(!is_live());
+    }
+}
+
+#[test]
+fn a_program_that_converts_dates_hears_only_of_a_new_lead() {
+    let world = written_ahead();
+    let reports = |store: &Store| store.health().problems.iter().any(|it| it.code == "clock");
+    let converting = || world.open(tiny(2).converts_dates(true));
+    assert!(reports(&converting()), "the clock may be behind");
+    assert!(reports(&world.open(tiny(2))));
+    let store = converting();
+    assert!(!reports(&store));
+    assert!(store.health().clock_offset_ms.abs_diff(-TEN_YEARS_MS.cast_signed()) < 1000);
+    let right = world.clock.wall_ms();
+    for (wall_ms, is_reported) in
+        [(right - HOUR_MS, true), (right + HOUR_MS, true), (right + TEN_YEARS_MS, false)]
+    {
+        world.clock.set_wall_ms(wall_ms);
+        assert_eq!(reports(&store), is_reported, "{wall_ms}");
+    }
+}
+
+#[test]
+fn a_cluster_would_delay_only_expiry_times_and_jobs() {
+    fn minute() -> WriteOptions {
+        WriteOptions::new().ttl(Duration::from_secs(60))
+    }
+    let jobs = |store: &Store| store.queue::<u8>("q", Retry::attempts(1)).unwrap();
+    let leased = |store: &Store| {
+        let lease =
+            WriteOptions::new().lease(store.leases().grant(Duration::from_secs(60)).unwrap());
+        store.open_cask("c").unwrap().put_with([1], [1], &lease).unwrap();
+        store.open_table("f").unwrap().put_with([1], [1], &lease).unwrap();
+    };
+    let cases: [(&dyn Fn(&Store), bool); 5] = [
+        (&|store| drop(jobs(store)), false),
+        (&leased, false),
+        (&|store| _ = jobs(store).push(&1).unwrap(), true),
+        (&|store| store.open_cask("c").unwrap().put_with([1], [1], &minute()).unwrap(), true),
+        (&|store| store.open_table("f").unwrap().put_with([1], [1], &minute()).unwrap(), true),
+    ];
+    for (case, (write, is_delayed)) in cases.into_iter().enumerate() {
+        let world = written_ahead();
+        write(&world.open(tiny(2)));
+        let delay_ms = driven::delay_ms(&world.open(driven::source_options(tiny(2)))).unwrap();
+        assert_eq!(delay_ms.abs_diff(TEN_YEARS_MS) < 1000, is_delayed, "{case}: {delay_ms}");
+        assert_eq!(delay_ms == 0, !is_delayed, "{case}");
     }
 }
