@@ -7,7 +7,7 @@ pub use crate::expiry::delayed;
 pub use crate::guard::{guarded, opening, writing};
 pub use crate::lock::{AsyncLeases, LockLeases};
 pub use commit::{RowWrite, commit};
-pub use conversion::{begin_epoch_above, delay_ms, is_restored, move_maps_to_casks};
+pub use conversion::{begin_epoch_above, has_times, is_restored, lead_ms, move_maps_to_casks};
 #[doc(hidden)]
 pub use slotcask_directory as directory;
 

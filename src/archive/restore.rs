@@ -167,9 +167,8 @@ impl Archive {
         let time_ms = plan.store_time()?.ms();
         let delay_ms = if options.extends_expiry { now_ms.saturating_sub(time_ms) } else { 0 };
         // Expiry times refer to the store's time, which stays ahead of a clock that was set back.
-        let wall_ms = if options.extends_expiry { now_ms } else { plan.time.ms() };
-        let mark = Some(ClockMark { time_ms, wall_ms })
-            .filter(|it| it.is_needed() && time_ms > plan.time.ms());
+        let wall_ms = if options.extends_expiry { now_ms } else { plan.time.ms().min(now_ms) };
+        let mark = Some(ClockMark { time_ms, wall_ms }).filter(|it| it.is_needed());
         loop {
             let (done, total) = (Cell::new(0), plan.base_size() + plan.log_size());
             let advance = |bytes: u64| {

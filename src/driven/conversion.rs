@@ -26,17 +26,19 @@ pub fn is_restored(store: &Store) -> Result<bool> {
     Ok(store.inner.began_as_copy())
 }
 
-/// Returns by how much a cluster, which follows the clock, would delay the expiry times and jobs of this plain store.
-/// That is its lead; or 0 if the lead is within the tolerance of clocks, or the store has no such times.
+/// Returns how far a plain store is ahead of the clock; 0 within the tolerance of clocks. A cluster follows the clock, so it
+/// would delay the store's times by that much.
+#[must_use]
+pub fn lead_ms(store: &Store) -> u64 {
+    let lead_ms = store.inner.timer.undriven_lead_ms(&store.inner.env);
+    if lead_ms > CLOCK_OFF_MS as u64 { lead_ms } else { 0 }
+}
+
+/// Returns whether a time-driven store may have expiry times or jobs.
 ///
 /// # Errors
 /// Errors of the store.
-pub fn delay_ms(store: &Store) -> Result<u64> {
-    let lead_ms = store.inner.timer.undriven_lead_ms(&store.inner.env);
-    Ok(if lead_ms > CLOCK_OFF_MS as u64 && has_times(store)? { lead_ms } else { 0 })
-}
-
-fn has_times(store: &Store) -> Result<bool> {
+pub fn has_times(store: &Store) -> Result<bool> {
     if super::next_expiry_ms(store).is_some() || store.requires(&Feature::FIELD_EXPIRY) {
         return Ok(true);
     }

@@ -243,8 +243,13 @@ impl Store {
         let floors = || opened.iter().map(|shard| shard.time_floor_ms);
         let (time, recorded) =
             (time_of(&context, floors()), Duration::from_millis(latest(floors())));
-        let (base, omitted) =
-            if options.keeps_time { (recorded, Some(time - recorded)) } else { (time, None) };
+        let (base, omitted) = match options.keeps_time {
+            true => (recorded, Some(time - recorded)),
+            // The source of a cluster keeps its mark, because it may be refused.
+            false => {
+                (time, (options.is_time_driven && options.notes_restore).then(Duration::default))
+            }
+        };
         let driven = options.is_time_driven.then(Default::default);
         let timer = Arc::new(Timer::new(base, now, driven, marks, omitted));
         if !options.read_only {

@@ -67,8 +67,9 @@ pub fn latest(floors: impl Iterator<Item = u64>) -> u64 {
 pub const TIME_AHEAD_MS: u64 = 24 * 3600 * 1000;
 
 /// What to do about a store that is ahead of the wall clock.
-pub const LEAD_ADVICE: &str = "If the clock is behind, set it. If it is right, times to live stay exact, and servers convert dates; programs do so with \
-     Store::time_of. `slotcask repair DIR --reset-time` (Options::reset_time) would delay all expiry times and queued jobs by the difference";
+pub const LEAD_ADVICE: &str = "If the clock is behind, set it. If it is right, it was ahead once, and values from before that expire early by the difference. \
+     Newer values expire in time; programs convert dates with Store::time_of. \
+     `slotcask repair DIR --reset-time` (Options::reset_time) corrects the older values that remain, but delays the newer ones and all queued jobs";
 
 /// Returns a warning if the store's recorded time is far ahead of the wall clock. Only the operator
 /// can tell which of the two is wrong.

@@ -111,10 +111,9 @@ impl Timer {
         // Read the wall clock first, so that a pause in between cannot look like a step.
         let step = || {
             let mark = ClockMark { wall_ms: env.clock.wall_ms(), time_ms: self.now_ms(env) };
-            mark.is_behind().then_some(mark)
+            (mark.is_behind() && self.driven.is_none()).then_some(mark)
         };
-        // A plain store that becomes a cluster, or is refused, keeps its mark.
-        if self.omitted.is_none() && self.driven.is_none() {
+        if self.omitted.is_none() {
             self.marks.keep(env, self.base.as_millis() as u64..self.now_ms(env), || {
                 self.mark(env).or_else(step)
             });

@@ -104,7 +104,7 @@ fn reopen(args: &RepairArgs, wait: Duration) -> Result<Vec<String>, Failure> {
     }
     if lead_seconds > 0 {
         actions.push(format!(
-            "make each expiry time, and each job of a queue, come {lead_seconds} s later than without the reset"
+            "make each expiry time, and each job of a queue, come {lead_seconds} s later: those from before the wrong clock get their dates back, and newer ones are late"
         ));
     }
     Ok(actions)

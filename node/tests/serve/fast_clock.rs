@@ -30,8 +30,12 @@ fn stop(mut server: Server) {
 
 /// Makes a store that has `k` and `h`, and has run under a clock that was an hour ahead.
 fn ahead() -> Place {
+    ahead_with("1")
+}
+
+fn ahead_with(shards: &str) -> Place {
     let place = Place::new();
-    stop(Server::start(&place.db(), &[]));
+    run(&["create", &place.db(), "--shards", shards], 0);
     let now_ms = now_ms();
     let mark = slotcask_format::file_name::clock_mark(now_ms + 3_600_000, now_ms);
     place.file(&format!("db/{mark}"), "");
@@ -153,7 +157,7 @@ fn a_store_that_is_ahead_founds_a_cluster_only_if_nothing_would_expire_late() {
         if line != "PING" {
             let marks = || std::fs::read_dir(&db).unwrap().map(|it| it.unwrap().file_name());
             let before = BTreeSet::from_iter(marks());
-            let reason = "its values would expire 3600 s late";
+            let reason = "values would expire 3600 s late";
             refused(slotcask(&["cluster", "reset", &db, &to, &address]), reason);
             refused(serve(&db, &member), reason);
             assert_eq!(BTreeSet::from_iter(marks()), before, "a refusal keeps the lead");
@@ -161,4 +165,29 @@ fn a_store_that_is_ahead_founds_a_cluster_only_if_nothing_would_expire_late() {
         }
         crate::replicated::await_answer(Server::start(&db, &member).address, "GET k", "'v'");
     }
+}
+
+#[test]
+fn a_restored_store_that_is_ahead_founds_a_cluster_which_keeps_no_lead() {
+    let place = ahead_with("2");
+    run(&["ttl", &place.db(), "keys", "k", "--set", "600s"], 0);
+    let (backup, member) = (path(&place, "backup"), path(&place, "member"));
+    run(&["backup", &place.db(), &backup], 0);
+    let founded =
+        slotcask(&["cluster", "reset", &backup, &member, "127.0.0.1:1"]).output().unwrap();
+    let said = String::from_utf8_lossy(&founded.stderr);
+    assert!(founded.status.success() && said.contains("3600 s late"), "{said}");
+    // With a mark, verbs that read the member's store would hide values an hour early.
+    let names = std::fs::read_dir(place.path("member/data/store-0")).unwrap();
+    let mut names = names.map(|it| it.unwrap().file_name().into_string().unwrap());
+    assert_eq!(names.find(|it| it.starts_with("clock-")), None);
+}
+
+#[test]
+fn the_ids_of_a_stream_follow_the_clock() {
+    let place = ahead();
+    let server = Server::start(&place.db(), &[]);
+    let id = server.client().ask("XADD s * a b");
+    let id_ms: u64 = id.trim_matches('\'').split('-').next().unwrap().parse().unwrap();
+    assert!(id_ms.abs_diff(now_ms()) < 600_000, "{id}");
 }

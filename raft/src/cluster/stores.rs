@@ -22,6 +22,7 @@ use crate::store::{self, TableMachine};
 use slotcask::driven::directory::{LOST_AND_FOUND, Target, refuse_unfinished, swap};
 use slotcask::{Durability, Options, Store, driven};
 use slotcask_format::file_name::{HISTORY, LOCK, SUPERBLOCK, parse_shard_dir};
+use slotcask_format::history::EpochKind::Restored;
 use slotcask_format::mutants;
 use slotcask_io::{Env, OsOptions};
 use std::path::{Path, PathBuf};
@@ -49,8 +50,10 @@ struct Source {
     term: u64,
     /// True if clients may have seen writes that the source lacks.
     may_lag: bool,
-    /// See [`driven::delay_ms`].
-    delay_ms: u64,
+    /// See [`driven::lead_ms`].
+    lead_ms: u64,
+    /// True if the lead would delay expiry times or jobs, and the store can go on as it is. A restore is never refused.
+    needs_lead: bool,
 }
 
 impl Source {
@@ -64,22 +67,31 @@ impl Source {
             return Err(refusal);
         }
         let may_lag = is_member || driven::is_restored(&store)?;
-        let delay_ms = if is_member { 0 } else { driven::delay_ms(&store)? };
+        let lead_ms = if is_member { 0 } else { driven::lead_ms(&store) };
+        let is_restore = store.history().epochs.last().is_some_and(|it| it.kind == Restored);
+        let needs_lead = lead_ms > 0 && !is_restore && driven::has_times(&store)?;
         let mut term = u64::from(store.history().last());
         store.close()?;
         if let Some(log) = log_of(env, dir)? {
             term = term.max(log.group(GroupId(0)).state().vote.map_or(0, |vote| vote.term));
             log.close()?;
         }
-        Ok(Self { term, may_lag, delay_ms })
+        Ok(Self { term, may_lag, lead_ms, needs_lead })
     }
 
-    /// Refuses a store whose values would expire late in a cluster.
+    /// Refuses a store whose values would expire late in a cluster, and warns of any other lead.
     fn check_time(self) -> Result<()> {
-        let seconds @ 1.. = (self.delay_ms + 500) / 1000 else { return Ok(()) };
+        let seconds @ 1.. = (self.lead_ms + 500) / 1000 else { return Ok(()) };
+        if !self.needs_lead {
+            tracing::warn!(
+                "the store is ahead of the clock, so any expiry times, jobs and idle times of pending entries that it has come {seconds} s late in the cluster"
+            );
+            return Ok(());
+        }
         Err(refused(format!(
-            "the store is ahead of the clock, so its values would expire {seconds} s late in a cluster, and its jobs would wait as long: \
-             set the clock if it is behind. Otherwise import the store into an empty cluster, or accept the delay with `slotcask repair DIR --reset-time --yes`"
+            "the store is ahead of the clock, so its newer values would expire {seconds} s late in a cluster, and its jobs would wait as long: \
+             set the clock if it is behind. Otherwise move a server's keys to an empty cluster with `slotcask redis export` and `redis import`, \
+             or empty the queues and accept later expiry with `slotcask repair DIR --reset-time --yes`"
         )))
     }
 
@@ -203,7 +215,9 @@ pub fn leave_in(env: Env, from: impl AsRef<Path>, to: impl AsRef<Path>) -> Resul
 
 /// Turns the copy of a member's store into a plain store, whose epoch is above `term`.
 pub(super) fn make_plain(env: &Env, store: &Store, term: u64) -> Result<()> {
-    let term = Source { term, may_lag: true, delay_ms: 0 }.retire(env, store, |_| Ok(()))?;
+    let term =
+        Source { term, may_lag: true, lead_ms: 0, needs_lead: false }
+            .retire(env, store, |_| Ok(()))?;
     driven::begin_epoch_above(store, u32::try_from(term).unwrap_or(u32::MAX))?;
     store::forget_entries(store)?;
     driven::writing(|| record_types(store))?;
@@ -351,11 +365,7 @@ fn stage(
     let staged = dir.join(STAGED);
     // Refuses a store that is in use, also by another conversion.
     let source = Source::of(env, from, adoption::check)?;
-    match source.check_time() {
-        // A cluster that restores its archive has no operator at hand, and its time stood still before.
-        Err(error) if from != dir => tracing::warn!(%error, "the restore goes on"),
-        checked => checked?,
-    }
+    source.check_time()?;
     // The store may have changed since an earlier conversion completed its copy.
     if let Err(slotcask::Error::NotAStore { .. }) = Target::check(env, &staged) {
         env.disk.remove_dir_all(&staged)?;

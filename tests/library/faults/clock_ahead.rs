@@ -220,8 +220,8 @@ fn a_cluster_would_delay_only_expiry_times_and_jobs() {
     for (case, (write, is_delayed)) in cases.into_iter().enumerate() {
         let world = written_ahead();
         write(&world.open(tiny(2)));
-        let delay_ms = driven::delay_ms(&world.open(driven::source_options(tiny(2)))).unwrap();
-        assert_eq!(delay_ms.abs_diff(TEN_YEARS_MS) < 1000, is_delayed, "{case}: {delay_ms}");
-        assert_eq!(delay_ms == 0, !is_delayed, "{case}");
+        let source = world.open(driven::source_options(tiny(2)));
+        assert!(driven::lead_ms(&source).abs_diff(TEN_YEARS_MS) < 1000);
+        assert_eq!(driven::has_times(&source).unwrap(), is_delayed, "{case}");
     }
 }

@@ -198,7 +198,10 @@ fn xadd(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         return refuse("The stream has exhausted the last possible ID, unable to add more items");
     };
     let id = match new_id {
-        NewId::Automatic => next_id.max(Id { ms: context.view.now_ms()?, sequence: 0 }),
+        NewId::Automatic => {
+            let ms = context.server.keyspace.lead().to_date(context.view.now_ms()?);
+            next_id.max(Id { ms, sequence: 0 })
+        }
         NewId::Within(ms) if ms == next_id.ms => next_id,
         NewId::Within(ms) => Id { ms, sequence: 0 },
         NewId::Whole(id) => id,

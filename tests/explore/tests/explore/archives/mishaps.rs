@@ -224,6 +224,24 @@ fn a_restore_keeps_the_times_to_live_of_a_store_that_is_ahead() {
 }
 
 #[test]
+fn a_restore_keeps_the_times_to_live_of_an_archive_that_is_ahead() {
+    for extends in [false, true] {
+        let (mut site, mut node, _) = archived(1);
+        let options = slotcask::WriteOptions::new().ttl(Duration::from_secs(60));
+        node.store.cask("t").unwrap().put_with("k", "v", &options).unwrap();
+        site.flush(&mut node).unwrap();
+        move_clock(&site, -YEAR_MS);
+        let disk = site.disk();
+        site.restore_to(&disk, RestoreOptions::new().extend_expiry(extends)).unwrap();
+        let store = site.open(disk).unwrap().store;
+        for is_there in [true, false] {
+            assert_eq!(store.open_cask("t").unwrap().contains("k").unwrap(), is_there);
+            site.clock.advance(Duration::from_secs(61));
+        }
+    }
+}
+
+#[test]
 fn expiry_times_are_extended_by_the_clock_of_their_store() {
     for by_ms in [YEAR_MS, -YEAR_MS] {
         let (mut site, mut node, _) = archived(1);
