@@ -232,7 +232,7 @@ impl<S> ShardLog<S> {
     }
 
     fn shrink_to(&self, step: u64, keeps_written: bool) -> Result<()> {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         let segment_size = self.config.segment_size;
         let kept = |len: u64, filled: u64| if keeps_written { len.max(filled) } else { len };
         let (active, mut prepared) = {

@@ -20,6 +20,7 @@ pub const PACE_FROM_PERMILLE: u32 = 850;
 pub struct Guard<'a, S> {
     pub(crate) log: &'a ShardLog<S>,
     pub(crate) locked: MutexGuard<'a, Locked<S>>,
+    pub(crate) _held: crate::lock_order::Held,
 }
 
 /// Whether a write may use the last prepared segment.

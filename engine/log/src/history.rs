@@ -143,7 +143,7 @@ impl<S> ShardLog<S> {
     /// # Errors
     /// Same as [`ShardLog::commit_state`].
     pub fn give_up_history(&self, even_held: bool) -> Result<bool> {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         let Some(generation) = self.give_up_one(&mut maintenance, even_held)? else {
             return Ok(false);
         };
@@ -179,7 +179,7 @@ impl<S> ShardLog<S> {
         as_history: bool,
         edit: impl FnOnce(&mut ManifestState),
     ) -> Result<()> {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         if let Some(cause) = self.poison_cause() {
             return Err(LogError::Poisoned { cause });
         }
@@ -206,7 +206,7 @@ impl<S> ShardLog<S> {
     /// Hands a merged input file back to the log as history. Returns false if the history does not
     /// need the file, in which case the caller deletes it.
     pub fn take_back(&self, generation: u64) -> bool {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         let takes = maintenance.merging.remove(&generation);
         if takes {
             self.files.remove(generation);

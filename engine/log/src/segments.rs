@@ -143,7 +143,7 @@ impl<S> ShardLog<S> {
     /// If space, quota or descriptors run out, no data is lost, and writes are refused until a later call succeeds. A
     /// failure that may have damaged the log, such as a failed sync or manifest append, poisons the shard.
     pub fn prepare(&self) -> Result<Preparation> {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         if let Some(cause) = self.poison_cause() {
             return Err(LogError::Poisoned { cause });
         }
@@ -262,19 +262,19 @@ impl<S> ShardLog<S> {
     /// True when the log has its maximum number of segments: a checkpoint has to free some first.
     #[must_use]
     pub fn is_at_limit(&self) -> bool {
-        self.maintenance.lock().state.segments.len() as u32 + 1 >= self.config.segment_count
+        self.lock_maintenance().state.segments.len() as u32 + 1 >= self.config.segment_count
     }
 
     /// True when openings have added segments beyond the limit.
     #[must_use]
     pub fn is_over_limit(&self) -> bool {
-        self.maintenance.lock().state.segments.len() as u32 > self.config.segment_count
+        self.lock_maintenance().state.segments.len() as u32 > self.config.segment_count
     }
 
     /// The error of the last attempt to make room, if it failed.
     #[must_use]
     pub fn refusal(&self) -> Option<LogError> {
-        self.maintenance.lock().refused.clone()
+        self.lock_maintenance().refused.clone()
     }
 
     /// Commits a checkpoint: all records before `redo_sequence` are in the slots. `edit` applies further changes to the
@@ -302,7 +302,7 @@ impl<S> ShardLog<S> {
         edit: impl FnOnce(&mut ManifestState),
         committed: impl FnOnce(),
     ) -> Result<()> {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         if let Some(cause) = self.poison_cause() {
             return Err(LogError::Poisoned { cause });
         }
@@ -370,7 +370,7 @@ impl<S> ShardLog<S> {
     /// [`LogError::Poisoned`] if the log has failed.
     pub fn leaving(&self, redo_sequence: u64) -> Result<Vec<LeavingSegment>> {
         let mut leaving: Vec<LeavingSegment> = {
-            let mut maintenance = self.maintenance.lock();
+            let mut maintenance = self.lock_maintenance();
             let guard = self.lock();
             let writer = &guard.locked.writer;
             let (floor, first) = writer.floor_for(redo_sequence);
@@ -425,7 +425,7 @@ impl<S> ShardLog<S> {
     /// even on a poisoned shard, whose uncommitted files the next opening may still find.
     #[must_use]
     pub fn give_generation(&self) -> u64 {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         maintenance.state.generation_last += 1;
         maintenance.state.generation_last
     }
@@ -441,7 +441,7 @@ impl<S> ShardLog<S> {
     /// True when the last attempt to make room failed.
     #[must_use]
     pub fn is_refused(&self) -> bool {
-        self.maintenance.lock().refused.is_some()
+        self.lock_maintenance().refused.is_some()
     }
 
     /// Changes the manifest state without a checkpoint.
@@ -449,7 +449,7 @@ impl<S> ShardLog<S> {
     /// # Errors
     /// Same as [`ShardLog::commit_checkpoint`].
     pub fn commit_state(&self, edit: impl FnOnce(&mut ManifestState)) -> Result<()> {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         if let Some(cause) = self.poison_cause() {
             return Err(LogError::Poisoned { cause });
         }

@@ -9,6 +9,7 @@ use crate::filled::Filled;
 use crate::guard::Guard;
 use crate::history;
 use crate::keeping::Keeps;
+use crate::lock_order::Held;
 use crate::open_flush::{OpenFlush, Place};
 use crate::reader::{Holds, Hooks, Recent, SequenceMap};
 use crate::segments::{Maintenance, Prepared};
@@ -196,13 +197,13 @@ impl<S> ShardLog<S> {
     #[inline]
     pub fn lock(&self) -> Guard<'_, S> {
         let locked = self.locked.try_lock().unwrap_or_else(|| self.lock_patiently());
-        Guard { log: self, locked }
+        Guard { log: self, locked, _held: Held::new() }
     }
 
     /// Takes the shard lock if it is free.
     #[inline]
     pub fn try_lock(&self) -> Option<Guard<'_, S>> {
-        self.locked.try_lock().map(|locked| Guard { log: self, locked })
+        self.locked.try_lock().map(|locked| Guard { log: self, locked, _held: Held::new() })
     }
 
     /// Spins before sleeping: most holders release the lock sooner than a sleeping thread could wake.
@@ -400,7 +401,7 @@ impl<S> ShardLog<S> {
     #[must_use]
     pub fn status(&self) -> LogStatus {
         let (checkpoint, segment_files, history, refused) = {
-            let maintenance = self.maintenance.lock();
+            let maintenance = self.lock_maintenance();
             let (state, refused) = (&maintenance.state, maintenance.refused.clone());
             (state.checkpoint, maintenance.files(), history::own_count(state), refused)
         };
@@ -430,20 +431,20 @@ impl<S> ShardLog<S> {
     /// A copy of the manifest state.
     #[must_use]
     pub fn manifest_state(&self) -> ManifestState {
-        self.maintenance.lock().state.clone()
+        self.lock_maintenance().state.clone()
     }
 
     /// Bytes of the last manifest record. Each record holds the whole state.
     #[must_use]
     pub fn manifest_record_size(&self) -> u64 {
-        self.maintenance.lock().manifest.record_size
+        self.lock_maintenance().manifest.record_size
     }
 
     /// Returns the data files in the manifest. Much cheaper than copying the whole state if the
     /// store has many tables.
     #[must_use]
     pub fn data_files(&self) -> Vec<DataFileState> {
-        self.maintenance.lock().state.data.clone()
+        self.lock_maintenance().state.data.clone()
     }
 }
 

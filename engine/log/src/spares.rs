@@ -190,7 +190,7 @@ impl<S> ShardLog<S> {
     #[must_use]
     pub fn has_spare(&self) -> bool {
         let step = self.step();
-        self.maintenance.lock().spares.iter().any(|spare| spare.len >= step)
+        self.lock_maintenance().spares.iter().any(|spare| spare.len >= step)
     }
 
     /// Makes sure that there is a spare for the next opening. Returns false if there is no space for one.
@@ -198,7 +198,7 @@ impl<S> ShardLog<S> {
     /// # Errors
     /// Same as [`ShardLog::prepare`], except that a lack of space returns false.
     pub fn keep_spare(&self) -> Result<bool> {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         let step = self.step();
         loop {
             match maintenance.stock(&self.env, &self.ident, step, SPARES_OF_OPENING) {
@@ -221,7 +221,7 @@ impl<S> ShardLog<S> {
     /// # Errors
     /// Fails on I/O errors. The spare is then kept.
     pub fn drop_spares(&self, keep: usize) -> Result<usize> {
-        let mut maintenance = self.maintenance.lock();
+        let mut maintenance = self.lock_maintenance();
         let (step, mut gone) = (self.step(), 0);
         while maintenance.spares.len() > keep.max(SPARES_OF_OPENING) {
             // The remaining spare must be large enough.

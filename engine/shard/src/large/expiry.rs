@@ -54,12 +54,13 @@ impl ShardGuard<'_> {
         self.times(table).map_or(u64::MAX, |times| times.due_ms())
     }
 
-    /// Returns the time of the rows that may go: `now_ms`, or less if later ones wait for their removal.
-    pub(super) fn drop_time(&mut self, table: u32, now_ms: u64) -> u64 {
+    /// Returns the time of the rows that may go: `now_ms`, or less if later ones wait for their removal. They do not
+    /// wait if the shard [lacks space](Shard::lacks_space), which the caller asks before it takes the shard lock.
+    pub(super) fn drop_time(&mut self, table: u32, now_ms: u64, lacks_space: bool) -> u64 {
         let due_ms = self.due_ms(table);
         let waits = due_ms <= now_ms
             && now_ms - due_ms < PATIENCE_MS
-            && !self.shard.lacks_space()
+            && !lacks_space
             && !self.shard.role.follows()
             && self.shard.names_expired(table);
         if waits { due_ms - 1 } else { now_ms }
@@ -67,7 +68,8 @@ impl ShardGuard<'_> {
 
     /// Returns whether a gap mark may hide the rows that have expired at `now_ms`. Reads alone cause no record.
     pub(crate) fn may_hide_expired(&mut self, table: u32, now_ms: u64) -> bool {
-        let may = self.drop_time(table, now_ms) == now_ms;
+        // A gap mark frees no space.
+        let may = self.drop_time(table, now_ms, false) == now_ms;
         self.times(table).into_iter().for_each(|it| it.has_gaps |= may && it.due_ms() <= now_ms);
         may
     }

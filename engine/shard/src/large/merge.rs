@@ -111,8 +111,8 @@ impl Shard {
 
     /// The time by which a table's merges drop expired rows.
     fn merge_time(&self, table: u32) -> u64 {
-        let now_ms = self.timer.now_ms(&self.env);
-        self.lock().drop_time(table, now_ms)
+        let (now_ms, lacks_space) = (self.timer.now_ms(&self.env), self.lacks_space());
+        self.lock().drop_time(table, now_ms, lacks_space)
     }
 
     /// Adds the tables for which a merge may have become due.

@@ -67,8 +67,8 @@ impl Shard {
         };
         for (table, part) in self.large_parts() {
             let time_ms = || {
-                let mut guard = self.lock();
-                let time_ms = guard.drop_time(table, now_ms);
+                let (lacks_space, mut guard) = (self.lacks_space(), self.lock());
+                let time_ms = guard.drop_time(table, now_ms, lacks_space);
                 guard.dropping(table, time_ms)
             };
             match Spill::write(&part, time_ms, &mut Borrower { shard: self, leaves: 0, goes_on }) {
