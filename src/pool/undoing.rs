@@ -14,6 +14,8 @@ use std::time::Duration;
 const UNDONE_WITHIN: Duration = Duration::from_secs(10);
 /// Time for a future to fetch a result whose lease is shorter than the work. Another try would fare no better.
 const FETCHED_WITHIN: Duration = Duration::from_millis(10);
+/// The store rounds its time down to this, so a lease can end that much earlier than by the monotonic clock.
+const TICK: Duration = Duration::from_millis(1);
 
 /// The terms on which work takes something.
 pub(crate) struct Terms<T> {
@@ -92,7 +94,7 @@ impl Pool {
                 {
                     return Ok(None);
                 }
-                let end = pool.clock.monotonic().saturating_add(lease);
+                let end = pool.clock.monotonic().saturating_add(lease.saturating_sub(TICK));
                 let (result, now) = (f()?, pool.clock.monotonic());
                 let end = is_claim(&result).then_some(if is_first || now < end {
                     end
