@@ -4,7 +4,6 @@
 use crate::common::{Client, Place, Server, encode, wait_for};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 struct Cold {
     server: Server,
@@ -44,7 +43,7 @@ impl Cold {
 
     /// Returns the result of `f`, and the server's number of reads and their bytes meanwhile. The upkeep does not
     /// count: a second after the start, the shard reads an old segment of the log, and after the first removal, the sweeper
-    /// reads the names of all keys with parts.
+    /// reads the names of all keys with parts. The check of health reads the kernel's figures once a second.
     fn count<T>(&mut self, f: impl FnOnce(&mut Self) -> T) -> (T, u64, u64) {
         let process = PathBuf::from(format!("/proc/{}", self.server.child.id()));
         let of_upkeep = || {
@@ -52,7 +51,7 @@ impl Cold {
                 std::fs::read_dir(process.join("task")).unwrap().map(|it| it.unwrap().path());
             let name =
                 |thread: &Path| std::fs::read_to_string(thread.join("comm")).unwrap_or_default();
-            let upkeep = ["slotcask-0", "slotcask-merge0", "sweeper"];
+            let upkeep = ["slotcask-0", "slotcask-merge0", "sweeper", "serve-health"];
             let own = threads.filter(|it| upkeep.contains(&name(it).trim()));
             own.map(|it| reads_of(&it)).fold([0; 2], |sum, it| [sum[0] + it[0], sum[1] + it[1]])
         };
@@ -99,10 +98,7 @@ fn a_scan_reads_the_keys_about_once() {
     cold.client.ask("HSET hash a b");
     cold.restart();
     for (options, expected) in [("COUNT 10", LEN + 1), ("COUNT 1000", LEN + 1), ("TYPE hash", 1)] {
-        let began = Instant::now();
         let (found, reads, bytes) = cold.count(|cold| cold.scan(options));
-        // A server also reads the kernel's figures, about 40 times a second.
-        let reads = reads.saturating_sub(40 * began.elapsed().as_secs());
         println!("SCAN {options}: {reads} reads, {bytes} bytes");
         assert_eq!((found.len(), BTreeSet::from_iter(&found).len()), (expected, expected));
         assert!(reads < 1000 && bytes < 2 * 152 * LEN as u64, "{options}: {reads}, {bytes}");
