@@ -210,7 +210,8 @@ fn a_cluster_would_delay_only_expiry_times_and_jobs() {
         store.open_cask("c").unwrap().put_with([1], [1], &lease).unwrap();
         store.open_table("f").unwrap().put_with([1], [1], &lease).unwrap();
     };
-    let cases: [(&dyn Fn(&Store), bool); 5] = [
+    type Write<'a> = &'a dyn Fn(&Store);
+    let cases: [(Write<'_>, bool); 5] = [
         (&|store| drop(jobs(store)), false),
         (&leased, false),
         (&|store| _ = jobs(store).push(&1).unwrap(), true),
