@@ -316,9 +316,9 @@ impl Options {
         self
     }
 
-    /// Declares that the program converts dates with [`Store::time_of`], or gives none. Default: false.
+    /// Declares that the program converts dates with [`time_of`](crate::Store::time_of), or gives none. Default: false.
     ///
-    /// It is then harmless that the store's time is ahead of the machine's clock. [`Store::health`] reports only a
+    /// It is then harmless that the store's time is ahead of the machine's clock. [`health`](crate::Store::health) reports only a
     /// difference that the store did not have when it was last closed.
     #[must_use]
     pub fn converts_dates(mut self, yes: bool) -> Self {
