@@ -515,6 +515,7 @@ impl<M: StateMachine> Node<M> {
     /// Adds a node without a vote, and waits only for the commit of that change. Returns its index.
     pub(crate) async fn list_learner(&self, id: u64, address: &str) -> Result<u64> {
         self.await_first_entry().await?;
+        let _share = self.reserve(0)?;
         let added = Box::pin(self.raft.add_learner(id, BasicNode::new(address), false)).await;
         added.map(|it| it.log_id.index()).map_err(|error| of_write("add a learner", &error))
     }
@@ -555,6 +556,7 @@ impl<M: StateMachine> Node<M> {
         change: ChangeMembers<u64, BasicNode>,
     ) -> Result<()> {
         self.await_first_entry().await?;
+        let _share = self.reserve(0)?;
         let changed = Box::pin(self.raft.change_membership(change, false)).await;
         changed.map(drop).map_err(|error| of_write(action, &error))
     }

@@ -24,7 +24,7 @@ impl Drop for Share<'_> {
 }
 
 impl<M: StateMachine> Node<M> {
-    /// Reserves room for the proposal of a command of `len` bytes.
+    /// Reserves room for the proposal of a command of `len` bytes, or for a change of the members.
     pub(super) fn reserve(&self, len: usize) -> Result<Share<'_>> {
         let share = Share(&self.proposed, self.share_of(len));
         let size = self.proposed.fetch_add(share.1, Ordering::Relaxed) + share.1;

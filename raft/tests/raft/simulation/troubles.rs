@@ -324,6 +324,13 @@ impl Cluster {
             }
         };
         ensure(matches!(error, Error::LogFull), text(error))?;
+        // Changes of the members take room too.
+        let error = loop {
+            if let Err(error) = leader.finish_change().await {
+                break error;
+            }
+        };
+        ensure(matches!(error, Error::LogFull), text(error))?;
         self.stop_clients().await?;
         purge_all(leader).await?;
         sleep(Duration::from_millis(100)).await;
