@@ -170,7 +170,6 @@ fn a_store_that_is_ahead_founds_a_cluster_only_if_nothing_would_expire_late() {
 #[test]
 fn a_restored_store_that_is_ahead_founds_a_cluster_which_keeps_no_lead() {
     let place = ahead_with("2");
-    run(&["ttl", &place.db(), "keys", "k", "--set", "600s"], 0);
     let (backup, member) = (path(&place, "backup"), path(&place, "member"));
     run(&["backup", &place.db(), &backup], 0);
     let founded =
@@ -181,6 +180,24 @@ fn a_restored_store_that_is_ahead_founds_a_cluster_which_keeps_no_lead() {
     let names = std::fs::read_dir(place.path("member/data/store-0")).unwrap();
     let mut names = names.map(|it| it.unwrap().file_name().into_string().unwrap());
     assert_eq!(names.find(|it| it.starts_with("clock-")), None);
+}
+
+#[test]
+fn only_the_expiry_times_of_a_former_cluster_may_come_late_in_a_new_one() {
+    let place = ahead();
+    let [backup, member, left, again] =
+        ["backup", "member", "left", "again"].map(|it| path(&place, it));
+    run(&["ttl", &place.db(), "keys", "k", "--set", "600s"], 0);
+    run(&["backup", &place.db(), &backup], 0);
+    refused(slotcask(&["cluster", "reset", &backup, &member, "127.0.0.1:1"]), "3600 s late");
+    run(&["repair", &backup, "--reset-time", "--yes"], 0);
+    run(&["cluster", "reset", &backup, &member, "127.0.0.1:1"], 0);
+    run(&["cluster", "leave", &member, &left], 0);
+    let mark = slotcask_format::file_name::clock_mark(now_ms() + 3_600_000, now_ms());
+    place.file(&format!("left/{mark}"), "");
+    let founded = slotcask(&["cluster", "reset", &left, &again, "127.0.0.1:1"]).output().unwrap();
+    let said = String::from_utf8_lossy(&founded.stderr);
+    assert!(founded.status.success() && said.contains("3600 s late"), "{said}");
 }
 
 #[test]

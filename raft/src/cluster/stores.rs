@@ -24,7 +24,7 @@ use slotcask::{Durability, Options, Store, driven};
 use slotcask_format::file_name::{HISTORY, LOCK, SUPERBLOCK, parse_shard_dir};
 use slotcask_format::history::EpochKind::Restored;
 use slotcask_format::mutants;
-use slotcask_io::{Env, OsOptions};
+use slotcask_io::{Env, OpenMode, OsOptions};
 use std::path::{Path, PathBuf};
 
 /// Subdirectory of a member that keeps the original plain store.
@@ -33,6 +33,8 @@ pub(crate) const ORIGINAL: &str = "before-cluster";
 const STAGED: &str = "member.new";
 /// Subdirectory of an empty member with the store that it has restored from its archive.
 pub(crate) const RESTORED: &str = "member.restored";
+/// Empty file in a plain store that was made from a cluster's data.
+const WAS_CLUSTER: &str = "was-cluster";
 /// Directories of a member.
 const PARTS: [&str; 2] = ["data", "log"];
 /// Size limit for opening the log of a member whose options are unknown.
@@ -52,7 +54,8 @@ struct Source {
     may_lag: bool,
     /// See [`driven::lead_ms`].
     lead_ms: u64,
-    /// True if the lead would delay expiry times or jobs, and the store can go on as it is. A restore is never refused.
+    /// True if the lead would delay expiry times or jobs, which are on time in the plain store. A cluster's own data is
+    /// never refused: its time stood still before, and must go on doing so.
     needs_lead: bool,
 }
 
@@ -69,7 +72,9 @@ impl Source {
         let may_lag = is_member || driven::is_restored(&store)?;
         let lead_ms = if is_member { 0 } else { driven::lead_ms(&store) };
         let is_restore = store.history().epochs.last().is_some_and(|it| it.kind == Restored);
-        let needs_lead = lead_ms > 0 && !is_restore && driven::has_times(&store)?;
+        let was_cluster =
+            store::has_entries(&store) || env.disk.stat(&dir.join(WAS_CLUSTER))?.is_some();
+        let needs_lead = lead_ms > 0 && !(is_restore && was_cluster) && driven::has_times(&store)?;
         let mut term = u64::from(store.history().last());
         store.close()?;
         if let Some(log) = log_of(env, dir)? {
@@ -80,7 +85,7 @@ impl Source {
     }
 
     /// Refuses a store whose values would expire late in a cluster, and warns of any other lead.
-    fn check_time(self) -> Result<()> {
+    fn check_time(self, dir: &Path) -> Result<()> {
         let seconds @ 1.. = (self.lead_ms + 500) / 1000 else { return Ok(()) };
         if !self.needs_lead {
             tracing::warn!(
@@ -91,7 +96,8 @@ impl Source {
         Err(refused(format!(
             "the store is ahead of the clock, so its newer values would expire {seconds} s late in a cluster, and its jobs would wait as long: \
              set the clock if it is behind. Otherwise move a server's keys to an empty cluster with `slotcask redis export` and `redis import`, \
-             or empty the queues and accept later expiry with `slotcask repair DIR --reset-time --yes`"
+             or empty the queues and accept later expiry with `slotcask repair {} --reset-time --yes`",
+            dir.display()
         )))
     }
 
@@ -220,6 +226,8 @@ pub(super) fn make_plain(env: &Env, store: &Store, term: u64) -> Result<()> {
             .retire(env, store, |_| Ok(()))?;
     driven::begin_epoch_above(store, u32::try_from(term).unwrap_or(u32::MAX))?;
     store::forget_entries(store)?;
+    env.disk.open(&store.path().join(WAS_CLUSTER), OpenMode::Create)?.sync()?;
+    env.disk.sync_dir(store.path())?;
     driven::writing(|| record_types(store))?;
     Ok(driven::writing(|| lessor::leave(store))?)
 }
@@ -283,7 +291,7 @@ pub fn reset_in(
     }
     let target = Target::begin(&env, &dir).map_err(of_target)?;
     let source = Source::of(&env, &from, adoption::check)?;
-    source.check_time()?;
+    source.check_time(&from)?;
     let (mut identity, index) = create(&env, (&from, source), target.dir(), address, advance)?;
     mark_unconfirmed(&env, target.dir())?;
     let mut cluster = [0; 16];
@@ -365,7 +373,7 @@ fn stage(
     let staged = dir.join(STAGED);
     // Refuses a store that is in use, also by another conversion.
     let source = Source::of(env, from, adoption::check)?;
-    source.check_time()?;
+    source.check_time(from)?;
     // The store may have changed since an earlier conversion completed its copy.
     if let Err(slotcask::Error::NotAStore { .. }) = Target::check(env, &staged) {
         env.disk.remove_dir_all(&staged)?;
@@ -415,7 +423,7 @@ pub(crate) fn finish_conversion(env: &Env, dir: &Path) -> Result<()> {
         }
     } else {
         move_all(dir, &original, &|name| {
-            [HISTORY, LOCK].contains(&name) || parse_shard_dir(name).is_some()
+            [HISTORY, LOCK, WAS_CLUSTER].contains(&name) || parse_shard_dir(name).is_some()
         })?;
         tracing::info!(dir = %original.display(), "the plain store has moved here; remove it when the cluster runs");
     }

@@ -18,7 +18,7 @@ pub(crate) use directory::{current_dir, first_dir, has_stores, select_first};
 #[cfg(feature = "cluster")]
 pub(crate) use lineage::{former_members, is_restored, mark_restored, retire_members};
 #[cfg(feature = "cluster")]
-pub(crate) use row::forget_entries;
+pub(crate) use row::{forget_entries, has_entries};
 
 pub use command::{
     Command, Expected, KEY_LEN_MAX, Operation, Payload, Query, Reply, VALUE_LEN_MAX,

@@ -14,6 +14,12 @@ use slotcask_format::bytes::{Reader, Writer};
 pub(crate) const TABLE: &str = "raft-state";
 pub(crate) const KEY: &[u8] = b"applied";
 
+/// Returns whether the store has a state row, as the backup of a member does.
+#[cfg(feature = "cluster")]
+pub(crate) fn has_entries(store: &Store) -> bool {
+    store.open_cask(TABLE).is_ok()
+}
+
 /// Removes the state row, so that the store belongs to no group.
 #[cfg(feature = "cluster")]
 pub(crate) fn forget_entries(store: &Store) -> Result<()> {

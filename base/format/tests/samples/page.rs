@@ -41,6 +41,7 @@ fn tree() -> String {
     line(0, SUPERBLOCK, "superblock, twice");
     line(0, HISTORY, "epochs of the store");
     line(0, "clock-TIME-WALL", "the store's time and the wall clock (only if they have differed)");
+    line(0, "was-cluster", "empty; the store was made from a cluster");
     line(
         0,
         "archive-watch-LINE-CHUNK-WALL",
