@@ -3,7 +3,9 @@
 mod images;
 
 use crate::copy::ReplicaReader;
+use crate::options::Options;
 use crate::store::Store;
+use crate::store::replicas::{Demand, too_few};
 use images::{Counted, Images};
 use slotcask_replication::server::{ReplicationServer, ServerOptions};
 use slotcask_shard::{Error, Result};
@@ -13,8 +15,39 @@ use std::time::Duration;
 
 pub use images::ImageProgress;
 pub use slotcask_replication::position::FollowerId;
-pub use slotcask_replication::progress::{FollowerProgress, Replicated};
+pub use slotcask_replication::progress::{FollowerProgress, Replicated, SyncLevel};
 pub use slotcask_replication::secret::{Secret, SecretError};
+
+impl Options {
+    /// Makes the store wait for `count` followers, from its opening to its close. A call that may write then succeeds
+    /// only when they have its result, even if it found nothing to change. Tickets, [`Store::sync`] and `get_durable`
+    /// wait too; `Buffered` writes do not. A follower's store has the demand once it is promoted.
+    ///
+    /// After `timeout` a call returns [`Error::NotEnoughReplicas`], and its write stays. Followers need a [`Leader`], so
+    /// start that before the first write, which includes the creation of a map.
+    ///
+    /// ```no_run
+    /// use slotcask::{Leader, LeaderOptions, Options};
+    /// use std::time::Duration;
+    ///
+    /// let store = Options::new().sync_replicas(1, Duration::from_secs(5)).open("accounts")?;
+    /// let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 7379).into()))?;
+    /// store.map::<u64, u64>("balances")?.put(&7, &100)?; // Now on two disks.
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    #[must_use]
+    pub const fn sync_replicas(mut self, count: usize, timeout: Duration) -> Self {
+        self.sync_replicas = (count, timeout);
+        self
+    }
+
+    /// What a follower must have done with a write to count for `sync_replicas`. Default: [`SyncLevel::Durable`].
+    #[must_use]
+    pub const fn sync_level(mut self, level: SyncLevel) -> Self {
+        self.sync_level = level;
+        self
+    }
+}
 
 /// Options of a leader.
 #[derive(Debug, Clone)]
@@ -54,9 +87,8 @@ impl LeaderOptions {
         self
     }
 
-    /// Makes `Sync` writes wait until they are also durable on `count` followers. The calls that are always durable
-    /// wait too: they create, clear or drop a table, or grant or revoke a lease. After `timeout` they return
-    /// [`Error::NotEnoughReplicas`]. Tickets and [`Store::sync`] wait for the leader's disk only.
+    /// As [`Options::sync_replicas`], but only while this leader runs: once it is stopped or dropped, writes succeed
+    /// without followers. Tickets, [`Store::sync`] and `get_durable` wait for the leader's disk only.
     pub const fn sync_replicas(mut self, count: usize, timeout: Duration) -> Self {
         self.sync_replicas = Some((count, timeout));
         self
@@ -83,6 +115,8 @@ pub struct Leader {
     store: Store,
     server: ReplicationServer,
     images: Images,
+    /// The demand of [`LeaderOptions::sync_replicas`].
+    demand: Option<Arc<Demand>>,
 }
 
 impl Leader {
@@ -97,14 +131,14 @@ impl Leader {
         (server.secret, server.client_port) = (options.secret, options.client_port);
         server.connections_max = options.connections_max;
         server.greetings_max = server.greetings_max.min(options.connections_max.div_ceil(2));
+        server.progress = Arc::clone(&store.inner.role.replicas.progress);
         let (source, images) = Counted::new(ReplicaReader::new(store)?, store);
         let env = store.inner.outside.clone();
         let server = ReplicationServer::start(env, Arc::new(source), server)
             .map_err(|error| Error::Replication { reason: error.to_string() })?;
-        if let Some((count, timeout)) = options.sync_replicas {
-            store.inner.role.replicas.want(server.progress(), count, timeout);
-        }
-        Ok(Self { store: store.clone(), server, images })
+        let (count, timeout) = options.sync_replicas.unwrap_or_default();
+        let demand = store.inner.role.replicas.want(server.progress(), count, timeout);
+        Ok(Self { store: store.clone(), server, images, demand })
     }
 
     /// Returns the address on which the leader listens.
@@ -180,11 +214,7 @@ impl Leader {
         count: usize,
         timeout: Duration,
     ) -> Result<()> {
-        let progress = self.server.progress();
-        progress.wait(shard as u8, sequence, count, timeout).map_err(|few| {
-            let (have, wanted) = (few.have, few.wanted);
-            Error::NotEnoughReplicas { shard, sequence, have, wanted }
-        })
+        self.server.progress().wait(shard as u8, sequence, count, timeout).map_err(too_few)
     }
 
     /// Returns a future that completes when `sequence` of `shard` is durable on `count` connected followers. It needs
@@ -197,9 +227,29 @@ impl Leader {
     /// and sequence.
     #[must_use]
     pub fn count_replicas(&self, sequences: &[(u32, u64)]) -> usize {
-        let sequences: Vec<_> =
-            sequences.iter().map(|(shard, sequence)| (*shard as u8, *sequence)).collect();
-        self.server.progress().count(&sequences)
+        self.count_confirming(sequences, SyncLevel::Durable)
+    }
+
+    /// As [`Leader::replicated`], for followers that each have all `sequences` at `level`.
+    pub fn confirmed(
+        &self,
+        sequences: &[(u32, u64)],
+        count: usize,
+        level: SyncLevel,
+    ) -> Replicated {
+        self.server.progress().confirmed(by_small_shard(sequences), count, level)
+    }
+
+    /// As [`Leader::count_replicas`], for any level.
+    #[must_use]
+    pub fn count_confirming(&self, sequences: &[(u32, u64)], level: SyncLevel) -> usize {
+        self.server.progress().count_at(&by_small_shard(sequences), level)
+    }
+
+    /// Returns the store's [`Options::sync_level`].
+    #[must_use]
+    pub fn sync_level(&self) -> SyncLevel {
+        self.store.inner.options.sync_level
     }
 
     /// Waits up to `timeout` until all earlier writes are durable on `count` followers.
@@ -207,14 +257,14 @@ impl Leader {
     /// # Errors
     /// [`Error::NotEnoughReplicas`]. The writes stay, and may still reach the followers.
     pub fn wait_replicas(&self, count: usize, timeout: Duration) -> Result<()> {
-        self.store.sync()?;
-        let env = &self.store.inner.env;
-        let end = env.clock.monotonic().saturating_add(timeout);
-        for (shard, at) in self.store.inner.shards.iter().enumerate() {
-            let left = end.saturating_sub(env.clock.monotonic());
-            self.wait_for(shard as u32, at.log.durable(), count, left)?;
-        }
-        Ok(())
+        self.store.sync_here()?;
+        let ends = (0..=u8::MAX)
+            .zip(&self.store.inner.shards)
+            .map(|(shard, at)| (shard, at.log.durable()));
+        let progress = self.server.progress();
+        progress
+            .wait_all(&Vec::from_iter(ends), count, SyncLevel::Durable, timeout)
+            .map_err(too_few)
     }
 
     /// Stops the leader, and tells the follower `to` to take over ([`crate::Follower::is_to_lead`]).
@@ -235,12 +285,17 @@ impl Leader {
         Ok(())
     }
 
-    /// Ends all sessions. Dropping the leader has the same effect. The store stays open, and writes no longer wait for
-    /// followers. Followers take this for the end of the writes, so stop all writers first if one will be promoted.
+    /// Ends all sessions, and the demand of [`LeaderOptions::sync_replicas`]. Dropping the leader has the same effect.
+    /// The store stays open. If it takes further writes, its followers learn that they lack them.
     pub fn stop(&self) {
-        self.store.inner.role.replicas.forget();
+        self.demand.iter().for_each(|demand| self.store.inner.role.replicas.forget(demand));
         self.server.stop();
     }
+}
+
+/// Converts shard numbers to those of the protocol.
+fn by_small_shard(sequences: &[(u32, u64)]) -> Vec<(u8, u64)> {
+    sequences.iter().map(|(shard, sequence)| (*shard as u8, *sequence)).collect()
 }
 
 impl Drop for Leader {

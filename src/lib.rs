@@ -119,7 +119,7 @@ pub use large::{LargeOptions, LargeRange, LargeStats, LargeTable, LargeView, Loa
 #[cfg(feature = "replication")]
 pub use leader::{
     FollowerId, FollowerProgress, ImageProgress, Leader, LeaderOptions, Replicated, Secret,
-    SecretError,
+    SecretError, SyncLevel,
 };
 pub use lease::{LeasedKey, Leases};
 pub use lock::{Held, Lock};

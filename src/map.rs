@@ -193,8 +193,8 @@ impl Store {
     /// Durably records the types of a map that will get another name.
     pub(crate) fn record_types_by_id(&self, id: u32, (key, value): (String, String)) -> Result<()> {
         let types: Map<String, Types> = Map::new(MapTable::Cask(self.cask(TYPES)?));
-        // A ticket does not wait for followers. Their absence must not fail the call before the rename.
-        types.write(&key_by_id(id), &(id, key, value))?.wait()
+        // The absence of followers must not fail the call before the rename.
+        types.write(&key_by_id(id), &(id, key, value))?.here().wait()
     }
 
     /// Copies the recorded types of another store's maps. This store must already have all tables of `source`.

@@ -13,6 +13,7 @@ use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotLayout;
 use slotcask_format::superblock::SHARD_COUNT_MAX;
 use slotcask_io::{CachePool, Env};
+use slotcask_replication::progress::SyncLevel;
 use slotcask_shard::{Error, Result};
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,6 +75,9 @@ pub struct Options {
     pub(crate) history_size: u64,
     pub(crate) history_time: Duration,
     pub(crate) watchers_max: usize,
+    /// Number of followers that writes wait for, and for how long.
+    pub(crate) sync_replicas: (usize, Duration),
+    pub(crate) sync_level: SyncLevel,
     pub(crate) name_expired_keys: bool,
     pub(crate) atomic_range_deletes: bool,
     pub(crate) strict_migrations: bool,
@@ -156,6 +160,8 @@ impl Default for Options {
             history_size: 0,
             history_time: Duration::ZERO,
             watchers_max: 100_000,
+            sync_replicas: (0, Duration::ZERO),
+            sync_level: SyncLevel::Durable,
             name_expired_keys: false,
             atomic_range_deletes: false,
             strict_migrations: false,

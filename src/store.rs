@@ -13,7 +13,7 @@ mod names;
 mod open;
 mod position;
 mod proxy;
-mod replicas;
+pub(crate) mod replicas;
 mod restored;
 mod role;
 mod time;
@@ -295,12 +295,19 @@ impl Store {
         self.inner.await_followers()
     }
 
-    /// Makes all earlier writes durable.
+    /// Makes all earlier writes durable. With `Options::sync_replicas`, also waits until the followers have them.
     ///
     /// # Errors
-    /// [`Error::Poisoned`] when a shard failed; [`Error::Closed`], [`Error::Reentered`].
+    /// [`Error::Poisoned`] when a shard failed; [`Error::NotEnoughReplicas`], [`Error::Closed`], [`Error::Reentered`].
     pub fn sync(&self) -> Result<()> {
         forward!(self.inner, copy => copy.sync());
+        self.sync_here()?;
+        self.inner.role.replicas.lasting.as_ref().map_or(Ok(()), |it| self.inner.await_all(it))
+    }
+
+    /// As [`Store::sync`], without waiting for followers.
+    pub(crate) fn sync_here(&self) -> Result<()> {
+        forward!(self.inner, copy => copy.sync_here());
         refuse_in_update()?;
         self.inner.check_open()?;
         // Sync all shards, even after an error.

@@ -213,13 +213,13 @@ impl Table {
     /// Waits until the result of a read is durable. For an existing key, waits for the record of its slot. For a
     /// missing key, waits for all records so far.
     pub(crate) fn wait_for_seen(&self, shard: usize, seen: Option<SlotMeta>) -> Result<()> {
-        let Some(shard) = self.store.shards.get(shard) else { return Ok(()) };
+        let Some(at) = self.store.shards.get(shard) else { return Ok(()) };
         refuse_in_update()?;
         let sequence = match seen {
             Some(meta) => meta.sequence,
-            None => shard.lock().last_sequence(),
+            None => at.lock().last_sequence(),
         };
-        shard.wait_durable(sequence, None)
+        self.store.await_seen(shard, sequence)
     }
 
     /// Returns the values of `keys` in the same order. Faster than single gets, because memory accesses overlap.

@@ -1,38 +1,75 @@
 //! Tickets for writes that become durable later.
 
 use crate::reentry::refuse_in_update;
+use crate::store::replicas::Demand;
 use crate::store::{Store, StoreInner};
 use slotcask_shard::Shard;
 use slotcask_shard::{Error, Result};
+use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 /// Reports when a write is durable. A ticket is also a [`Future`] that works with any executor; the shard's thread then
 /// does the flush. Dropping a ticket does not undo the write. A ticket does not keep its store open: closing the store
 /// completes the ticket.
+///
+/// With `Options::sync_replicas`, a write counts as durable only when the followers have it too.
 #[derive(Debug, Clone)]
 #[must_use = "a ticket tells when the write is durable"]
 pub struct Ticket {
     shard: Arc<Shard>,
     sequence: u64,
+    followers: Option<Box<Followers>>,
+}
+
+/// A ticket's wait for the followers of its store.
+struct Followers {
+    demand: Arc<Demand>,
+    /// The wait of the future, once the write is durable here.
+    wait: Option<Pin<Box<dyn Future<Output = Result<()>> + Send + Sync>>>,
+}
+
+impl Clone for Followers {
+    fn clone(&self) -> Self {
+        Self { demand: Arc::clone(&self.demand), wait: None }
+    }
+}
+
+impl fmt::Debug for Followers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.demand.fmt(f)
+    }
 }
 
 impl StoreInner {
     /// The ticket of a write that a shard accepted.
     #[inline]
     pub(crate) fn ticket(&self, (shard, sequence): (usize, u64)) -> Ticket {
-        Ticket { shard: self.shards[shard].clone(), sequence }
+        let demand = self.role.replicas.lasting.clone();
+        let followers = demand.map(|demand| Box::new(Followers { demand, wait: None }));
+        Ticket { shard: self.shards[shard].clone(), sequence, followers }
+    }
+
+    /// The ticket of all writes that a shard has accepted so far.
+    pub(crate) fn ticket_of_all(&self, shard: usize) -> Ticket {
+        let sequence = self.shards[shard].lock().last_sequence();
+        self.ticket((shard, sequence))
     }
 }
 
 impl Ticket {
-    /// The ticket of all writes that a shard has accepted so far.
-    pub(crate) fn of_all(shard: Arc<Shard>) -> Self {
-        let sequence = shard.lock().last_sequence();
-        Self { shard, sequence }
+    /// This ticket, without a wait for followers.
+    pub(crate) fn here(self) -> Self {
+        Self { followers: None, ..self }
+    }
+
+    /// Waits up to `timeout` for the followers, or else for the time of their demand.
+    fn await_followers(&self, timeout: Option<Duration>) -> Result<()> {
+        let Some(Followers { demand, .. }) = self.followers.as_deref() else { return Ok(()) };
+        demand.wait(self.shard.id() as usize, self.sequence, timeout.unwrap_or(demand.timeout))
     }
 
     /// Shard of the write.
@@ -63,11 +100,13 @@ impl Ticket {
     /// Waits until the write is durable. This thread flushes the log unless another thread is already doing so.
     ///
     /// # Errors
-    /// [`Error::Poisoned`] when the shard failed before the write was durable; [`Error::Forked`].
+    /// [`Error::Poisoned`] when the shard failed before the write was durable; [`Error::NotEnoughReplicas`],
+    /// [`Error::Forked`].
     pub fn wait(self) -> Result<()> {
         refuse_in_update()?;
         self.note_wait();
-        self.shard.wait_durable(self.sequence, None)
+        self.shard.wait_durable(self.sequence, None)?;
+        self.await_followers(None)
     }
 
     /// As [`Ticket::wait`], for at most `timeout`. Returns false if the write is not durable by then.
@@ -79,7 +118,10 @@ impl Ticket {
         let deadline = self.shard.env.clock.monotonic().saturating_add(timeout);
         self.note_wait();
         match self.shard.wait_durable(self.sequence, Some(deadline)) {
-            Ok(()) => Ok(true),
+            Ok(()) => {
+                let left = || deadline.saturating_sub(self.shard.env.clock.monotonic());
+                Ok(self.followers.is_none() || self.await_followers(Some(left())).is_ok())
+            }
             Err(Error::TimedOut { .. }) => Ok(false),
             Err(error) => Err(error),
         }
@@ -92,7 +134,7 @@ impl Ticket {
     pub fn poll(&self) -> Result<bool> {
         self.check_process()?;
         if self.shard.log.durable() >= self.sequence {
-            return Ok(true);
+            return Ok(self.await_followers(Some(Duration::ZERO)).is_ok());
         }
         match self.shard.log.poison_cause() {
             Some(cause) => Err(self.shard.poisoned(&cause)),
@@ -110,11 +152,11 @@ impl Store {
     pub fn accepted(&self, shard: u32) -> Result<Ticket> {
         self.inner.check_unguarded("wait for writes")?;
         let at = shard as usize;
-        let Some(of_shard) = self.inner.shards.get(at) else {
+        if at >= self.inner.shards.len() {
             let reason = format!("{shard} is not below {}", self.shard_count());
             return Err(Error::Options { option: "shard", reason });
-        };
-        Ok(Ticket::of_all(Arc::clone(of_shard)))
+        }
+        Ok(self.inner.ticket_of_all(at))
     }
 }
 
@@ -130,6 +172,14 @@ impl Future for Ticket {
             return Poll::Pending;
         }
         // The result is known, so this does not wait.
-        Poll::Ready(self.shard.wait_durable(self.sequence, None))
+        self.shard.wait_durable(self.sequence, None)?;
+        let Self { shard, sequence, followers } = self.get_mut();
+        let Some(Followers { demand, wait }) = followers.as_deref_mut() else {
+            return Poll::Ready(Ok(()));
+        };
+        let begin = || Box::pin(Arc::clone(demand).confirmed(shard.id() as usize, *sequence)) as _;
+        let result = ready!(wait.get_or_insert_with(begin).as_mut().poll(context));
+        *wait = None;
+        Poll::Ready(result)
     }
 }

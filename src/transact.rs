@@ -20,9 +20,8 @@ use crate::reentry::{Closure, ReentryGuard};
 use crate::store::Store;
 use conflicts::Conflicts;
 use slotcask_format::mutants;
-use slotcask_shard::{Error, KeySpans, Result, Shard, at_one_time};
+use slotcask_shard::{Error, KeySpans, Result, at_one_time};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The handle for the reads and writes of a transaction; see [`Store::transact`] for an example.
@@ -307,9 +306,9 @@ impl From<Transaction> for Batch {
 }
 
 impl TransactionBackend {
-    /// The shard of the transaction; `None` before the first key.
-    pub(crate) fn shard(&self) -> Option<&Arc<Shard>> {
-        self.batch.shard()
+    /// The store and the shard of the transaction; `None` before the first key.
+    pub(crate) fn place(&self) -> Option<(Store, u32)> {
+        Some((Store { inner: self.batch.store().clone() }, self.batch.shard()?.id()))
     }
 
     fn commit(&mut self, reads: &[Read], deadline: Option<Duration>) -> Result<bool> {

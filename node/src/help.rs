@@ -24,7 +24,10 @@ const OPTIONS: &Groups = &[
     ("TLS", "tls-*"),
     ("Monitoring", "metrics* log-*"),
     ("Archive and backups", "archive* restore-* backups"),
-    ("Leader and followers", "replicate leader-addr replace-copy sync-replicas replica-timeout"),
+    (
+        "Leader and followers",
+        "replicate leader-addr replace-copy sync-replicas sync-level replica-timeout",
+    ),
     ("Cluster", "cluster advertise cluster-* sentinel* redis-cluster*"),
     ("Memory and threads", "maxmemory* value-cache threads no-io-uring"),
     ("Limits", "clients-max request-max arguments-max answer-max answers-max buffers-max script-*"),

@@ -1,11 +1,14 @@
 //! Sends and receives frames over a blocking TCP connection, with timeouts and optional encryption.
 
+mod input;
 mod sealed;
 
 use crate::end::SessionEnd;
 use crate::wire::{BatchHeader, ErrorFrame, Frame, FrameHeader, FrameKind, transfer_time};
-use sealed::Sealed;
+use input::Input;
+use sealed::{PLAIN_LEN_MAX, Sealed};
 use slotcask_io::Clock;
+use slotcask_io::system::send_at_once;
 use snow::TransportState;
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{ErrorKind, Read, Write};
@@ -31,6 +34,13 @@ const KEEPALIVE_RETRIES: u32 = 3;
 #[cfg(all(target_os = "linux", not(slotcask_portable)))]
 const SHORT: usize = 4 << 10;
 
+/// As `SHORT`, for all frames of a stream that the peer has not taken yet.
+#[cfg(all(target_os = "linux", not(slotcask_portable)))]
+const SHORT_BACKLOG: u64 = 64 << 10;
+
+/// Timeouts of the socket are rounded up to this many milliseconds, so that they seldom change.
+const TIMEOUT_STEP_MS: u64 = 50;
+
 /// Maximum unsent bytes in the socket (`TCP_NOTSENT_LOWAT`). Without this limit, a write would block until a third of
 /// the socket buffer is free, and a slow peer would look stalled.
 #[cfg(all(target_os = "linux", not(slotcask_portable)))]
@@ -48,18 +58,24 @@ pub(crate) const FROM_FOLLOWER: usize = {
 pub(crate) struct Channel {
     wire: Wire,
     sealed: Option<Sealed>,
+    /// Received bytes of frames.
+    input: Input,
+    /// Bytes for the socket that it has not taken yet.
+    output: Vec<u8>,
     /// Maximum pause within a frame.
     stall: Duration,
 }
 
 /// The socket, and the time limit of its calls.
-pub(super) struct Wire {
-    stream: TcpStream,
+struct Wire {
+    stream: Arc<TcpStream>,
     clock: Arc<dyn Clock>,
     /// Deadline of the current operation, on the monotonic clock. Each transferred byte extends it.
     deadline: Duration,
     /// Maximum time without any transferred byte.
     stall: Duration,
+    /// Current timeouts of the socket's reads and writes.
+    timeouts: (Option<Duration>, Option<Duration>),
     /// Current `TCP_USER_TIMEOUT`: how long the kernel waits for the peer's acknowledgements.
     #[cfg(all(target_os = "linux", not(slotcask_portable)))]
     confirmed_within: Duration,
@@ -70,13 +86,14 @@ pub(super) struct Wire {
 impl Channel {
     /// Creates an unencrypted connection.
     pub(crate) fn new(
-        stream: TcpStream,
+        stream: impl Into<Arc<TcpStream>>,
         clock: Arc<dyn Clock>,
         stall: Duration,
     ) -> Result<Self, SessionEnd> {
+        let stream = stream.into();
         // Requests and answers are small, and the peer waits for them.
         stream.set_nodelay(true).map_err(disconnected)?;
-        let socket = SockRef::from(&stream);
+        let socket = SockRef::from(&*stream);
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE);
         let keepalive = keepalive.with_interval(KEEPALIVE_INTERVAL).with_retries(KEEPALIVE_RETRIES);
         socket.set_tcp_keepalive(&keepalive).map_err(disconnected)?;
@@ -87,11 +104,12 @@ impl Channel {
             clock,
             deadline: Duration::ZERO,
             stall,
+            timeouts: (None, None),
             #[cfg(all(target_os = "linux", not(slotcask_portable)))]
             confirmed_within: Duration::ZERO,
             on_bytes: None,
         };
-        Ok(Self { wire, sealed: None, stall })
+        Ok(Self { wire, sealed: None, input: Input::default(), output: Vec::new(), stall })
     }
 
     /// Calls `on_bytes` whenever bytes have arrived, even in the middle of a frame.
@@ -101,29 +119,82 @@ impl Channel {
 
     /// Encrypts and authenticates everything from now on.
     pub(crate) fn seal(&mut self, keys: TransportState) {
-        self.sealed = Some(Sealed::new(keys));
+        // Bytes that came with the key exchange must prove their origin too.
+        self.sealed = Some(Sealed::new(keys, std::mem::take(&mut self.input)));
     }
 
     /// Sends a frame. Fails if the peer stops reading.
     pub(crate) fn send(&mut self, frame: &Frame) -> Result<(), SessionEnd> {
-        self.send_within(frame, self.stall * WRITE_STALLS)
+        self.send_behind(frame, 0)
     }
 
-    fn send_within(&mut self, frame: &Frame, within: Duration) -> Result<(), SessionEnd> {
+    /// As [`Channel::send`], in a stream of which the peer has yet to take `backlog` bytes.
+    pub(crate) fn send_behind(&mut self, frame: &Frame, backlog: u64) -> Result<(), SessionEnd> {
+        self.send_within(frame, backlog, self.stall * WRITE_STALLS)
+    }
+
+    fn send_within(
+        &mut self,
+        frame: &Frame,
+        backlog: u64,
+        within: Duration,
+    ) -> Result<(), SessionEnd> {
         let (head, records) = frame.encode_parts();
-        #[cfg(all(target_os = "linux", not(slotcask_portable)))]
-        self.wire.limit_confirmation(head.len() + records.len(), self.stall)?;
+        self.wire.limit_confirmation(head.len() + records.len(), backlog, self.stall)?;
         self.wire.begin(within);
-        for part in [&head[..], records] {
-            match &mut self.sealed {
-                Some(sealed) => sealed.write(&mut self.wire, part)?,
-                None => self.wire.write(part)?,
-            }
+        let rest = self.stage(head, records)?;
+        if self.sealed.is_none() {
+            return self.write(rest);
         }
-        match &mut self.sealed {
-            Some(sealed) => sealed.flush(&mut self.wire),
-            None => Ok(()),
+        self.write(&[])?;
+        rest.chunks(PLAIN_LEN_MAX).try_for_each(|plain| {
+            self.stage(Vec::new(), plain)?;
+            self.write(&[])
+        })
+    }
+
+    /// Sends as much of a short frame as the socket takes without a wait. [`Channel::flush`] sends the rest.
+    pub(crate) fn offer(&mut self, frame: &Frame, backlog: u64) -> Result<(), SessionEnd> {
+        let (head, records) = frame.encode_parts();
+        self.wire.limit_confirmation(head.len() + records.len(), backlog, self.stall)?;
+        let mut rest = self.stage(head, records)?;
+        while !rest.is_empty() {
+            rest = self.stage(Vec::new(), rest)?;
         }
+        self.output.drain(..send_at_once(&self.wire.stream, &self.output));
+        Ok(())
+    }
+
+    /// True if a part of an offered frame is not sent yet.
+    pub(crate) const fn has_output(&self) -> bool {
+        !self.output.is_empty()
+    }
+
+    /// Sends the rest of the offered frames.
+    pub(crate) fn flush(&mut self) -> Result<(), SessionEnd> {
+        self.wire.begin(self.stall * WRITE_STALLS);
+        self.write(&[])
+    }
+
+    /// Appends `head` and the first of the `records` to the output, as one message. Returns the other records.
+    fn stage<'a>(&mut self, mut head: Vec<u8>, records: &'a [u8]) -> Result<&'a [u8], SessionEnd> {
+        let (first, rest) =
+            records.split_at(records.len().min(PLAIN_LEN_MAX.saturating_sub(head.len())));
+        let Some(sealed) = &mut self.sealed else {
+            self.output.extend_from_slice(&head);
+            self.output.extend_from_slice(first);
+            return Ok(rest);
+        };
+        head.extend_from_slice(first);
+        head.chunks(PLAIN_LEN_MAX).try_for_each(|plain| sealed.encrypt(plain, &mut self.output))?;
+        Ok(rest)
+    }
+
+    /// Writes the output, and then `more`.
+    fn write(&mut self, more: &[u8]) -> Result<(), SessionEnd> {
+        let written = self.wire.write(&self.output).and_then(|()| self.wire.write(more));
+        self.output.clear();
+        written
     }
 
     /// Receives a frame whose first byte must arrive before `within` has passed. The payload may have at most
@@ -144,25 +215,29 @@ impl Channel {
         within: Duration,
         begun: impl FnOnce(usize, u64),
     ) -> Result<Frame, SessionEnd> {
-        let mut header = [0; FrameHeader::SIZE];
         self.wire.begin(within);
-        self.read(&mut header[..1])?;
+        self.fill(1)?;
         self.wire.begin(self.stall);
-        self.read(&mut header[1..4])?;
         // The first four bytes are enough to recognize another protocol. Check them now, because a peer with another
         // protocol may never send a full header.
-        FrameHeader::begins(&header[..4])?;
-        self.read(&mut header[4..])?;
-        let header = FrameHeader::read_from_bytes(&header).expect("as long as a header");
+        FrameHeader::begins(self.fill(4)?)?;
+        let header = FrameHeader::read_from_bytes(self.fill(FrameHeader::SIZE)?);
+        let header = header.expect("as long as a header");
         let (kind, length) = header.check(payload_len_max)?;
-        let mut payload = vec![0; length];
-        let (front, rest) = payload.split_at_mut(length.min(BatchHeader::SIZE));
-        self.read(front)?;
+        let front =
+            &self.fill(FrameHeader::SIZE + length.min(BatchHeader::SIZE))?[FrameHeader::SIZE..];
         if let (FrameKind::SlotBatch, Ok(batch)) = (kind, BatchHeader::read_from_bytes(front)) {
             begun(length, batch.end.get());
         }
-        self.read(rest)?;
+        let payload = self.fill(FrameHeader::SIZE + length)?[FrameHeader::SIZE..].to_vec();
+        self.input.consume(FrameHeader::SIZE + length);
         Ok(Frame::decode_payload(&header, payload)?)
+    }
+
+    /// True if the next frame has been read whole, so that receiving it needs no call.
+    pub(crate) fn has_frame(&self) -> bool {
+        let header = FrameHeader::read_from_prefix(self.input.data());
+        header.is_ok_and(|(header, rest)| rest.len() >= header.length.get() as usize)
     }
 
     /// True if the peer has sent bytes or closed the connection. Does not wait.
@@ -170,13 +245,21 @@ impl Channel {
         let stream = &self.wire.stream;
         let peeked = stream.set_nonblocking(true).and_then(|()| stream.peek(&mut [0]));
         let is_quiet = peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
-        stream.set_nonblocking(false).is_err() || !is_quiet
+        stream.set_nonblocking(false).is_err() || !is_quiet || !self.input.data().is_empty()
     }
 
-    fn read(&mut self, out: &mut [u8]) -> Result<(), SessionEnd> {
-        match &mut self.sealed {
-            Some(sealed) => sealed.read(&mut self.wire, out),
-            None => self.wire.read(out),
+    /// Reads until the input has `len` bytes, and returns those.
+    fn fill(&mut self, len: usize) -> Result<&[u8], SessionEnd> {
+        loop {
+            if let Some(sealed) = &mut self.sealed {
+                sealed.decrypt(&mut self.input)?;
+            }
+            let missing = len.saturating_sub(self.input.data().len());
+            match &mut self.sealed {
+                _ if missing == 0 => return Ok(&self.input.data()[..len]),
+                Some(sealed) => self.wire.read(&mut sealed.messages, 1)?,
+                None => self.wire.read(&mut self.input, missing)?,
+            }
         }
     }
 
@@ -184,27 +267,51 @@ impl Channel {
     /// message.
     pub(crate) fn farewell(mut self, error: Option<ErrorFrame>) {
         let Some(error) = error else { return };
-        if self.send_within(&Frame::Error(error), FAREWELL_TIME).is_ok() {
+        if self.send_within(&Frame::Error(error), 0, FAREWELL_TIME).is_ok() {
             self.close();
         }
+    }
+
+    /// As [`Channel::farewell`], but this side can still send afterwards. Returns whether the message was sent.
+    pub(crate) fn announce(&mut self, error: ErrorFrame) -> bool {
+        let is_sent = self.send_within(&Frame::Error(error), 0, FAREWELL_TIME).is_ok();
+        if is_sent {
+            self.drain();
+        }
+        is_sent
+    }
+
+    /// Tells the peer that this side sends nothing more.
+    pub(crate) fn end_output(&self) {
+        // The peer may have closed the connection.
+        let _ = self.wire.stream.shutdown(Shutdown::Write);
     }
 
     /// Sends a refusal to a peer that speaks another protocol. `text` is in that protocol.
     pub(crate) fn decline(mut self, text: &str) {
         self.wire.begin(FAREWELL_TIME);
-        if self.wire.write(text.as_bytes()).is_ok() {
+        if self.write(text.as_bytes()).is_ok() {
             self.close();
         }
     }
 
     fn close(mut self) {
-        let _ = self.wire.stream.shutdown(Shutdown::Write);
+        self.end_output();
+        self.drain();
+    }
+
+    /// Discards input until the peer has ended it, or for a short time.
+    fn drain(&mut self) {
         self.wire.begin(FAREWELL_TIME);
-        while self.wire.read(&mut [0; 512]).is_ok() {}
+        let deadline = self.wire.deadline;
+        while self.wire.read(&mut self.input, 1).is_ok() {
+            self.input.consume(self.input.data().len());
+            self.wire.deadline = deadline;
+        }
     }
 }
 
-fn disconnected(error: std::io::Error) -> SessionEnd {
+pub(crate) fn disconnected(error: std::io::Error) -> SessionEnd {
     SessionEnd::Disconnected(error.to_string())
 }
 
@@ -219,9 +326,14 @@ impl Wire {
     /// Sets `TCP_USER_TIMEOUT` for a frame of `len` bytes: the kernel closes the connection if the peer acknowledges
     /// nothing for that long. This timeout also overrides the timeout of the keepalive probes; see tcp(7).
     #[cfg(all(target_os = "linux", not(slotcask_portable)))]
-    fn limit_confirmation(&mut self, len: usize, stall: Duration) -> Result<(), SessionEnd> {
-        let within = match len {
-            ..=SHORT => KEEPALIVE_IDLE + KEEPALIVE_INTERVAL * KEEPALIVE_RETRIES,
+    fn limit_confirmation(
+        &mut self,
+        len: usize,
+        backlog: u64,
+        stall: Duration,
+    ) -> Result<(), SessionEnd> {
+        let within = match (len, backlog) {
+            (..=SHORT, ..=SHORT_BACKLOG) => KEEPALIVE_IDLE + KEEPALIVE_INTERVAL * KEEPALIVE_RETRIES,
             // A busy peer may have no buffer space for a long frame. Allow enough time for `Wire::left` to time out
             // first.
             _ => stall * WRITE_STALLS + KEEPALIVE_IDLE,
@@ -229,7 +341,12 @@ impl Wire {
         if std::mem::replace(&mut self.confirmed_within, within) == within {
             return Ok(());
         }
-        SockRef::from(&self.stream).set_tcp_user_timeout(Some(within)).map_err(disconnected)
+        SockRef::from(&*self.stream).set_tcp_user_timeout(Some(within)).map_err(disconnected)
+    }
+
+    #[cfg(not(all(target_os = "linux", not(slotcask_portable))))]
+    fn limit_confirmation(&mut self, _: usize, _: u64, _: Duration) -> Result<(), SessionEnd> {
+        Ok(())
     }
 
     fn progressed(&mut self, len: usize) {
@@ -240,15 +357,21 @@ impl Wire {
     fn left(&self) -> Result<Option<Duration>, SessionEnd> {
         match self.deadline.saturating_sub(self.clock.monotonic()) {
             Duration::ZERO => Err(SessionEnd::Silent),
-            // The system treats a timeout below a microsecond as no timeout.
-            left => Ok(Some(left.min(self.stall).max(Duration::from_micros(1)))),
+            left => {
+                let left_ms =
+                    u64::try_from(left.min(self.stall).as_millis()).unwrap_or(u64::MAX / 2);
+                Ok(Some(Duration::from_millis(left_ms.max(1).next_multiple_of(TIMEOUT_STEP_MS))))
+            }
         }
     }
 
     fn write(&mut self, mut bytes: &[u8]) -> Result<(), SessionEnd> {
         while !bytes.is_empty() {
-            self.stream.set_write_timeout(self.left()?).map_err(disconnected)?;
-            match self.stream.write(bytes) {
+            let left = self.left()?;
+            if std::mem::replace(&mut self.timeouts.1, left) != left {
+                self.stream.set_write_timeout(left).map_err(disconnected)?;
+            }
+            match (&*self.stream).write(bytes) {
                 Ok(0) => return Err(SessionEnd::Disconnected("nothing was written".to_owned())),
                 Ok(written) => {
                     bytes = &bytes[written..];
@@ -260,22 +383,22 @@ impl Wire {
         Ok(())
     }
 
-    fn read(&mut self, mut out: &mut [u8]) -> Result<(), SessionEnd> {
-        while !out.is_empty() {
-            self.stream.set_read_timeout(self.left()?).map_err(disconnected)?;
-            match self.stream.read(out) {
-                Ok(0) => return Err(SessionEnd::Closed),
-                Ok(read) => {
-                    out = &mut out[read..];
-                    self.progressed(read);
-                    if let Some(on_bytes) = &self.on_bytes {
-                        on_bytes();
-                    }
-                }
-                Err(error) => ended(error)?,
-            }
+    /// Reads once, into space for at least `len` bytes.
+    fn read(&mut self, input: &mut Input, len: usize) -> Result<(), SessionEnd> {
+        let left = self.left()?;
+        if std::mem::replace(&mut self.timeouts.0, left) != left {
+            self.stream.set_read_timeout(left).map_err(disconnected)?;
         }
-        Ok(())
+        match (&*self.stream).read(input.space(len)) {
+            Ok(0) => Err(SessionEnd::Closed),
+            Ok(read) => {
+                input.filled(read);
+                self.progressed(read);
+                self.on_bytes.iter().for_each(|on_bytes| on_bytes());
+                Ok(())
+            }
+            Err(error) => ended(error),
+        }
     }
 }
 
@@ -310,7 +433,7 @@ mod tests {
         for (len, limit) in [(0, 11), (8 << 10, 65), (0, 11)] {
             let batch = SlotBatch { records: vec![7; len], ..SlotBatch::default() };
             channel.send(&Frame::SlotBatch(batch)).unwrap();
-            let found = SockRef::from(&channel.wire.stream).tcp_user_timeout().unwrap();
+            let found = SockRef::from(&*channel.wire.stream).tcp_user_timeout().unwrap();
             assert_eq!(found, Some(Duration::from_secs(limit)), "{len} bytes");
         }
     }

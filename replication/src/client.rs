@@ -4,16 +4,18 @@ mod session;
 
 pub use session::ask;
 
+use crate::channel::Channel;
 use crate::end::SessionEnd;
 use crate::follower::FollowerLimits;
 use crate::reconnect::Reconnect;
 use crate::secret::Secret;
 use crate::server::StartError;
 use crate::store::{FollowerStore, StoreError};
-use crate::wire::{ErrorCode, ErrorFrame, Upstream};
+use crate::wire::{ErrorCode, Frame, FrameKind, Upstream};
 use crate::work::FollowerWork;
 use parking_lot::{Condvar, Mutex};
 use slotcask_io::Env;
+use std::collections::BTreeMap;
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
@@ -102,14 +104,8 @@ impl ShardStatus {
         if self.following {
             self.is_closed_by_leader = end.is_closed_by_peer();
         }
-        if let SessionEnd::Told(ErrorFrame {
-            code: ErrorCode::Stopping | ErrorCode::HandedOver,
-            expected,
-            found: 1,
-            ..
-        }) = &end
-        {
-            (self.leader_end, self.is_end_final, self.is_end_known) = (*expected, true, true);
+        if let Some(sequence) = end.final_sequence() {
+            (self.leader_end, self.is_end_final, self.is_end_known) = (sequence, true, true);
         }
         self.is_stuck |= matches!(end, SessionEnd::Store(_));
         (self.following, self.is_receiving, self.asked) = (false, false, None);
@@ -133,14 +129,35 @@ struct Shared {
     changed: Condvar,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct State {
     stop: bool,
     /// Whether all shards are connected; `None` before the first result.
     linked: Option<bool>,
     shards: Vec<ShardStatus>,
     sockets: Vec<Option<TcpStream>>,
+    /// By shard, the connection on which the leader has announced its end. It takes that back there if its store writes on.
+    farewells: BTreeMap<u8, Channel>,
     threads: Vec<JoinHandle<()>>,
+}
+
+impl State {
+    /// Reads what stopped leaders have sent since.
+    fn read_farewells(&mut self) {
+        self.farewells.retain(|shard, channel| {
+            let status = &mut self.shards[usize::from(*shard)];
+            if !status.is_end_final || !channel.has_input() {
+                return true;
+            }
+            let within = Duration::from_millis(100);
+            if let Ok(Frame::Error(error)) =
+                channel.receive(FrameKind::Error.payload_len_max(), within)
+            {
+                (status.leader_end, status.is_end_final) = (error.expected, false);
+            }
+            false
+        });
+    }
 }
 
 impl std::fmt::Debug for Shared {
@@ -174,7 +191,9 @@ impl ReplicationClient {
     /// Status of each shard.
     #[must_use]
     pub fn status(&self) -> Vec<ShardStatus> {
-        self.shared.state.lock().shards.clone()
+        let mut state = self.shared.state.lock();
+        state.read_farewells();
+        state.shards.clone()
     }
 
     /// Waits until `is` returns true for the status of all shards, or until the timeout. Returns the last result of

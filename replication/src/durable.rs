@@ -1,15 +1,15 @@
-//! The last durable sequence of a shard, which sessions can wait on.
+//! The last durable sequence of a shard, which sessions listen to.
 
-use parking_lot::{Condvar, Mutex};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use parking_lot::Mutex;
+use std::fmt;
+use std::sync::Arc;
 
-/// The durable end of a shard and the newest epoch of its store. The store advances the cursor, and sessions wait on
-/// it. If no session is waiting, advancing costs only an uncontended lock.
-#[derive(Debug, Default)]
+/// The durable end of a shard and the newest epoch of its store. The store advances the cursor, which tells its
+/// listeners.
+#[derive(Default)]
 pub struct DurableCursor {
     end: Mutex<DurableEnd>,
-    moved: Condvar,
+    listeners: Mutex<Vec<Arc<dyn Listener>>>,
 }
 
 /// The value of a [`DurableCursor`].
@@ -21,22 +21,45 @@ pub struct DurableEnd {
     pub epoch: u32,
 }
 
+impl DurableEnd {
+    /// True if the sequence or the epoch exceeds its value in `seen`.
+    #[must_use]
+    pub const fn exceeds(self, seen: Self) -> bool {
+        self.sequence > seen.sequence || self.epoch > seen.epoch
+    }
+}
+
+/// A connection that a cursor tells of its moves.
+pub(crate) trait Listener: Send + Sync {
+    /// Called by the thread that has moved the cursor, often during a flush, so it must not block. Returns whether to go
+    /// on listening.
+    fn moved(&self, end: DurableEnd) -> bool;
+
+    /// True for the connection of a server that has stopped.
+    #[cfg(feature = "net")]
+    fn is_farewell(&self) -> bool {
+        false
+    }
+}
+
 impl DurableCursor {
     /// Advances the cursor. Lower values are ignored.
     pub fn advance(&self, to: DurableEnd) {
         let mut end = self.end.lock();
-        let next =
-            DurableEnd { sequence: end.sequence.max(to.sequence), epoch: end.epoch.max(to.epoch) };
-        if next != *end {
-            *end = next;
-            self.moved.notify_all();
+        if to.exceeds(*end) {
+            *end = DurableEnd {
+                sequence: end.sequence.max(to.sequence),
+                epoch: end.epoch.max(to.epoch),
+            };
+            drop(end);
+            self.wake();
         }
     }
 
     /// Sets the cursor to any value. Needed when the shard is replaced by an image with a lower last sequence.
     pub fn reset(&self, to: DurableEnd) {
         *self.end.lock() = to;
-        self.moved.notify_all();
+        self.wake();
     }
 
     /// The current value.
@@ -45,26 +68,32 @@ impl DurableCursor {
         *self.end.lock()
     }
 
-    /// Waits until the sequence or the epoch exceeds its value in `seen`. Also returns at the timeout, or when `stop`
-    /// is set and [`DurableCursor::wake`] is called. Returns the current value.
-    pub fn wait(&self, seen: DurableEnd, timeout: Duration, stop: &AtomicBool) -> DurableEnd {
-        let mut end = self.end.lock();
-        self.moved.wait_while_for(
-            &mut end,
-            |end| {
-                end.sequence <= seen.sequence
-                    && end.epoch <= seen.epoch
-                    && !stop.load(Ordering::Acquire)
-            },
-            timeout,
-        );
-        *end
+    /// Tells all listeners the current value.
+    pub fn wake(&self) {
+        self.listeners.lock().retain(|listener| listener.moved(self.end()));
     }
 
-    /// Wakes all waiting sessions, so that they check their `stop` flag.
-    pub fn wake(&self) {
-        // Taking the lock ensures that a thread which has just checked `stop` is already waiting.
-        let _end = self.end.lock();
-        self.moved.notify_all();
+    /// Adds a listener.
+    #[cfg(feature = "net")]
+    pub(crate) fn listen(&self, listener: Arc<dyn Listener>) {
+        self.listeners.lock().push(listener);
+    }
+
+    /// Closes the connections that an earlier server has left open.
+    #[cfg(feature = "net")]
+    pub(crate) fn forget_farewells(&self) {
+        self.listeners.lock().retain(|listener| !listener.is_farewell());
+    }
+
+    /// Removes a listener. When this returns, no call of it is running.
+    #[cfg(feature = "net")]
+    pub(crate) fn forget(&self, listener: &dyn Listener) {
+        self.listeners.lock().retain(|other| !std::ptr::addr_eq(&raw const **other, listener));
+    }
+}
+
+impl fmt::Debug for DurableCursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DurableCursor").field("end", &self.end()).finish_non_exhaustive()
     }
 }

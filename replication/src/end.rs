@@ -112,6 +112,20 @@ impl SessionEnd {
         no_answer || self.is_closed_by_peer()
     }
 
+    /// The last sequence of a leader that has stopped or handed over.
+    #[must_use]
+    pub const fn final_sequence(&self) -> Option<u64> {
+        match self {
+            Self::Told(ErrorFrame {
+                code: ErrorCode::Stopping | ErrorCode::HandedOver,
+                expected,
+                found: 1,
+                ..
+            }) => Some(*expected),
+            _ => None,
+        }
+    }
+
     /// The error to send to the peer; `None` if there is nothing to send.
     #[must_use]
     pub fn frame(&self) -> Option<ErrorFrame> {

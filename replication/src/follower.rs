@@ -3,14 +3,16 @@
 //! Invariants
 //!  - The follower's log is always a prefix of its leader's. Received records are verified and must continue the log;
 //!    otherwise the session ends.
-//!  - While the leader has more records, the follower sends the next request before it syncs, so that disk and network
-//!    work in parallel. When it has caught up, it syncs first, so that the request reports the durable end.
+//!  - The follower applies all frames that have arrived, syncs once, and then acknowledges them. An earlier leader sends
+//!    only on request: while it has more records, the follower asks before it syncs.
+//!  - The follower grants room only for records that it has applied, so that its window limits those that wait.
 //!  - A shard applies nothing beyond a barrier before all shards have reached it.
 
 mod events;
 mod fork;
 mod image;
 mod steps;
+mod window;
 
 pub use events::{FollowerEffect, FollowerEvent, FollowerLimits, Own};
 
@@ -21,8 +23,9 @@ use crate::position::{EpochId, Position};
 use crate::records::{Piece, split};
 use crate::store::{Held, ImageEnd, ImagePart, LeaderReport, Run};
 use crate::wire::{
-    Ack, BATCH_IMAGE, BATCH_IMAGE_COMPLETE, BATCH_IMAGE_LOG, BATCH_MORE, BATCH_RESUMED, ErrorCode,
-    ErrorFrame, Frame, PROTOCOL_VERSION, ShardInfo, SlotBatch, SyncRequest, Upstream, Verdict,
+    Ack, BATCH_IMAGE, BATCH_IMAGE_LOG, BATCH_MORE, BATCH_RECEIPT, BATCH_RESUMED, ErrorCode,
+    ErrorFrame, Frame, PROTOCOL_VERSION, STREAM_VERSION, ShardInfo, SlotBatch, SyncRequest,
+    Upstream, Verdict,
 };
 use slotcask_format::history::{Epoch, History};
 use slotcask_format::record::record_seed;
@@ -30,6 +33,7 @@ use slotcask_format::{Reason, Seed, StoreId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
+use window::{Asked, Window};
 
 /// The event that the session waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +43,7 @@ enum Expects {
     Info,
     Joined,
     AskSent { sync: bool },
+    Told,
     SyncedBehindAsk,
     Answer,
     Heard,
@@ -115,10 +120,18 @@ pub struct FollowerSession {
     leaders: Vec<[u8; 16]>,
     /// State of the leader at the top of the chain, if the direct leader is itself a follower.
     upstream: Option<Upstream>,
-    /// How long the leader may delay its answer to the last request.
-    wait: Duration,
-    /// State of the leader in the last frame.
-    report: Option<LeaderReport>,
+    window: Window,
+    /// The progress in the last Ack; `None` if a frame has arrived since.
+    told: Option<(u64, u64)>,
+    /// The leader asked for an Ack before the next sync.
+    owes_receipt: bool,
+    /// The shard has found its barrier closed.
+    is_barred: bool,
+    /// The monotonic clock at the last event, and whether a further frame had arrived whole.
+    now: Duration,
+    has_frame: bool,
+    /// State of the leader in the last frame, and the earliest time of that state.
+    report: Option<(Duration, LeaderReport)>,
 }
 
 impl FollowerSession {
@@ -150,7 +163,12 @@ impl FollowerSession {
             node: [0; 16],
             leaders: Vec::new(),
             upstream: None,
-            wait: Duration::ZERO,
+            window: Window::default(),
+            told: None,
+            owes_receipt: false,
+            is_barred: false,
+            now: Duration::ZERO,
+            has_frame: false,
             report: None,
         };
         (session, FollowerEffect::Look)
@@ -181,8 +199,14 @@ impl FollowerSession {
         self.upstream
     }
 
-    /// Takes the state of the leader, if the last frame reported that state.
-    pub const fn take_report(&mut self) -> Option<LeaderReport> {
+    /// Reports the follower's monotonic clock before an event, and whether the next frame has arrived whole.
+    pub const fn observe(&mut self, now: Duration, has_frame: bool) {
+        (self.now, self.has_frame) = (now, has_frame);
+    }
+
+    /// Takes the state of the leader, if the last frame reported that state. The leader had it at the returned time of
+    /// the follower's clock, or later.
+    pub const fn take_report(&mut self) -> Option<(Duration, LeaderReport)> {
         self.report.take()
     }
 
@@ -238,7 +262,7 @@ impl FollowerSession {
             }
             (Expects::SyncedBehindAsk, FollowerEvent::Synced(durable)) => {
                 self.held.durable = durable;
-                self.receive(Expects::Answer)
+                if self.window.streams { self.proceed() } else { self.receive(Expects::Answer) }
             }
             (Expects::Answer, FollowerEvent::Frame(Frame::SlotBatch(batch))) => {
                 self.healthy = true;
@@ -266,6 +290,7 @@ impl FollowerSession {
                 self.proceed()
             }
             (Expects::Passed(barrier), FollowerEvent::Passed(true)) => {
+                self.is_barred = false;
                 match barrier {
                     Barrier::Epoch(epoch) => {
                         (self.epoch, self.epoch_id) = (epoch.number, EpochId::of(&epoch));
@@ -281,7 +306,9 @@ impl FollowerSession {
                 Image::Finished(_) => self.ask(),
                 _ => self.keep_alive(),
             },
-            (Expects::ImagePart | Expects::Heard, FollowerEvent::Done) => self.proceed(),
+            (Expects::ImagePart | Expects::Heard | Expects::Told, FollowerEvent::Done) => {
+                self.proceed()
+            }
             (Expects::ImageFinished(held), FollowerEvent::Done) => {
                 self.image = Image::Finished(held);
                 self.proceed()

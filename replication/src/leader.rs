@@ -1,9 +1,11 @@
 //! A leader's side of a session, as a state machine: each event produces one effect. No I/O, no threads, no clock.
 //!
-//! The leader sends only in answer to a request, and waits for one event at a time.
+//! The leader sends each record as soon as it is durable and the follower has room for it. A heartbeat follows an Ack
+//! after which nothing was sent for the time that the Ack names.
 
 mod completeness;
 mod events;
+mod flow;
 
 pub use events::{LeaderEffect, LeaderEvent, LeaderLimits, LeaderNow};
 
@@ -12,12 +14,14 @@ use crate::durable::DurableEnd;
 use crate::end::{SessionEnd, out_of_turn};
 use crate::store::{ImagePart, Read, Run};
 use crate::wire::{
-    Ack, BATCH_IMAGE, BATCH_IMAGE_COMPLETE, BATCH_IMAGE_LOG, BATCH_MORE, BATCH_RESUMED, ErrorCode,
-    ErrorFrame, Frame, FrameKind, ImageMark, LEADERS_MAX, PROTOCOL_VERSION, ShardInfo, SlotBatch,
-    SyncRequest, Verdict, transfer_time,
+    Ack, BATCH_IMAGE, BATCH_IMAGE_COMPLETE, BATCH_IMAGE_LOG, BATCH_MORE, BATCH_RECEIPT,
+    BATCH_RESUMED, ErrorCode, ErrorFrame, Frame, FrameKind, ImageMark, LEADERS_MAX,
+    PROTOCOL_VERSION, STREAM_VERSION, ShardInfo, SlotBatch, SyncRequest, Verdict,
 };
 use completeness::Completeness;
+use flow::Flow;
 use slotcask_format::history::DATED_EPOCH_MIN;
+use slotcask_format::mutants;
 use std::time::Duration;
 
 /// The event that the session waits for.
@@ -27,12 +31,12 @@ enum Expects {
     Facts,
     Question,
     Sent,
-    Noted(Ack),
-    Read(Ack, bool),
-    Woken(Ack),
-    News(Ack),
-    ImageOpen(Ack),
-    Image(Ack),
+    Noted,
+    Read,
+    Woken,
+    News,
+    ImageOpen,
+    Image,
 }
 
 /// A session with one follower for one shard.
@@ -49,8 +53,11 @@ pub struct LeaderSession {
     epoch: u32,
     /// Last sequence sent to the follower.
     sent: u64,
-    /// Bytes of records in the last answer.
-    sent_len: usize,
+    /// The next records follow this sequence: `sent` in a stream, and otherwise that of the follower's last Ack.
+    after: u64,
+    flow: Flow,
+    /// Writes wait for followers that have only applied their records.
+    wants_receipts: bool,
     /// `Some` while an image is being sent; the value tells whether the image has been opened.
     image: Option<bool>,
     /// The next part is the first one of a resumed image.
@@ -73,7 +80,9 @@ impl LeaderSession {
             complete: Completeness::default(),
             epoch: 0,
             sent: 0,
-            sent_len: 0,
+            after: 0,
+            flow: Flow::default(),
+            wants_receipts: false,
             image: None,
             resumed: false,
             part: None,
@@ -85,6 +94,42 @@ impl LeaderSession {
     /// Sets the port on which this server accepts clients. The port is reported to followers.
     pub const fn introduce(&mut self, client_port: u16) {
         self.client_port = client_port;
+    }
+
+    /// Asks the follower to acknowledge records before its sync too.
+    pub const fn want_receipts(&mut self) {
+        self.wants_receipts = true;
+    }
+
+    /// If the session waits in a stream of a store that leads: the arguments of its next [`LeaderEffect::Read`]. A caller
+    /// that has those records at hand may answer the wait with [`LeaderEvent::Read`].
+    #[must_use]
+    pub fn next_read(&self) -> Option<(u64, usize)> {
+        let waits = self.expects == Expects::Woken && self.flow.streams && !self.flow.is_urgent();
+        let reads = self.image.is_none() && self.flow.room() > 0 && self.now.upstream.is_none();
+        (waits && reads).then(|| (self.after, self.size()))
+    }
+
+    /// True if an Ack that has arrived may take the place of the next effect's result. In a stream, that holds for waits
+    /// and reads, so that writes need not wait for the end of a burst.
+    #[must_use]
+    pub fn takes_acks(&self) -> bool {
+        self.flow.streams
+            && matches!(self.expects, Expects::Woken | Expects::Read | Expects::Image)
+            && !self.flow.is_urgent()
+    }
+
+    /// Bytes of a stream that the follower has not taken yet.
+    #[must_use]
+    pub fn under_way(&self) -> u64 {
+        self.flow.under_way()
+    }
+
+    /// The longest time for which the follower may owe an Ack. A stream has a new wait after each frame, so the caller
+    /// enforces this limit.
+    #[must_use]
+    pub const fn patience(&self) -> Duration {
+        self.limits.patience.saturating_add(self.flow.transfer_time())
     }
 
     /// The follower's request, after it was received.
@@ -123,53 +168,54 @@ impl LeaderSession {
                 Err(SessionEnd::Refused(ErrorFrame::new(ErrorCode::NoSecretHere, text)))
             }
             (Expects::Facts, LeaderEvent::Facts(facts)) => self.decide(&facts),
-            (Expects::Sent, LeaderEvent::Done) => {
-                let patience = self.limits.patience + transfer_time(self.sent_len);
-                self.expect(Expects::Question, LeaderEffect::Receive(patience))
-            }
-            (Expects::Question, LeaderEvent::Frame(Frame::Ack(ack))) => {
+            (Expects::Sent | Expects::Noted, LeaderEvent::Done) => self.go_on(),
+            (expects, LeaderEvent::Frame(Frame::Ack(ack)))
+                if expects == Expects::Question || self.takes_acks() =>
+            {
                 if ack.applied > self.sent {
                     let (applied, sent) = (ack.applied, self.sent);
                     let text = format!("the follower applied {applied}, and was sent {sent}");
                     return Err(SessionEnd::Protocol(text));
                 }
+                self.flow.hear(ack);
+                if !self.flow.streams {
+                    self.after = ack.applied;
+                }
                 let request = self.asked();
-                let note = LeaderEffect::Note(request.follower, request.shard, ack);
-                self.expect(Expects::Noted(ack), note)
+                self.expect(
+                    Expects::Noted,
+                    LeaderEffect::Note(request.follower, request.shard, ack),
+                )
             }
             (Expects::Question, LeaderEvent::Frame(Frame::Resume(mark)))
                 if self.image == Some(false) =>
             {
-                // A Resume replaces the first Ack.
-                let ack = Ack { applied: 0, durable: 0, room: u32::MAX, wait_ms: 0 };
-                self.open_image(ack, Some(mark))
-            }
-            (Expects::Noted(ack), LeaderEvent::Done) => self.answer(ack),
-            (Expects::Read(ack, waited), LeaderEvent::Read(read, now)) => {
-                self.note(now);
-                self.answer_read(ack, waited, read)
-            }
-            (Expects::Woken(ack), LeaderEvent::Woken(now)) => {
-                self.note(now);
-                let end = self.now.end;
-                if end.epoch > self.epoch {
-                    self.tell_epochs(ack)
-                } else if end.sequence > ack.applied && ack.room > 0 && self.image.is_none() {
-                    self.read(ack, true)
-                } else {
-                    self.heartbeat(ack)
+                // A Resume replaces the first Ack. In a stream it asks for nothing, and the window follows it.
+                let room = if self.flow.streams { 0 } else { u32::MAX };
+                self.flow.hear(Ack { applied: 0, durable: 0, room, wait_ms: 0 });
+                if self.flow.streams {
+                    self.flow.answer();
                 }
+                self.open_image(Some(mark))
             }
-            (Expects::News(_), LeaderEvent::Facts(facts)) => self.info(Verdict::GoOn, &facts),
-            (Expects::ImageOpen(ack), LeaderEvent::ImageOpen { resumed }) => {
+            (Expects::Read | Expects::Woken, LeaderEvent::Read(read, now)) => {
+                self.note(now);
+                self.answer_read(read)
+            }
+            (Expects::Woken, LeaderEvent::Woken(now)) => {
+                self.note(now);
+                self.woken()
+            }
+            (Expects::News, LeaderEvent::Facts(facts)) => self.info(Verdict::GoOn, &facts),
+            (Expects::ImageOpen, LeaderEvent::ImageOpen { resumed }) => {
                 (self.image, self.resumed) = (Some(true), resumed);
-                self.read_image(ack)
+                self.go_on()
             }
-            (Expects::Image(ack), LeaderEvent::Image(part, now)) => {
+            (Expects::Image, LeaderEvent::Image(part, now)) => {
                 self.note(now);
                 if self.now.end.epoch > self.epoch {
                     self.part = Some(part);
-                    return self.tell_epochs(ack);
+                    return self.tell_epochs();
                 }
                 self.send_part(part)
             }
@@ -201,6 +247,7 @@ impl LeaderSession {
     }
 
     fn send(&mut self, frame: Frame) -> Result<LeaderEffect, SessionEnd> {
+        self.flow.answer();
         self.expect(Expects::Sent, LeaderEffect::Send(frame))
     }
 
@@ -237,6 +284,8 @@ impl LeaderSession {
                     self.image = Some(false);
                     self.sent = 0;
                 }
+                self.after = self.sent;
+                self.flow.streams = self.protocol() >= STREAM_VERSION;
                 self.info(verdict, facts)
             }
         }
@@ -254,6 +303,7 @@ impl LeaderSession {
             return Err(SessionEnd::Refused(ErrorFrame::new(ErrorCode::HistoryTooLong, text)));
         }
         self.epoch = facts.history.last();
+        self.now.end.sequence = facts.kept.end;
         self.send(Frame::ShardInfo(Box::new(ShardInfo {
             protocol: self.protocol(),
             verdict,
@@ -266,78 +316,91 @@ impl LeaderSession {
         })))
     }
 
-    fn tell_epochs(&mut self, ack: Ack) -> Result<LeaderEffect, SessionEnd> {
-        self.expect(Expects::News(ack), LeaderEffect::Describe(self.asked().shard))
+    fn tell_epochs(&mut self) -> Result<LeaderEffect, SessionEnd> {
+        self.expect(Expects::News, LeaderEffect::Describe(self.asked().shard))
     }
 
-    fn answer(&mut self, ack: Ack) -> Result<LeaderEffect, SessionEnd> {
-        if ack.room == 0 {
-            return self.wait(ack, Duration::ZERO);
+    /// Returns the next step towards a frame, or the wait for a reason to send one.
+    fn go_on(&mut self) -> Result<LeaderEffect, SessionEnd> {
+        let (unanswered, has_room) = (self.flow.unanswered(), self.flow.room() > 0);
+        if self.flow.is_urgent() {
+            return self.expect(Expects::Woken, LeaderEffect::Look);
         }
-        match self.image {
-            Some(false) => self.open_image(ack, None),
-            Some(true) => self.read_image(ack),
-            None => self.read(ack, false),
+        if self.has_work() {
+            return self.work();
         }
-    }
-
-    fn open_image(
-        &mut self,
-        ack: Ack,
-        mark: Option<ImageMark>,
-    ) -> Result<LeaderEffect, SessionEnd> {
-        let follower = self.asked().follower;
-        self.expect(Expects::ImageOpen(ack), LeaderEffect::OpenImage(follower, mark))
-    }
-
-    fn read(&mut self, ack: Ack, waited: bool) -> Result<LeaderEffect, SessionEnd> {
-        let effect = LeaderEffect::Read { after: ack.applied, max: self.size(ack) };
-        self.expect(Expects::Read(ack, waited), effect)
-    }
-
-    fn read_image(&mut self, ack: Ack) -> Result<LeaderEffect, SessionEnd> {
-        match self.part.take() {
-            Some(part) => self.send_part(part),
-            None => self.expect(Expects::Image(ack), LeaderEffect::ReadImage(self.size(ack))),
+        if unanswered.is_none() && !has_room {
+            return self.expect(Expects::Question, LeaderEffect::Receive(self.patience()));
         }
+        let wait = |ack: Ack| match mutants::active("heartbeat_comes_early") {
+            true => Duration::from_millis(100),
+            false => Duration::from_millis(ack.wait_ms.into()).min(self.limits.wait_max),
+        };
+        let timeout = unanswered.map_or_else(|| self.patience(), wait);
+        let seen = DurableEnd {
+            sequence: if has_room { self.after } else { u64::MAX },
+            epoch: self.epoch,
+        };
+        self.expect(Expects::Woken, LeaderEffect::Wait(seen, timeout))
     }
 
-    fn size(&self, ack: Ack) -> usize {
-        self.limits.run_size.min(ack.room as usize)
-    }
-
-    fn wait(&mut self, ack: Ack, timeout: Duration) -> Result<LeaderEffect, SessionEnd> {
-        let seen = DurableEnd { sequence: ack.applied, epoch: self.epoch };
-        self.expect(Expects::Woken(ack), LeaderEffect::Wait(seen, timeout))
-    }
-
-    fn answer_read(
-        &mut self,
-        ack: Ack,
-        waited: bool,
-        read: Read,
-    ) -> Result<LeaderEffect, SessionEnd> {
+    fn woken(&mut self) -> Result<LeaderEffect, SessionEnd> {
         if self.now.end.epoch > self.epoch {
-            return self.tell_epochs(ack);
+            return self.tell_epochs();
+        }
+        if self.has_work() && !self.flow.is_urgent() {
+            return self.work();
+        }
+        self.flow.unanswered().map_or(Err(SessionEnd::Silent), |ack| self.heartbeat(ack))
+    }
+
+    /// True if the follower has room, and lacks an image or records that the session knows of.
+    fn has_work(&self) -> bool {
+        self.flow.room() > 0 && (self.image.is_some() || self.now.end.sequence > self.after)
+    }
+
+    fn work(&mut self) -> Result<LeaderEffect, SessionEnd> {
+        let (after, max) = (self.after, self.size());
+        match (self.image, self.part.take()) {
+            (_, Some(part)) => self.send_part(part),
+            (Some(false), _) => self.open_image(None),
+            (Some(true), _) => self.expect(Expects::Image, LeaderEffect::ReadImage(max)),
+            (None, _) => self.expect(Expects::Read, LeaderEffect::Read { after, max }),
+        }
+    }
+
+    fn open_image(&mut self, mark: Option<ImageMark>) -> Result<LeaderEffect, SessionEnd> {
+        self.expect(Expects::ImageOpen, LeaderEffect::OpenImage(self.asked().follower, mark))
+    }
+
+    fn size(&self) -> usize {
+        self.limits.run_size.min(self.flow.frame_room())
+    }
+
+    fn answer_read(&mut self, read: Read) -> Result<LeaderEffect, SessionEnd> {
+        if self.now.end.epoch > self.epoch {
+            return self.tell_epochs();
         }
         match read {
             Read::Run(run) => {
                 let more = if run.last < self.now.end.sequence { BATCH_MORE } else { 0 };
-                self.sent = run.last;
+                let receipt =
+                    if self.wants_receipts && self.flow.streams { BATCH_RECEIPT } else { 0 };
+                (self.sent, self.after) = (run.last, run.last);
                 let time_ms = match self.now.upstream {
                     Some(_) => self.complete.time_of(run.last),
                     None => run.time_ms,
                 };
-                self.send_run(Run { time_ms, ..run }, more)
+                self.send_run(Run { time_ms, ..run }, more | receipt)
             }
-            Read::Nothing if waited => self.heartbeat(ack),
-            Read::Nothing => {
-                let wait = Duration::from_millis(ack.wait_ms.into());
-                self.wait(ack, wait.min(self.limits.wait_max))
-            }
+            Read::Nothing if !self.has_work() => self.go_on(),
+            Read::Nothing => match self.flow.unanswered() {
+                Some(ack) => self.heartbeat(ack),
+                None => self.expect(Expects::Question, LeaderEffect::Receive(self.patience())),
+            },
             Read::Gone { oldest } => {
                 let text = "the leader no longer keeps what comes next: the follower gets an image";
-                let error = ErrorFrame::new(ErrorCode::Gone, text).about(oldest, ack.applied);
+                let error = ErrorFrame::new(ErrorCode::Gone, text).about(oldest, self.after);
                 Err(SessionEnd::Refused(error))
             }
         }
@@ -351,7 +414,7 @@ impl LeaderSession {
 
     fn heartbeat(&mut self, ack: Ack) -> Result<LeaderEffect, SessionEnd> {
         // The leader's time is valid only for a follower that has all records.
-        let all = self.image.is_none() && ack.applied == self.now.end.sequence;
+        let all = self.image.is_none() && self.after == self.now.end.sequence;
         let time_ms = if all { self.now.time_ms } else { 0 };
         let last = match ack.client_port() {
             Some(_) => SlotBatch::with_client_port(self.client_port),
@@ -363,12 +426,11 @@ impl LeaderSession {
         self.batch(SlotBatch { last, time_ms, leaders, ..SlotBatch::default() })
     }
 
-    fn batch(&mut self, batch: SlotBatch) -> Result<LeaderEffect, SessionEnd> {
-        let end = self.now.end.sequence;
-        let is_image = batch.has(BATCH_IMAGE | BATCH_IMAGE_LOG | BATCH_IMAGE_COMPLETE);
-        let upstream = self.now.upstream.filter(|_| self.protocol() >= 4 && !is_image);
-        self.sent_len = batch.records.len();
-        self.send(Frame::SlotBatch(SlotBatch { end, upstream, ..batch }))
+    fn batch(&mut self, mut batch: SlotBatch) -> Result<LeaderEffect, SessionEnd> {
+        batch.end = self.now.end.sequence;
+        batch.upstream = self.now.upstream.filter(|_| self.protocol() >= 4 && !batch.is_image());
+        self.flow.send(&mut batch);
+        self.send(Frame::SlotBatch(batch))
     }
 
     fn send_part(&mut self, part: ImagePart) -> Result<LeaderEffect, SessionEnd> {
@@ -382,7 +444,7 @@ impl LeaderSession {
             ImagePart::Log(run) => self.send_run(run, BATCH_IMAGE_LOG | BATCH_MORE | resumed),
             ImagePart::Complete { sequence, catalogue } => {
                 self.image = None;
-                self.sent = sequence;
+                (self.sent, self.after) = (sequence, sequence);
                 let (last, flags) = (sequence, BATCH_IMAGE_COMPLETE | resumed);
                 self.batch(SlotBatch { last, flags, catalogue, ..SlotBatch::default() })
             }

@@ -1,9 +1,10 @@
 //! The acknowledged progress of all followers, and the writes that wait for it.
 
 use crate::position::FollowerId;
-use crate::progress::waiters::Waiters;
+use crate::progress::waiters::{Need, Waiters};
 use crate::wire::Ack;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
+use slotcask_format::mutants;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Waker;
@@ -12,6 +13,18 @@ use std::time::Duration;
 mod waiters;
 
 pub use waiters::Replicated;
+
+/// What a follower must have done with a write to confirm it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[non_exhaustive]
+pub enum SyncLevel {
+    /// The follower has applied the write, so its readers see it. The write is lost if the leader is lost, and the
+    /// follower crashes before its sync.
+    Received,
+    /// The follower has also synced the write. The write is lost only with both disks.
+    #[default]
+    Durable,
+}
 
 /// Progress of a follower in one shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +41,20 @@ pub struct FollowerProgress {
     pub last_seen: Duration,
     /// Whether the follower has a session for the shard.
     pub connected: bool,
+}
+
+impl FollowerProgress {
+    /// The last sequence that the follower confirms at `level`; `None` without a session.
+    fn confirms(&self, level: SyncLevel) -> Option<u64> {
+        // A new copy reports applied records, but nothing durable: a promotion would not use it.
+        let is_lasting = self.durable > 0 || mutants::active("new_copy_confirms_receipt");
+        let has_received = level == SyncLevel::Received || mutants::active("receipt_is_durable");
+        self.connected.then_some(if has_received && is_lasting {
+            self.applied
+        } else {
+            self.durable
+        })
+    }
 }
 
 /// A write is durable on too few followers.
@@ -50,67 +77,104 @@ pub struct NotEnoughReplicas {
 #[derive(Debug, Default)]
 pub struct Progress {
     state: Mutex<State>,
-    moved: Condvar,
+    level: SyncLevel,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Progress by follower and shard, with the number of the session that reported it.
-    followers: BTreeMap<(FollowerId, u8), (u64, FollowerProgress)>,
+    /// Progress by shard and follower, with the number of the session that reported it.
+    followers: BTreeMap<(u8, FollowerId), (u64, FollowerProgress)>,
     waiters: Waiters,
+    /// Number of the newest session.
+    sessions: u64,
 }
 
 impl State {
-    /// Number of connected followers on which `sequence` of `shard` is durable.
-    fn count(&self, shard: u8, sequence: u64) -> usize {
-        let has =
-            |one: &FollowerProgress| one.shard == shard && one.connected && one.durable >= sequence;
-        self.followers.values().filter(|(_, one)| has(one)).count()
+    fn of_shard(&self, shard: u8) -> impl Iterator<Item = &FollowerProgress> {
+        let from = self.followers.range((shard, FollowerId { node: [0; 16], nonce: 0 })..);
+        from.map(|(_, (_, one))| one).take_while(move |one| one.shard == shard)
+    }
+
+    /// Number of connected followers that each confirm all `sequences`. This rule decides every wait for followers.
+    fn count(&self, sequences: &[(u8, u64)], level: SyncLevel) -> usize {
+        let has_all = |first: &&FollowerProgress| {
+            sequences.iter().all(|(shard, sequence)| {
+                let one = self.followers.get(&(*shard, first.follower));
+                one.and_then(|(_, one)| one.confirms(level)) >= Some(*sequence)
+            })
+        };
+        self.of_shard(sequences.first().map_or(0, |(shard, _)| *shard)).filter(has_all).count()
     }
 
     /// Removes and returns the waiters of `shard` that now have enough followers.
     fn take_ready(&mut self, shard: u8) -> Vec<Waker> {
-        if self.waiters.is_empty() {
-            return Vec::new();
+        let mut ready = Vec::new();
+        for level in [SyncLevel::Received, SyncLevel::Durable] {
+            if self.waiters.is_empty() {
+                break;
+            }
+            let mut ends =
+                Vec::from_iter(self.of_shard(shard).filter_map(|one| one.confirms(level)));
+            ends.sort_unstable_by(|a, b| b.cmp(a));
+            self.waiters.take_ready((shard, level), &ends, &mut ready);
         }
-        let connected =
-            self.followers.values().filter(|(_, one)| one.shard == shard && one.connected);
-        let mut durable: Vec<u64> = connected.map(|(_, one)| one.durable).collect();
-        durable.sort_unstable_by(|a, b| b.cmp(a));
-        self.waiters.take_ready(shard, &durable)
+        ready
     }
 }
 
 impl Progress {
+    /// Creates the progress of a store whose writes wait for `level`.
+    #[must_use]
+    pub fn new(level: SyncLevel) -> Self {
+        Self { state: Mutex::default(), level }
+    }
+
+    /// The level that the store's writes wait for.
+    #[must_use]
+    pub const fn level(&self) -> SyncLevel {
+        self.level
+    }
+
     /// Progress of all known followers and shards.
     #[must_use]
     pub fn list(&self) -> Vec<FollowerProgress> {
-        self.state.lock().followers.values().map(|(_, one)| *one).collect()
+        let mut all = Vec::from_iter(self.state.lock().followers.values().map(|(_, one)| *one));
+        all.sort_unstable_by_key(|one| (one.follower, one.shard));
+        all
     }
 
     /// Number of followers with a session for `shard`.
     #[must_use]
     pub fn connected(&self, shard: u8) -> usize {
-        self.state.lock().count(shard, 0)
+        self.count(&[(shard, 0)])
     }
 
     /// Number of connected followers on which all these sequences are durable. Each sequence is given with its shard.
     #[must_use]
     pub fn count(&self, sequences: &[(u8, u64)]) -> usize {
-        let state = self.state.lock();
-        let followers: std::collections::BTreeSet<FollowerId> =
-            state.followers.keys().map(|(follower, _)| *follower).collect();
-        let has = |follower: &&FollowerId, (shard, sequence): &(u8, u64)| {
-            let one = state.followers.get(&(**follower, *shard));
-            one.is_some_and(|(_, one)| one.connected && one.durable >= *sequence)
-        };
-        followers.iter().filter(|follower| sequences.iter().all(|at| has(follower, at))).count()
+        self.count_at(sequences, SyncLevel::Durable)
+    }
+
+    /// As [`Progress::count`], for any level.
+    #[must_use]
+    pub fn count_at(&self, sequences: &[(u8, u64)], level: SyncLevel) -> usize {
+        self.state.lock().count(sequences, level)
     }
 
     /// A future that completes when `sequence` of `shard` is durable on `wanted` connected followers. It occupies no
     /// thread and has no timeout.
     pub fn replicated(self: &Arc<Self>, shard: u8, sequence: u64, wanted: usize) -> Replicated {
-        Replicated::new(Arc::clone(self), shard, sequence, wanted)
+        self.confirmed(vec![(shard, sequence)], wanted, SyncLevel::Durable)
+    }
+
+    /// As [`Progress::replicated`], for followers that each confirm all `sequences` at `level`.
+    pub fn confirmed(
+        self: &Arc<Self>,
+        sequences: Vec<(u8, u64)>,
+        wanted: usize,
+        level: SyncLevel,
+    ) -> Replicated {
+        Replicated::new(Arc::clone(self), sequences, Need::new(wanted, level))
     }
 
     /// Waits until `sequence` of `shard` is durable on `wanted` connected followers, or until the timeout.
@@ -124,43 +188,70 @@ impl Progress {
         wanted: usize,
         timeout: Duration,
     ) -> Result<(), NotEnoughReplicas> {
-        let mut state = self.state.lock();
-        let is_short = |state: &mut State| state.count(shard, sequence) < wanted;
-        self.moved.wait_while_for(&mut state, is_short, timeout);
-        let have = state.count(shard, sequence);
-        if have >= wanted {
-            return Ok(());
-        }
-        Err(NotEnoughReplicas { shard, sequence, have, wanted })
+        self.wait_all(&[(shard, sequence)], wanted, SyncLevel::Durable, timeout)
     }
 
-    /// Records an acknowledgement of session `number`. If a later session of the same follower exists, ignores the
-    /// acknowledgement, which may be outdated, and returns false.
+    /// As [`Progress::wait`], for followers that each confirm all `sequences` at `level`.
+    ///
+    /// # Errors
+    /// [`NotEnoughReplicas`], with the sequence that the fewest followers have.
+    pub fn wait_all(
+        &self,
+        sequences: &[(u8, u64)],
+        wanted: usize,
+        level: SyncLevel,
+        timeout: Duration,
+    ) -> Result<(), NotEnoughReplicas> {
+        if Need::new(wanted, level).wait(self, sequences, timeout) {
+            return Ok(());
+        }
+        let state = self.state.lock();
+        let have = state.count(sequences, level);
+        let fewest = sequences.iter().min_by_key(|at| state.count(&[**at], level));
+        let (shard, sequence) = fewest.copied().unwrap_or_default();
+        if have >= wanted {
+            Ok(())
+        } else {
+            Err(NotEnoughReplicas { shard, sequence, have, wanted })
+        }
+    }
+
+    /// Returns the number of a new session, which is higher than all earlier ones.
+    pub fn next_session(&self) -> u64 {
+        let mut state = self.state.lock();
+        state.sessions += 1;
+        state.sessions
+    }
+
+    /// Forgets the followers that have no session.
+    pub fn forget_absent(&self) {
+        self.state.lock().followers.retain(|_, (_, one)| one.connected);
+    }
+
+    /// Records an acknowledgement of session `number`, and returns how many waiters it has woken. If a later session of
+    /// the same follower exists, ignores the acknowledgement, which may be outdated, and returns `None`.
     pub(crate) fn note(
         &self,
-        who: (FollowerId, u8),
+        (follower, shard): (FollowerId, u8),
         number: u64,
-        ack: Ack,
+        Ack { applied, durable, .. }: Ack,
         last_seen: Duration,
-    ) -> bool {
-        let ((follower, shard), Ack { applied, durable, .. }) = (who, ack);
+    ) -> Option<usize> {
         let one =
             FollowerProgress { follower, shard, applied, durable, last_seen, connected: true };
         let mut state = self.state.lock();
-        if state.followers.get(&who).is_some_and(|(newer, _)| *newer > number) {
-            return false;
+        if state.followers.get(&(shard, follower)).is_some_and(|(newer, _)| *newer > number) {
+            return None;
         }
-        state.followers.insert(who, (number, one));
+        state.followers.insert((shard, follower), (number, one));
         let ready = state.take_ready(shard);
         drop(state);
-        self.moved.notify_all();
-        ready.into_iter().for_each(Waker::wake);
-        true
+        Some(ready.into_iter().map(Waker::wake).count())
     }
 
     /// Records the end of session `number`.
-    pub(crate) fn leave(&self, who: (FollowerId, u8), number: u64) {
-        if let Some((newest, one)) = self.state.lock().followers.get_mut(&who) {
+    pub(crate) fn leave(&self, (follower, shard): (FollowerId, u8), number: u64) {
+        if let Some((newest, one)) = self.state.lock().followers.get_mut(&(shard, follower)) {
             one.connected &= *newest != number;
         }
     }
@@ -175,10 +266,10 @@ mod tests {
         let (progress, at) = (Progress::default(), Duration::ZERO);
         let who = (FollowerId { node: [1; 16], nonce: 1 }, 0);
         let ack = |durable| Ack { applied: durable, durable, room: 0, wait_ms: 0 };
-        assert!(progress.note(who, 1, ack(100), at));
+        assert!(progress.note(who, 1, ack(100), at).is_some());
         // The follower starts a new copy, in which nothing is durable.
-        assert!(progress.note(who, 2, ack(0), at));
-        assert!(!progress.note(who, 1, ack(101), at));
+        assert!(progress.note(who, 2, ack(0), at).is_some());
+        assert!(progress.note(who, 1, ack(101), at).is_none());
         progress.leave(who, 1);
         assert_eq!((progress.list()[0].durable, progress.connected(0)), (0, 1));
         progress.leave(who, 2);
@@ -189,8 +280,8 @@ mod tests {
         let (progress, at) = (Progress::default(), Duration::ZERO);
         let who = |node| (FollowerId { node: [node; 16], nonce: 1 }, 0);
         let ack = |durable| Ack { applied: durable, durable, room: 0, wait_ms: 0 };
-        assert!(progress.note(who(1), 1, ack(5), at));
-        assert!(progress.note(who(2), 2, ack(9), at));
+        assert!(progress.note(who(1), 1, ack(5), at).is_some());
+        assert!(progress.note(who(2), 2, ack(9), at).is_some());
         assert_eq!((progress.count(&[(0, 5)]), progress.count(&[(0, 6)])), (2, 1));
         assert_eq!(progress.count(&[(0, 5), (1, 1)]), 0);
         progress.leave(who(2), 2);

@@ -1,6 +1,7 @@
 //! The network side of a leader: a listener, and one thread for each connection.
 
 mod connections;
+mod farewell;
 mod session;
 
 use crate::end::SessionEnd;
@@ -46,6 +47,8 @@ pub struct ServerOptions {
     pub client_port: u16,
     /// Limits of each session.
     pub limits: LeaderLimits,
+    /// Where the sessions record the progress of their followers.
+    pub progress: Arc<Progress>,
 }
 
 impl ServerOptions {
@@ -54,7 +57,8 @@ impl ServerOptions {
     pub fn new(address: SocketAddr) -> Self {
         let limits = LeaderLimits::default();
         let (connections_max, greetings_max, client_port) = (1024, 256, 0);
-        Self { address, secret: None, connections_max, greetings_max, client_port, limits }
+        let (secret, progress) = (None, Arc::default());
+        Self { address, secret, connections_max, greetings_max, client_port, limits, progress }
     }
 }
 
@@ -109,7 +113,6 @@ struct Shared {
     options: ServerOptions,
     stop: AtomicBool,
     connections: Connections,
-    progress: Arc<Progress>,
     endings: Mutex<VecDeque<Ending>>,
     ended: Condvar,
 }
@@ -139,13 +142,14 @@ impl ReplicationServer {
         let listener = TcpListener::bind(address).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let own = listener.try_clone().map_err(failed)?;
+        options.progress.forget_absent();
+        (0..store.identity().shard_count).for_each(|shard| store.durable(shard).forget_farewells());
         let shared = Arc::new(Shared {
             env,
             store,
             options,
             stop: AtomicBool::new(false),
             connections: Connections::default(),
-            progress: Arc::default(),
             endings: Mutex::default(),
             ended: Condvar::new(),
         });
@@ -166,7 +170,7 @@ impl ReplicationServer {
     /// Progress of the followers.
     #[must_use]
     pub fn progress(&self) -> Arc<Progress> {
-        Arc::clone(&self.shared.progress)
+        Arc::clone(&self.shared.options.progress)
     }
 
     /// The address of a connected follower.
@@ -225,13 +229,11 @@ impl ReplicationServer {
     pub fn stop(&self) {
         let mut listener = self.listener.lock();
         self.shared.stop.store(true, Ordering::Release);
+        self.shared.connections.ring_all();
         if let Some((socket, thread)) = listener.take() {
             wake(socket, self.address);
             // A panic of the thread was already reported.
             let _ = thread.join();
-        }
-        for shard in 0..self.shared.store.identity().shard_count {
-            self.shared.store.durable(shard).wake();
         }
         self.shared.connections.finish_all(GOODBYE);
         self.shared.connections.close_all();
@@ -275,13 +277,14 @@ fn accept(shared: &Arc<Shared>, listener: &TcpListener) {
 }
 
 /// Starts the thread of a connection, or refuses the connection.
-fn admit(shared: &Arc<Shared>, mut stream: TcpStream, peer: SocketAddr) {
+fn admit(shared: &Arc<Shared>, stream: TcpStream, peer: SocketAddr) {
+    let (stream, number) = (Arc::new(stream), shared.options.progress.next_session());
     let (most, greetings) = (shared.options.connections_max, shared.options.greetings_max);
-    let reason = match shared.connections.admit(&stream, most, greetings) {
-        Ok(number) => {
+    let reason = match shared.connections.admit(number, &stream, most, greetings) {
+        Ok(bell) => {
             let own = Arc::clone(shared);
             let thread = Builder::new().name("slotcask-leader".to_owned()).stack_size(STACK_SIZE);
-            let thread = thread.spawn(move || session::serve(&own, number, stream, peer));
+            let thread = thread.spawn(move || session::serve(&own, number, (stream, bell), peer));
             match thread {
                 Ok(thread) => shared.connections.run_by(number, thread),
                 Err(error) => {
@@ -296,7 +299,7 @@ fn admit(shared: &Arc<Shared>, mut stream: TcpStream, peer: SocketAddr) {
     let error = ErrorFrame::new(ErrorCode::TooManyConnections, reason);
     // The buffer of a new socket has room for the error, and the listener must not block.
     if stream.set_nonblocking(true).is_ok() {
-        let _ = stream.write(&Frame::Error(error.clone()).encode());
+        let _ = (&*stream).write(&Frame::Error(error.clone()).encode());
     }
     shared.end(peer, SessionEnd::Refused(error));
 }

@@ -116,6 +116,12 @@ pub trait LogReader: Send {
     /// # Errors
     /// Errors of the store.
     fn read(&mut self, after: u64, max: usize) -> Result<Read>;
+
+    /// As [`LogReader::read`], if the durable records after `after` are few and in memory. The flushing thread calls it
+    /// while it advances the [`DurableCursor`], so it must not wait for the disk or for a writer.
+    fn read_at_hand(&mut self, _after: u64, _max: usize) -> Option<Run> {
+        None
+    }
 }
 
 /// A store that can lead. Each shard of each follower has a thread, and these threads call the methods concurrently.
@@ -235,8 +241,8 @@ pub struct ImageEnd {
     pub epochs: Vec<Epoch>,
 }
 
-/// The leader's state as described by one of its answers. The leader read the state after it received the request, so
-/// the state is no older than the request.
+/// The leader's state as described by one of its answers. The leader read the state after it received the request that
+/// the answer names, so the state is no older than that request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LeaderReport {
     /// Minimum time for which the leader held the request before it read its state.

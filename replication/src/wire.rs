@@ -15,16 +15,16 @@ mod shard_info;
 mod sync_request;
 mod upstream;
 
-pub use ack::{Ack, AckPayload};
+pub use ack::{Ack, AckPayload, WINDOW_FRAMES};
 pub use batch::{
-    BATCH_IMAGE, BATCH_IMAGE_COMPLETE, BATCH_IMAGE_LOG, BATCH_MORE, BATCH_RESUMED, BatchHeader,
-    LEADERS_MAX, SlotBatch,
+    BATCH_IMAGE, BATCH_IMAGE_COMPLETE, BATCH_IMAGE_LOG, BATCH_MORE, BATCH_RECEIPT, BATCH_RESUMED,
+    BatchHeader, LEADERS_MAX, SlotBatch,
 };
 pub use error::{ERROR_TEXT_LEN_MAX, ErrorCode, ErrorFrame, ErrorHeader};
 pub use frame::{Frame, HANDSHAKE_LEN_MAX, transfer_time};
 pub use header::{
     FRAME_MAGIC, FrameError, FrameHeader, FrameKind, GUARDS_VERSION, LARGE_TABLES_VERSION,
-    OPENING_VERSION, PROTOCOL_VERSION, REDIS_TYPES_VERSION, REDIS_USERS_VERSION,
+    OPENING_VERSION, PROTOCOL_VERSION, REDIS_TYPES_VERSION, REDIS_USERS_VERSION, STREAM_VERSION,
 };
 pub use resume::{ImageMark, ImagePlace, ResumePayload};
 pub use shard_info::{EpochHeader, InfoHeader, ShardInfo, Verdict};

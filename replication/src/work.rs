@@ -1,7 +1,7 @@
 //! The store operations of sessions. The caller handles the remaining effects: frames and waits.
 
 use crate::decision::{Facts, holds};
-use crate::durable::DurableCursor;
+use crate::durable::{DurableCursor, DurableEnd};
 use crate::end::SessionEnd;
 use crate::follower::{FollowerEffect, FollowerEvent, Own};
 use crate::leader::{LeaderEffect, LeaderEvent, LeaderNow};
@@ -17,6 +17,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// After this many Acks that no write has waited for, flushes leave their records to the session's thread.
+const UNAWAITED_MAX: u8 = 8;
+
 /// The store operations of a leader's session.
 pub struct LeaderWork {
     store: Arc<dyn LeaderStore>,
@@ -28,6 +31,8 @@ pub struct LeaderWork {
     shard: u8,
     reader: Option<Box<dyn LogReader>>,
     image: Option<Box<dyn ImageSource>>,
+    /// Number of Acks since the last one that a write had waited for.
+    unawaited: u8,
 }
 
 impl fmt::Debug for LeaderWork {
@@ -47,7 +52,7 @@ impl LeaderWork {
         number: u64,
     ) -> Self {
         let (who, shard, reader, image) = (None, 0, None, None);
-        Self { store, progress, clock, number, who, shard, reader, image }
+        Self { store, progress, clock, number, who, shard, reader, image, unawaited: u8::MAX }
     }
 
     /// Executes an effect that concerns the store.
@@ -64,7 +69,9 @@ impl LeaderWork {
             LeaderEffect::Note(follower, shard, ack) => {
                 self.who = Some((follower, shard));
                 self.store.note(follower, shard, &ack);
-                if self.progress.note((follower, shard), self.number, ack, self.clock.monotonic()) {
+                let now = self.clock.monotonic();
+                if let Some(woken) = self.progress.note((follower, shard), self.number, ack, now) {
+                    self.unawaited = if woken > 0 { 0 } else { self.unawaited.saturating_add(1) };
                     return LeaderEvent::Done;
                 }
                 let reason = "a newer connection of the follower took its place";
@@ -74,6 +81,7 @@ impl LeaderWork {
                 // The end is read last, so that it includes the epoch of the records.
                 read(self.read(after, max), |read| LeaderEvent::Read(read, self.now()))
             }
+            LeaderEffect::Look => LeaderEvent::Woken(self.now()),
             LeaderEffect::OpenImage(follower, mark) => {
                 let shard = self.shard;
                 let mark = mark.filter(|mark| holds(mark, shard, &self.facts(shard)));
@@ -93,6 +101,14 @@ impl LeaderWork {
             }
             effect => unreachable!("{effect:?} is not about the store"),
         }
+    }
+
+    /// Reads the records after `after` in the flush that has made them durable, which ends at `end`. Returns `None` if
+    /// that would delay the flush in vain: the records are many, or writes do not wait for followers.
+    pub fn read_at_hand(&mut self, after: u64, max: usize, end: DurableEnd) -> Option<LeaderEvent> {
+        let reader = self.reader.as_mut().filter(|_| self.unawaited < UNAWAITED_MAX)?;
+        let run = reader.read_at_hand(after, max)?;
+        Some(LeaderEvent::Read(Read::Run(run), LeaderNow { end, ..LeaderNow::default() }))
     }
 
     /// The durable end of the shard, for [`LeaderEffect::Wait`].

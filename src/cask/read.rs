@@ -209,7 +209,7 @@ impl CaskTable {
                 Some(found) => shard.durable_from(found.at, found.record.sequence()),
                 None => shard.lock().last_sequence(),
             };
-            shard.wait_durable(sequence, None)?;
+            self.store.await_seen(route.shard, sequence)?;
         }
         Ok(found.map(|found| found.record.value().to_vec()))
     }

@@ -216,6 +216,9 @@ impl LeaderStore for ReplicaReader {
     }
 }
 
+/// Maximum bytes of a flush that sends its own records. A longer one would hold up the next flush.
+const AT_HAND_MAX: usize = 32 << 10;
+
 /// Reads the log of a shard for a session.
 pub(super) struct Reader {
     pub shard: Arc<Shard>,
@@ -260,6 +263,13 @@ impl LogReader for Reader {
             }
             Err(LogError::Gone(gone)) => Ok(Read::Gone { oldest: gone.oldest.saturating_sub(1) }),
             Err(error) => Err(of_store(&Error::of_log(error, self.shard.id()))),
+        }
+    }
+
+    fn read_at_hand(&mut self, after: u64, max: usize) -> Option<Run> {
+        match self.shard.log.is_at_hand(after + 1, AT_HAND_MAX).then(|| self.read(after, max))? {
+            Ok(Read::Run(run)) => Some(run),
+            _ => None,
         }
     }
 }

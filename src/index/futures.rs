@@ -69,10 +69,11 @@ where
         W: AsValue<V> + ?Sized,
     {
         let buffered = WriteOptions::new().durability(Durability::Buffered);
-        let shard = self.table().rows().transact(&buffered, |tx| {
+        let place = self.table().rows().transact(&buffered, |tx| {
             tx.put(self, key, value)?;
-            Ok(tx.with_backend(|backend| backend.shard().cloned()))
+            Ok(tx.with_backend(|backend| backend.place()))
         })?;
-        Ok(Ticket::of_all(shard.expect("a put determines the shard of its transaction")))
+        let (store, shard) = place.expect("a put determines the shard of its transaction");
+        Ok(store.inner.ticket_of_all(shard as usize))
     }
 }

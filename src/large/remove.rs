@@ -149,7 +149,7 @@ impl LargeTable {
             ends.sort_unstable_by(|one, other| one.0.row().key.cmp(other.0.row().key));
             let Some((cursor, shard, part, view)) = (if last { ends.last() } else { ends.first() })
             else {
-                return Ok(None);
+                return self.store.finish_unwritten(&WriteOptions::default()).map(|()| None);
             };
             let (row, mut passed) = (cursor.row(), KeySpan::default());
             if last {

@@ -254,7 +254,8 @@ impl BulkRows for LargeTable {
                 break;
             }
         }
-        store.finish_all(&last, &WriteOptions::default(), None).map(|()| removed)
+        store.finish_all(&last, &WriteOptions::default(), None)?;
+        store.finish_unwritten(&WriteOptions::default()).map(|()| removed)
     }
 }
 

@@ -145,7 +145,7 @@ pub(crate) fn pop<T: RemoveMany, A>(
             return taken.finish(store, options, deadline);
         }
     }
-    Ok(None)
+    store.finish_unwritten(options).map(|()| None)
 }
 
 /// Copies a pair.
@@ -362,7 +362,7 @@ pub(crate) fn retain<T: RemoveMany>(
         }
     }
     removal.finish()?;
-    Ok(removed)
+    table.store().finish_unwritten(options).map(|()| removed)
 }
 
 /// Returns an iterator that removes and yields the pairs for which `take` returns true.
@@ -416,7 +416,7 @@ impl<T: RemoveMany, F: FnMut(&[u8], &[u8]) -> bool> Extraction<T, F> {
                 self.has_more = removal.stage_group();
                 self.chosen.extend(removal.staged.drain(..));
             } else {
-                break Ok(None);
+                break removal.table.store().finish_unwritten(&removal.options).map(|()| None);
             }
         };
         self.ended.item(next)

@@ -125,15 +125,11 @@ impl StoreInner {
     ) -> Result<()> {
         match options.durability.unwrap_or(self.durability) {
             Durability::Sync if self.shards[shard].log.durable() >= sequence => {
-                self.role.replicas.wait(shard, sequence)
+                let demand = self.role.replicas.demand();
+                demand.map_or(Ok(()), |demand| demand.wait(shard, sequence, demand.timeout))
             }
             _ => self.finish(shard, sequence, options, deadline),
         }
-    }
-
-    fn await_write(&self, shard: usize, sequence: u64, deadline: Option<Duration>) -> Result<()> {
-        self.shards[shard].wait_durable(sequence, deadline)?;
-        self.role.replicas.wait(shard, sequence)
     }
 
     /// As [`StoreInner::finish`], for the last of many writes to each shard. The log goes on streaming.

@@ -300,7 +300,7 @@ impl Store {
                 inherited: 0,
                 inherited_ms: 0,
             }),
-            role: Role::new(superblock.features_required.get()),
+            role: Role::new(superblock.features_required.get()).demanding(&options),
             recovery: report,
             workers: Mutex::new(Vec::new()),
             watches,

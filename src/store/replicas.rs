@@ -1,80 +1,194 @@
-//! Writes that also wait for followers.
+//! The demand for followers, and the waits that it causes.
+//!
+//! Under a demand, a call that may write succeeds only when enough followers have its result. That includes a call that
+//! finds its work done, because the write that did the work may have failed for lack of followers.
 
+use crate::options::{Durability, Options, WriteOptions};
+use crate::pool::Pool;
 use crate::store::StoreInner;
+use crate::store::role::Role;
 use parking_lot::RwLock;
 use slotcask_format::mutants;
 use slotcask_replication::progress::Progress;
 use slotcask_shard::{Error, Result};
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The followers that a synced write waits for.
+/// How long a writer relies on another writer's flush before it looks after its own record.
+const RELY_FOR: Duration = Duration::from_millis(2);
+
+/// The followers of a store, and the demands for them.
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
-    /// Checked by every synced write, without a lock.
+    /// What the followers of all `Leader`s have acknowledged.
+    #[cfg_attr(not(feature = "replication"), expect(dead_code, reason = "leaders alone use it"))]
+    pub progress: Arc<Progress>,
+    /// The demand of [`Options::sync_replicas`]. Tickets wait only for this one.
+    pub lasting: Option<Arc<Demand>>,
+    /// Whether `demands` has any. Checked by every synced write, without a lock.
     wanted: AtomicBool,
-    wait: RwLock<Option<Wait>>,
+    /// The lasting demand, and those of running `Leader`s.
+    demands: RwLock<Vec<Arc<Demand>>>,
 }
 
-#[derive(Debug, Clone)]
-struct Wait {
+/// A number of followers that must confirm a write in time.
+pub(crate) struct Demand {
     progress: Arc<Progress>,
-    count: usize,
-    timeout: Duration,
+    pub count: usize,
+    pub timeout: Duration,
+    /// Serves the timeouts of tickets, which do not keep their store.
+    alarms: Pool,
 }
 
-impl Wait {
-    fn on(&self, shard: usize, sequence: u64, timeout: Duration) -> Result<()> {
-        let found = self.progress.wait(shard as u8, sequence, self.count, timeout);
-        found.map_err(|few| Error::NotEnoughReplicas {
-            shard: shard as u32,
-            sequence,
-            have: few.have,
-            wanted: few.wanted,
-        })
+impl Demand {
+    /// Waits until enough followers have `sequence` of `shard`.
+    pub(crate) fn wait(&self, shard: usize, sequence: u64, timeout: Duration) -> Result<()> {
+        let Self { progress, count, .. } = self;
+        let found =
+            progress.wait_all(&[(shard as u8, sequence)], *count, progress.level(), timeout);
+        found.map_err(too_few)
+    }
+
+    /// As [`Demand::wait`], with the demand's timeout and without a thread.
+    pub(crate) async fn confirmed(self: Arc<Self>, shard: usize, sequence: u64) -> Result<()> {
+        let Self { progress, count, timeout, alarms } = &*self;
+        let confirmed = progress.confirmed(vec![(shard as u8, sequence)], *count, progress.level());
+        let confirmed = async {
+            confirmed.await;
+            Ok::<_, Error>(())
+        };
+        let in_time = alarms.until(alarms.now().saturating_add(*timeout), confirmed).await?;
+        in_time.map_or_else(|| self.wait(shard, sequence, Duration::ZERO), Ok)
+    }
+}
+
+impl fmt::Debug for Demand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Demand").field("count", &self.count).finish_non_exhaustive()
+    }
+}
+
+/// The store's error for a wait that has timed out.
+pub(crate) fn too_few(few: slotcask_replication::progress::NotEnoughReplicas) -> Error {
+    let (sequence, have, wanted) = (few.sequence, few.have, few.wanted);
+    Error::NotEnoughReplicas { shard: few.shard.into(), sequence, have, wanted }
+}
+
+impl Role {
+    /// Adds the demand of `options`. A copy has none, because it takes no writes before its promotion opens it again.
+    pub(crate) fn demanding(mut self, options: &Options) -> Self {
+        let progress = Arc::new(Progress::new(options.sync_level));
+        self.replicas = Replicas { progress: Arc::clone(&progress), ..Replicas::default() };
+        let (count, timeout) = options.sync_replicas;
+        if !self.follows() && !options.read_only && options.origin.is_none() {
+            self.replicas.lasting = self.replicas.want(progress, count, timeout);
+        }
+        self
     }
 }
 
 impl Replicas {
-    #[cfg(feature = "replication")]
-    pub(crate) fn want(&self, progress: Arc<Progress>, count: usize, timeout: Duration) {
-        *self.wait.write() = Some(Wait { progress, count, timeout });
+    /// Adds a demand, unless it is one for no followers.
+    pub(crate) fn want(
+        &self,
+        progress: Arc<Progress>,
+        count: usize,
+        timeout: Duration,
+    ) -> Option<Arc<Demand>> {
+        let demand = (count > 0)
+            .then(|| Arc::new(Demand { progress, count, timeout, alarms: Pool::default() }))?;
+        let mut demands = self.demands.write();
+        demands.push(Arc::clone(&demand));
         self.wanted.store(true, Ordering::Release);
+        Some(demand)
     }
 
     #[cfg(feature = "replication")]
-    pub(crate) fn forget(&self) {
-        self.wanted.store(false, Ordering::Release);
-        *self.wait.write() = None;
+    pub(crate) fn forget(&self, demand: &Arc<Demand>) {
+        let mut demands = self.demands.write();
+        demands.retain(|other| !Arc::ptr_eq(other, demand));
+        self.wanted.store(!demands.is_empty(), Ordering::Release);
     }
 
-    /// Waits until `sequence` of `shard` is durable on enough followers.
+    /// The demand for the most followers; among equal ones, the newest.
     #[inline]
-    pub(crate) fn wait(&self, shard: usize, sequence: u64) -> Result<()> {
-        if self.wanted.load(Ordering::Acquire) { self.wait_now(shard, sequence) } else { Ok(()) }
+    pub(crate) fn demand(&self) -> Option<Arc<Demand>> {
+        if self.wanted.load(Ordering::Acquire) { self.highest() } else { None }
     }
 
     #[cold]
-    fn wait_now(&self, shard: usize, sequence: u64) -> Result<()> {
-        let Some(wait) = self.wait.read().clone() else { return Ok(()) };
-        wait.on(shard, sequence, wait.timeout)
+    fn highest(&self) -> Option<Arc<Demand>> {
+        self.demands.read().iter().max_by_key(|demand| demand.count).cloned()
     }
 }
 
 impl StoreInner {
-    /// Waits until enough followers have the durable records of all shards. For writes that are always durable and may
-    /// touch every shard: changes of the catalogue, and the end of a lease. All shards share one timeout. The caller
-    /// holds no lock.
-    pub(crate) fn await_followers(&self) -> Result<()> {
-        let Some(wait) = self.role.replicas.wait.read().clone() else { return Ok(()) };
-        if mutants::active("catalogue_skips_followers") {
+    /// Waits until `sequence` of `shard` is durable, and enough followers have it.
+    #[inline]
+    pub(crate) fn await_write(
+        &self,
+        shard: usize,
+        sequence: u64,
+        deadline: Option<Duration>,
+    ) -> Result<()> {
+        match self.role.replicas.demand() {
+            None => self.shards[shard].wait_durable(sequence, deadline),
+            Some(demand) => self.await_replicated(&demand, shard, sequence, deadline),
+        }
+    }
+
+    #[inline(never)]
+    fn await_replicated(
+        &self,
+        demand: &Demand,
+        shard: usize,
+        sequence: u64,
+        deadline: Option<Duration>,
+    ) -> Result<()> {
+        // Followers get only durable records. So if another writer flushes this one, one sleep covers both waits.
+        let is_flushed = self.shards[shard].log.is_flush_coming(sequence);
+        if is_flushed && demand.wait(shard, sequence, RELY_FOR).is_ok() {
             return Ok(());
         }
-        let ends: Vec<u64> = self.shards.iter().map(|shard| shard.log.durable()).collect();
-        let deadline = self.env.clock.monotonic().saturating_add(wait.timeout);
+        self.shards[shard].wait_durable(sequence, deadline)?;
+        demand.wait(shard, sequence, demand.timeout)
+    }
+
+    /// Under a demand, waits until enough followers have all that the shards have accepted. For calls that are always
+    /// durable and may touch every shard: changes of the catalogue, and the end of a lease. The caller holds no lock.
+    pub(crate) fn await_followers(&self) -> Result<()> {
+        let demand =
+            self.role.replicas.demand().filter(|_| !mutants::active("catalogue_skips_followers"));
+        demand.map_or(Ok(()), |demand| self.await_all(&demand))
+    }
+
+    /// As [`StoreInner::await_followers`], for a call whose result depends on rows that it has read but not written.
+    pub(crate) fn finish_unwritten(&self, options: &WriteOptions) -> Result<()> {
+        match options.durability.unwrap_or(self.durability) {
+            Durability::Buffered => Ok(()),
+            Durability::Sync => self.await_followers(),
+        }
+    }
+
+    /// Waits for all accepted records. All shards share one timeout.
+    pub(crate) fn await_all(&self, demand: &Demand) -> Result<()> {
+        let ends = Vec::from_iter(self.shards.iter().map(|shard| shard.lock().last_sequence()));
+        self.shards
+            .iter()
+            .zip(&ends)
+            .try_for_each(|(shard, end)| shard.wait_durable(*end, None))?;
+        let deadline = self.env.clock.monotonic().saturating_add(demand.timeout);
         ends.into_iter().enumerate().try_for_each(|(shard, end)| {
-            wait.on(shard, end, deadline.saturating_sub(self.env.clock.monotonic()))
+            demand.wait(shard, end, deadline.saturating_sub(self.env.clock.monotonic()))
         })
+    }
+
+    /// As [`crate::Ticket::wait`], for a record that a read has seen.
+    pub(crate) fn await_seen(&self, shard: usize, sequence: u64) -> Result<()> {
+        self.shards[shard].wait_durable(sequence, None)?;
+        let demand = self.role.replicas.lasting.as_ref();
+        demand.map_or(Ok(()), |demand| demand.wait(shard, sequence, demand.timeout))
     }
 }

@@ -173,6 +173,21 @@ pub const REPLICATION: &[(&str, &str)] = &[
         "catalogue_skips_followers",
         "creations, clears, drops and revocations are acknowledged without waiting for followers",
     ),
+    ("new_copy_confirms_receipt", "a copy that is not served yet counts for the level `received`"),
+    (
+        "receipt_is_durable",
+        "a follower that has only applied a write counts for the level `durable`",
+    ),
+    ("leader_ignores_window", "a leader sends more than its follower has room for"),
+    ("barrier_grants_room", "a shard that waits at a barrier lets its leader send ever more"),
+    (
+        "frame_answers_last_ack",
+        "a follower takes each frame of a stream for the answer to its last Ack",
+    ),
+    (
+        "heartbeat_comes_early",
+        "a leader sends a heartbeat before the time that its follower counts on",
+    ),
     ("count_restarts", "a follower that starts again counts as one more"),
     (
         "epoch_passes_alone",

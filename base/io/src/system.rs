@@ -12,6 +12,7 @@ mod linux;
 mod overwrites;
 #[cfg(not(all(target_os = "linux", not(slotcask_portable))))]
 mod portable;
+mod sockets;
 
 #[cfg(all(target_os = "linux", not(slotcask_portable)))]
 use linux as variant;
@@ -19,6 +20,7 @@ use linux as variant;
 use portable as variant;
 
 pub use advice::Advice;
+pub use sockets::{Awake, Bell, send_at_once};
 pub use variant::heap::{give_back, return_large_blocks};
 pub use variant::memory::{MAP_AT_FREE_ADDRESS, TAKES_ADVICE, advise, kernel_text};
 

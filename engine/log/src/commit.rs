@@ -186,6 +186,13 @@ impl Commit {
         }
     }
 
+    /// Returns whether the flush in flight has `sequence`, or a writer waits to begin the next one. Only a hint: that
+    /// writer may time out, and a flush may fail.
+    pub fn is_flush_coming(&self, sequence: u64) -> bool {
+        let state = self.state.lock();
+        state.flushing && (sequence <= state.in_flight || state.waiting[state.next_row] > 0)
+    }
+
     /// Runs `flush` if the flush role is free; returns whether it ran.
     pub fn try_lead(&self, flush: impl FnOnce()) -> bool {
         {

@@ -277,6 +277,12 @@ impl<S> ShardLog<S> {
         })
     }
 
+    /// Returns whether another thread will probably make the accepted `sequence` durable soon.
+    #[must_use]
+    pub fn is_flush_coming(&self, sequence: u64) -> bool {
+        self.commit.is_flush_coming(sequence)
+    }
+
     /// Wakes `waker` when `sequence` is durable or the log fails. Returns false, without registering, if either has
     /// already happened.
     #[must_use]

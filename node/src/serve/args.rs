@@ -94,11 +94,15 @@ pub struct ServeArgs {
     /// copy is complete, the follower cannot be read or promoted
     #[arg(long, env = "SLOTCASK_REPLACE_COPY")]
     pub replace_copy: bool,
-    /// Number of followers on which a write must be durable before it is answered
+    /// Number of followers that must have a write before it is answered
     #[arg(long, env = "SLOTCASK_SYNC_REPLICAS", value_name = "N", default_value = "0")]
     pub sync_replicas: usize,
-    /// Timeout for the followers of --sync-replicas. After it, the write is answered with NOREPLICAS, but stays on the
-    /// leader
+    /// What a follower must have done with a write to count for --sync-replicas and WAIT: synced it (durable), or
+    /// applied it (received)
+    #[arg(long, env = "SLOTCASK_SYNC_LEVEL", value_name = "LEVEL", default_value = "durable", value_parser = parse_sync_level)]
+    pub sync_level: slotcask::SyncLevel,
+    /// Timeout for the followers of --sync-replicas. After it, the write is answered with UNKNOWN, and stays on the
+    /// leader. Later writes get NOREPLICAS and do not run, until the followers have it
     #[arg(long, env = "SLOTCASK_REPLICA_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub replica_timeout: Duration,
     /// Run as a member of a cluster with these founding members, given by their peer addresses. DIR holds the member's
@@ -351,4 +355,12 @@ fn parse_log_size(text: &str) -> Result<u64, String> {
 
 fn parse_events(text: &str) -> Result<String, &'static str> {
     Notifications::default().set(text.as_bytes()).map(|()| text.to_owned())
+}
+
+fn parse_sync_level(text: &str) -> Result<slotcask::SyncLevel, &'static str> {
+    match text {
+        "durable" => Ok(slotcask::SyncLevel::Durable),
+        "received" => Ok(slotcask::SyncLevel::Received),
+        _ => Err("the levels are durable and received"),
+    }
 }

@@ -236,6 +236,7 @@ impl Means<'_> {
         let history = if has_readers { HISTORY_TIME } else { Duration::ZERO };
         // Keys can expire before the server listens for followers, whose subscribers need their names.
         let options = options.name_expired_keys(self.replicate.is_some());
+        let options = options.sync_level(self.args.sync_level);
         self.args.with_cache(options).history_time(history).converts_dates(true)
     }
 

@@ -72,16 +72,23 @@ fn writes_are_answered_when_followers_have_them() {
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let options = ["--sync-replicas", "1", "--replica-timeout", "200ms"];
     let (leader, address) = lead(&path("first"), "127.0.0.1:0", &options);
-    let alone = leader.client().ask("SET a 1");
-    assert!(alone.starts_with("-NOREPLICAS "), "{alone}");
     // One error for all commands of a transaction.
     let mut client = leader.client();
-    for command in ["MULTI", "SET c 1", "INCR c"] {
-        client.ask(command);
-    }
-    let together = client.ask("EXEC");
-    assert!(together.starts_with("-NOREPLICAS "), "{together}");
-    assert_eq!(client.ask("GET c"), "'2'");
+    let mut transact = |commands: &[&str]| {
+        for command in ["MULTI"].iter().chain(commands) {
+            assert!(!client.ask(command).starts_with('-'), "{command}");
+        }
+        client.ask("EXEC")
+    };
+    let late = transact(&["SET a 0", "INCR a"]);
+    assert!(late.starts_with("-UNKNOWN ") && late.contains("NOREPLICAS"), "{late}");
+    // Clients repeat a command after NOREPLICAS, so it must not have run.
+    let mut refusals = vec![transact(&["GET a", "INCR a"])];
+    let script = "EVAL return(redis.pcall('INCR','a')) 0";
+    refusals
+        .extend(["INCR a", "DEL a", "BLPOP jobs 1", "FLUSHALL", script].map(|it| client.ask(it)));
+    assert!(refusals.iter().all(|it| it.starts_with("-NOREPLICAS ")), "{refusals:?}");
+    assert_eq!(client.ask("GET a"), "'1'");
     let follower = follow(&path("second"), &address);
     await_answer(follower.address, "GET a", "'1'");
     assert!(follower.client().ask("HELLO").contains("'role' 'replica'"));
@@ -90,19 +97,26 @@ fn writes_are_answered_when_followers_have_them() {
 }
 
 #[test]
-fn clears_are_answered_when_followers_have_them() {
+fn clears_and_writes_without_effect_are_answered_when_followers_have_them() {
     let dir = tempfile::tempdir().unwrap();
     let db = dir.path().join("db").to_str().unwrap().to_owned();
     let options = ["--sync-replicas", "1", "--replica-timeout", "20ms"];
-    let (leader, _) = lead(&db, "127.0.0.1:0", &options);
-    let mut client = leader.client();
-    let script = ["EVAL return(redis.call('FLUSHALL')) 0"];
-    for commands in [&["FLUSHALL"][..], &["FLUSHDB"], &["MULTI", "FLUSHALL", "EXEC"], &script] {
+    for commands in [
+        &["FLUSHALL"][..],
+        &["FLUSHDB"],
+        &["MULTI", "FLUSHALL", "EXEC"],
+        &["EVAL return(redis.call('FLUSHALL')) 0"],
+        &["EVAL return(redis.call('EXISTS','job')) 0"],
+        &["MULTI", "EVAL return(redis.call('EXISTS','job')) 0", "EXEC"],
+        &["SELECT 5", "DEL job"],
+        &["SELECT 6", "LPOP jobs"],
+    ] {
+        // After a timeout, a server refuses writes.
+        let (leader, _) = lead(&db, "127.0.0.1:0", &options);
+        let mut client = leader.client();
+        assert_eq!(client.ask("EVAL_RO return(redis.call('EXISTS','job')) 0"), ":0");
         let answers: Vec<_> = commands.iter().map(|command| client.ask(command)).collect();
-        assert!(
-            answers[answers.len() - 1].starts_with("-NOREPLICAS "),
-            "{commands:?}: {answers:?}"
-        );
+        assert!(answers[answers.len() - 1].starts_with("-UNKNOWN "), "{commands:?}: {answers:?}");
     }
 }
 

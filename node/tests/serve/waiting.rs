@@ -50,20 +50,44 @@ fn each_write_that_followers_lack_has_an_error_of_its_own() {
     let options = ["--sync-replicas", "1", "--replica-timeout", "300ms"];
     let (leader, address) = lead(&path(&dir, "db"), "127.0.0.1:0", &options);
     let mut client = leader.client();
-    for round in 1..=2 {
+    // The first writes run and time out. Later ones do not run.
+    for error in ["-UNKNOWN", "-NOREPLICAS"] {
         client.raw(b"PING\r\nINCR a\r\nINCR a\r\nGET a\r\nINCR a\r\nINCR\r\nECHO end\r\n");
-        let expected = ["PONG", "-NOREPLICAS", "-NOREPLICAS", "", "-NOREPLICAS", "-ERR", "'end'"];
+        let expected = ["PONG", error, error, "", error, "-ERR", "'end'"];
         let answers = expected.map(|_| client.text());
         for (answer, expected) in answers.iter().zip(expected) {
             assert!(answer.starts_with(expected), "{answers:?}");
         }
-        assert_eq!(answers[3], format!("'{}'", 3 * round - 1), "{answers:?}");
+        assert_eq!(answers[3], if error == "-UNKNOWN" { "'2'" } else { "'3'" }, "{answers:?}");
     }
     // The same connection can be used when a follower is there.
     let follower = follow(&path(&dir, "copy"), &address);
-    await_answer(follower.address, "GET a", "'6'");
+    await_answer(follower.address, "GET a", "'3'");
     wait_for("a confirmed write", || (client.ask("SET b 1") == "OK").then_some(()));
     assert_eq!(follower.client().ask("GET b"), "'1'");
+}
+
+/// With several shards, each may be confirmed by another follower first.
+#[test]
+fn wait_ends_only_when_one_follower_has_all_shards() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = path(&dir, "db");
+    crate::common::run(&["create", &db, "--shards", "8", "--table", "keys", "--kind", "cask"], 0);
+    let (leader, address) = lead(&db, "127.0.0.1:0", &["--sync-level", "received"]);
+    let _followers = ["first", "second"].map(|name| follow(&path(&dir, name), &address));
+    await_answer(leader.address, "WAIT 2 1000", ":2");
+    let write = |writer: usize, mut client: Client| {
+        for at in 0..40 {
+            assert_eq!(client.ask(&format!("SET key-{writer}-{at} 1")), "OK");
+            assert_ne!(client.ask("WAIT 1 60000"), ":0");
+            assert!(!client.ask("WAITAOF 1 1 60000").ends_with(":0]"));
+        }
+    };
+    std::thread::scope(|scope| {
+        for (writer, client) in (0..8).map(|writer| (writer, leader.client())) {
+            scope.spawn(move || write(writer, client));
+        }
+    });
 }
 
 #[test]

@@ -74,11 +74,7 @@ fn follow(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
     let own = Arc::clone(shared);
     channel.on_bytes(move || own.progressed(shard));
     let (now, mut leaders) = (|| shared.env.clock.monotonic(), Vec::new());
-    let mut sent = now();
     loop {
-        if let FollowerEffect::Send(_) = effect {
-            sent = now();
-        }
         if let FollowerEffect::Receive(_) = effect {
             shared.state.lock().shards[usize::from(shard)].asked = Some(now());
         }
@@ -88,20 +84,28 @@ fn follow(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
         );
         let event = match effect {
             FollowerEffect::End(end) => {
-                channel.farewell(end.frame());
+                if end.final_sequence().is_some() {
+                    channel.end_output();
+                    channel.on_bytes(|| ());
+                    shared.state.lock().farewells.insert(shard, channel);
+                } else {
+                    channel.farewell(end.frame());
+                }
                 return (session.is_healthy(), end);
             }
             effect => perform(shared, shard, &mut channel, effect),
         };
         let goes_on = is_step && matches!(event, FollowerEvent::Done);
-        let heard = matches!(event, FollowerEvent::Frame(_)).then(now);
+        let at = now();
+        let heard = matches!(event, FollowerEvent::Frame(_)).then_some(at);
+        session.observe(at, channel.has_frame());
         effect = session.handle(event);
         if session.leaders() != leaders {
             leaders = session.leaders().to_vec();
             shared.work.led_by(&leaders);
         }
-        if let (Some(report), Some(heard)) = (session.take_report(), heard) {
-            shared.work.reported(shard, (sent + report.held_for).min(heard), &report);
+        if let Some((since, report)) = session.take_report() {
+            shared.work.reported(shard, since, &report);
         }
         shared.update(shard, |status| {
             status.applied = session.applied();
@@ -216,6 +220,7 @@ fn perform(
         }
         FollowerEffect::Join(info) => {
             let shard_count = info.identity.shard_count;
+            shared.state.lock().farewells.remove(&shard);
             match shared.work.perform(shard, FollowerEffect::Join(info)) {
                 FollowerEvent::Done => Shared::follow(shared, shard_count).map_or_else(
                     |reason| FollowerEvent::Ended(SessionEnd::Thread(reason)),
@@ -232,10 +237,14 @@ fn perform(
 /// Tries to read the reason why the leader closed the connection. A leader that refuses a connection sends the reason
 /// and closes it, possibly before the follower has sent anything.
 fn last_word(channel: &mut Channel, end: SessionEnd) -> SessionEnd {
-    let payload_len_max = FrameKind::Error.payload_len_max();
-    match channel.receive(payload_len_max, std::time::Duration::from_secs(1)) {
-        Ok(Frame::Error(error)) => SessionEnd::Told(error),
-        _ => end,
+    let payload_len_max = FrameKind::SlotBatch.payload_len_max();
+    loop {
+        match channel.receive(payload_len_max, std::time::Duration::from_secs(1)) {
+            Ok(Frame::Error(error)) => return SessionEnd::Told(error),
+            // The rest of a stream precedes the reason. It is no longer than the socket's buffer.
+            Ok(_) if matches!(end, SessionEnd::Closed) => {}
+            _ => return end,
+        }
     }
 }
 

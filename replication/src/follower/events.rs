@@ -4,7 +4,7 @@ use crate::barrier::{Barrier, Reached};
 use crate::end::SessionEnd;
 use crate::position::{FollowerId, StoreIdentity};
 use crate::store::{Held, ImageEnd, ImagePart, Run, StoreError};
-use crate::wire::{Frame, ImageMark, ShardInfo};
+use crate::wire::{Frame, ImageMark, ShardInfo, WINDOW_FRAMES};
 use slotcask_format::history::{Epoch, History};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub struct FollowerLimits {
     pub heartbeat: Duration,
     /// Maximum pause within a frame. A frame may take an additional second per KiB.
     pub stall: Duration,
-    /// Approximate maximum of record bytes in one answer.
+    /// Approximate maximum of record bytes in one frame.
     pub room: u32,
 }
 
@@ -28,6 +28,12 @@ impl Default for FollowerLimits {
 }
 
 impl FollowerLimits {
+    /// Approximate maximum of bytes that a stream has under way. It limits a shard's rate to one window per round trip.
+    #[must_use]
+    pub const fn window(&self) -> u32 {
+        self.room.saturating_mul(WINDOW_FRAMES)
+    }
+
     /// Returns the duration of silence that ends a session. The duration is long because a leader can be busy for some
     /// time when it begins an image.
     #[must_use]

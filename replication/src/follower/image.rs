@@ -9,8 +9,12 @@ impl FollowerSession {
     pub(super) fn begun_image(&mut self, mark: Option<ImageMark>) -> Step {
         if let Some(mark) = mark {
             self.image = Image::Resuming { log: mark.sequence };
-            let resume = FollowerEffect::Send(Frame::Resume(mark));
-            return self.expect(Expects::AskSent { sync: false }, resume);
+            let (room, expects) = match self.window.streams {
+                true => (0, Expects::Told),
+                false => (self.limits.room, Expects::AskSent { sync: false }),
+            };
+            self.window.ask(Asked { at: self.now, wait: Duration::ZERO }, room)?;
+            return self.expect(expects, FollowerEffect::Send(Frame::Resume(mark)));
         }
         self.image = Image::Receiving { log: 0 };
         match self.first.take() {

@@ -53,6 +53,7 @@ impl FollowerSession {
             history,
             position,
         };
+        self.window.ask(Asked { at: self.now, wait: Duration::ZERO }, 0)?;
         self.expect(Expects::RequestSent, FollowerEffect::Send(Frame::SyncRequest(request)))
     }
 
@@ -61,6 +62,7 @@ impl FollowerSession {
             return Err(SessionEnd::Protocol("the leader's first answer is invalid".to_owned()));
         }
         self.resumes = (info.protocol >= 2).then_some(info.identity.node);
+        self.window.streams = info.protocol >= STREAM_VERSION;
         self.leaders = vec![info.identity.node];
         if info.verdict == Verdict::Compare {
             self.check(&info)?;
@@ -86,7 +88,8 @@ impl FollowerSession {
     /// is for the same store.
     pub(super) fn learn(&mut self, info: &ShardInfo) -> Result<(), SessionEnd> {
         self.check(info)?;
-        self.report = Some(LeaderReport { time_ms: Some(info.time_ms), ..LeaderReport::default() });
+        let report = LeaderReport { time_ms: Some(info.time_ms), ..LeaderReport::default() };
+        (self.report, self.told) = (Some((self.window.named.at, report)), None);
         self.own = self.own.or(Some(info.identity));
         let newest = self.epochs.back().map_or(self.epoch, |epoch| epoch.number);
         if info.epochs.first().is_some_and(|epoch| epoch.number <= newest) {
@@ -136,13 +139,16 @@ impl FollowerSession {
     }
 
     pub(super) fn answered(&mut self, batch: SlotBatch) -> Step {
-        self.more = batch.has(BATCH_MORE);
+        self.window.take(batch.acks, batch.cost())?;
+        (self.more, self.told) = (batch.has(BATCH_MORE), None);
+        self.owes_receipt |= batch.has(BATCH_RECEIPT);
         self.leader_end = Some(batch.end);
         self.leader_client_port = batch.client_port().or(self.leader_client_port);
-        let image = batch.flags & (BATCH_IMAGE | BATCH_IMAGE_LOG | BATCH_IMAGE_COMPLETE) != 0;
+        let image = batch.is_image();
         if !image {
             self.upstream = batch.upstream;
-            self.report = Some(self.report(&batch));
+            let report = self.report(&batch);
+            self.report = Some(((self.window.named.at + report.held_for).min(self.now), report));
         }
         if batch.records.is_empty() && !image {
             if batch.leaders.contains(&self.node) {
@@ -166,7 +172,9 @@ impl FollowerSession {
             Image::None if !image => {
                 let SlotBatch { epoch, first, last, time_ms, records, .. } = batch;
                 let run = Run { epoch, first, last, time_ms, records };
-                self.pieces = split(self.seed, run, self.held.applied).map_err(invalid)?;
+                // At a barrier, earlier records still wait.
+                let after = self.pieces.back().map_or(self.held.applied, |piece| piece.run.last);
+                self.pieces.extend(split(self.seed, run, after).map_err(invalid)?);
                 self.proceed()
             }
             _ => Err(SessionEnd::Protocol(
@@ -191,7 +199,7 @@ impl FollowerSession {
         let is_complete = is_idle || !batch.records.is_empty() && !self.more;
         let complete = age_ms.filter(|_| is_complete);
         LeaderReport {
-            held_for: if is_idle { self.wait } else { Duration::ZERO },
+            held_for: if is_idle { self.window.named.wait } else { Duration::ZERO },
             time_ms,
             complete: complete.map(|age_ms| (batch.end, Duration::from_millis(age_ms))),
         }
@@ -217,6 +225,9 @@ impl FollowerSession {
             if at.durable < at.applied {
                 return self.expect(Expects::Synced, FollowerEffect::Sync);
             }
+            if self.is_barred && self.has_frame {
+                return self.receive(Expects::Answer);
+            }
             let reached = self.reached(at, &barrier);
             let is_image = matches!(self.image, Image::Finished(_));
             let within = if is_image { Duration::ZERO } else { self.limits.heartbeat };
@@ -230,7 +241,11 @@ impl FollowerSession {
             let expects = Expects::Applied { last: run.last, catalogue };
             return self.expect(expects, FollowerEffect::Apply(run));
         }
-        if at.durable < at.applied && !self.more {
+        let asks_first = match self.window.streams {
+            true => self.has_frame || self.owes_receipt,
+            false => self.more,
+        };
+        if at.durable < at.applied && !asks_first {
             return self.expect(Expects::Synced, FollowerEffect::Sync);
         }
         self.ask()
@@ -276,6 +291,7 @@ impl FollowerSession {
         self.epochs.iter().take_while(move |epoch| epoch.cuts[shard] <= sequence)
     }
 
+    /// Acknowledges the shard's progress and grants room, unless more frames have arrived that the Ack can include.
     pub(super) fn ask(&mut self) -> Step {
         let (held, wait) = match self.image {
             Image::None => (self.held, self.limits.heartbeat),
@@ -286,26 +302,36 @@ impl FollowerSession {
             _ => (Held::default(), self.limits.heartbeat),
         };
         let sync = self.image == Image::None && held.durable < held.applied;
+        let (streams, durable) = (self.window.streams, self.acknowledged(held));
         if let Some(port) = self.client_port.take() {
-            self.wait = Duration::ZERO;
-            let ack = Ack::introduction(held.applied, self.acknowledged(held), port);
-            return self.expect(Expects::AskSent { sync }, FollowerEffect::Send(Frame::Ack(ack)));
+            let expects = if streams { Expects::Told } else { Expects::AskSent { sync } };
+            return self.send_ack(Ack::introduction(held.applied, durable, port), expects);
         }
-        self.send_ack(held, self.limits.room, wait, sync)
+        if streams && (self.has_frame || !sync && self.told == Some((held.applied, durable))) {
+            return self.receive(Expects::Answer);
+        }
+        (self.told, self.owes_receipt) = (Some((held.applied, durable)), false);
+        let room = if streams { self.window.used(self.limits.window()) } else { self.limits.room };
+        let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).min(u32::MAX >> 1);
+        let ack = Ack { applied: held.applied, durable, room, wait_ms };
+        self.send_ack(ack, Expects::AskSent { sync })
     }
 
-    /// Sends a request that the leader answers at once, without records, while this shard waits for others.
+    /// Asks for a heartbeat at once, and grants no room, while this shard waits for others.
     pub(super) fn keep_alive(&mut self) -> Step {
         let held = if self.image == Image::None { self.held } else { Held::default() };
-        self.send_ack(held, 0, self.limits.heartbeat, false)
+        self.is_barred = self.window.streams;
+        let grants = self.window.streams && mutants::active("barrier_grants_room");
+        let room = if grants { self.window.used(self.limits.window()) } else { 0 };
+        let ack = Ack { applied: held.applied, durable: self.acknowledged(held), room, wait_ms: 0 };
+        self.send_ack(ack, Expects::AskSent { sync: false })
     }
 
-    fn send_ack(&mut self, held: Held, room: u32, wait: Duration, sync: bool) -> Step {
-        let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
-        self.wait = if room > 0 { wait } else { Duration::ZERO };
-        let durable = self.acknowledged(held);
-        let ack = Ack { applied: held.applied, durable, room, wait_ms };
-        self.expect(Expects::AskSent { sync }, FollowerEffect::Send(Frame::Ack(ack)))
+    fn send_ack(&mut self, ack: Ack, expects: Expects) -> Step {
+        let wait_ms = if ack.client_port().is_some() { 0 } else { ack.wait_ms };
+        let asked = Asked { at: self.now, wait: Duration::from_millis(wait_ms.into()) };
+        self.window.ask(asked, ack.room)?;
+        self.expect(expects, FollowerEffect::Send(Frame::Ack(ack)))
     }
 
     /// The durable sequence to report to the leader.

@@ -14,15 +14,14 @@ use std::time::Duration;
 pub struct LeaderLimits {
     /// Maximum time from the connection to the first request.
     pub greeting: Duration,
-    /// Maximum time between an answer and the follower's next request. During this time the follower applies and syncs
-    /// the records. The limit is extended by the answer's maximum transfer time, because a long answer may still be in
-    /// transit.
+    /// Maximum time for which the follower may owe an Ack. During this time it applies and syncs records. The limit is
+    /// extended by the maximum transfer time of the longest frame that may still be in transit.
     pub patience: Duration,
     /// Maximum pause within a frame. A frame may take an additional second per KiB.
     pub stall: Duration,
     /// Maximum time to wait for records before sending an empty answer.
     pub wait_max: Duration,
-    /// Approximate maximum of record bytes in one answer; at least one batch is sent.
+    /// Approximate maximum of record bytes in one frame; at least one batch is sent.
     pub run_size: usize,
 }
 
@@ -55,7 +54,7 @@ pub struct LeaderNow {
 /// The result of an effect.
 #[derive(Debug)]
 pub enum LeaderEvent {
-    /// For [`LeaderEffect::Receive`]: the received frame.
+    /// For [`LeaderEffect::Receive`] or [`LeaderEffect::Wait`]: the received frame.
     Frame(Frame),
     /// For [`LeaderEffect::Describe`]: the leader's state.
     Facts(Box<Facts>),
@@ -68,7 +67,7 @@ pub enum LeaderEvent {
     },
     /// For [`LeaderEffect::Read`]: the records.
     Read(Read, LeaderNow),
-    /// For [`LeaderEffect::Wait`]: the leader's current end.
+    /// For [`LeaderEffect::Wait`] or [`LeaderEffect::Look`]: the leader's current end.
     Woken(LeaderNow),
     /// For [`LeaderEffect::ReadImage`]: the next part.
     Image(ImagePart, LeaderNow),
@@ -98,8 +97,10 @@ pub enum LeaderEffect {
         /// Approximate maximum of bytes.
         max: usize,
     },
-    /// Wait until the durable end exceeds this value, or until the timeout.
+    /// Receive a frame, unless the durable end exceeds this value or the timeout passes first.
     Wait(DurableEnd, Duration),
+    /// Read the leader's current end.
+    Look,
     /// Begin an image for a follower, or resume one at its mark.
     OpenImage(FollowerId, Option<ImageMark>),
     /// Read the next part of the image, with approximately this many bytes.

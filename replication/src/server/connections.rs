@@ -2,8 +2,10 @@
 
 use crate::position::FollowerId;
 use parking_lot::{Condvar, Mutex};
+use slotcask_io::system::Bell;
 use std::collections::BTreeMap;
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -15,30 +17,32 @@ pub(super) struct Connections {
 
 #[derive(Debug, Default)]
 struct Open {
-    last: u64,
     connections: BTreeMap<u64, Connection>,
 }
 
 #[derive(Debug)]
 struct Connection {
-    stream: Option<TcpStream>,
+    stream: Option<Arc<TcpStream>>,
     /// Follower and shard, after the follower has identified itself.
     who: Option<(FollowerId, u8)>,
     /// Port on which the follower accepts clients.
     client_port: Option<u16>,
     /// The highest version of the protocol that the follower speaks, once it is known.
     protocol: Option<u16>,
+    /// Ends the wait of the connection's session.
+    bell: Option<Arc<Bell>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Connections {
-    /// Registers a connection. Returns its number, or the reason for refusing it.
+    /// Registers a connection under a new `number`. Returns its bell, or the reason for refusing it.
     pub(super) fn admit(
         &self,
-        stream: &TcpStream,
+        number: u64,
+        stream: &Arc<TcpStream>,
         connections_max: usize,
         greetings_max: usize,
-    ) -> Result<u64, &'static str> {
+    ) -> Result<Arc<Bell>, &'static str> {
         let mut open = self.open.lock();
         open.reap();
         let served = open.connections.values().filter(|one| one.stream.is_some());
@@ -52,18 +56,17 @@ impl Connections {
         if greetings >= greetings_max {
             return Err("too many connections have not identified themselves: try again");
         }
-        let stream = stream.try_clone().map_err(|_| "the leader has no descriptor left")?;
-        open.last += 1;
-        let number = open.last;
+        let bell = Arc::new(Bell::new().map_err(|_| "the leader has no descriptor left")?);
         let connection = Connection {
-            stream: Some(stream),
+            stream: Some(Arc::clone(stream)),
             who: None,
             client_port: None,
             protocol: None,
+            bell: Some(Arc::clone(&bell)),
             thread: None,
         };
         open.connections.insert(number, connection);
-        Ok(number)
+        Ok(bell)
     }
 
     /// Sets the thread that serves connection `number`.
@@ -130,7 +133,7 @@ impl Connections {
     /// Marks the session of connection `number` as ended. Its thread is about to end.
     pub(super) fn finish(&self, number: u64) {
         if let Some(connection) = self.open.lock().connections.get_mut(&number) {
-            connection.stream = None;
+            (connection.stream, connection.bell) = (None, None);
         }
         self.finished.notify_all();
     }
@@ -144,6 +147,16 @@ impl Connections {
 
     pub(super) fn remove(&self, number: u64) {
         self.open.lock().connections.remove(&number);
+    }
+
+    /// Ends the waits of all sessions.
+    pub(super) fn ring_all(&self) {
+        self.open
+            .lock()
+            .connections
+            .values()
+            .flat_map(|one| &one.bell)
+            .for_each(|bell| bell.ring());
     }
 
     pub(super) fn close_all(&self) {

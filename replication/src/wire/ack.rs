@@ -8,10 +8,10 @@ use zerocopy::little_endian::{U32, U64};
 layout! {
     /// Payload of an Ack.
     AckPayload = 24 {
-        applied: U64 = "last sequence that the follower applied: it asks for what comes behind it",
+        applied: U64 = "last sequence that the follower applied. Before version 11 it asks for what comes behind it",
         durable: U64 = "last sequence that it has durable",
-        room: U32 = "bytes of records that it has room for; 0 for a heartbeat at once",
-        wait_ms: U32 = "how long the leader waits for records before it answers without any, milliseconds. Without room, and with the highest bit set: the port at which the follower answers clients, 0 for none",
+        room: U32 = "bytes that it adds to its window. Before version 11: the most bytes of records in the answer, and 0 for a heartbeat at once",
+        wait_ms: U32 = "how long the leader waits for records before it sends a heartbeat, milliseconds. Without room, and with the highest bit set: the port at which the follower answers clients, 0 for none",
     }
 }
 
@@ -22,11 +22,15 @@ pub struct Ack {
     pub applied: u64,
     /// Last durable sequence.
     pub durable: u64,
-    /// Maximum bytes of records in the answer; 0 requests an immediate heartbeat.
+    /// In a stream: the bytes that the leader may send in addition. Before: maximum bytes of records in the answer,
+    /// where 0 requests an immediate heartbeat.
     pub room: u32,
     /// Maximum time that the leader waits for records, in milliseconds.
     pub wait_ms: u32,
 }
+
+/// The window of a stream has room for this many of its longest frames.
+pub const WINDOW_FRAMES: u32 = 32;
 
 /// Flag in `wait_ms`: the field holds a port. Earlier releases ignore the field in this case.
 const PORT_MARK: u32 = 1 << 31;

@@ -22,6 +22,11 @@ pub const BATCH_RESUMED: u16 = 32;
 const BATCH_LEADERS: u16 = 64;
 /// An [`Upstream`] precedes the records or node ids. Set according to [`SlotBatch::upstream`].
 const BATCH_UPSTREAM: u16 = 128;
+/// Writes wait until these records are applied, so the follower acknowledges them before its sync too.
+pub const BATCH_RECEIPT: u16 = 256;
+
+/// What a frame costs of a window besides its records, so that a window also limits the number of frames.
+const FRAME_COST: usize = 1024;
 
 /// Maximum number of servers in the chain of leaders that a heartbeat lists.
 pub const LEADERS_MAX: usize = 64;
@@ -35,8 +40,8 @@ layout! {
         time_ms: U64 = "time of the leader when it flushed the last record; without records its time now, or 0 when the follower does not have all. What is due by then has expired. A leader that is a copy gives the time up to which the last record makes the follower complete, by the clock of the server that leads; 0 for unknown. Milliseconds since 1970",
         catalogue: U64 = "image complete: newest change of the catalogue in it; zero otherwise",
         epoch: U32 = "epoch of the records, one for all; 0 without records and for live records of an image",
-        flags: U16 = "1 more follows, 2 image: live records, 4 image: log, 8 image complete, 16 the place of live records stands before them, 32 the image goes on as the Resume asked, 64 the node ids of the servers that the leader follows stand in the place of records, the nearest first, 128 the state of a leader that is a copy stands before records and node ids",
-        reserved: U16 = "zero",
+        flags: U16 = "1 more follows, 2 image: live records, 4 image: log, 8 image complete, 16 the place of live records stands before them, 32 the image goes on as the Resume asked, 64 the node ids of the servers that the leader follows stand in the place of records, the nearest first, 128 the state of a leader that is a copy stands before records and node ids, 256 acknowledge before the sync too",
+        acks: U16 = "in a stream: Acks and Resumes that the leader had received before it read its state, and that no earlier frame has counted. Zero before version 11",
     }
 }
 
@@ -61,6 +66,8 @@ pub struct SlotBatch {
     pub epoch: u32,
     /// [`BATCH_MORE`] and the other flags.
     pub flags: u16,
+    /// In a stream: the Acks that the leader had received before it read its state, and that no earlier frame counted.
+    pub acks: u16,
     /// Position after these live records, if the leader can resume the image there.
     pub place: Option<ImagePlace>,
     /// Node ids of the servers above the leader in the chain, nearest first. Only in heartbeats, and at most 64.
@@ -93,6 +100,19 @@ impl SlotBatch {
         self.flags & flag != 0
     }
 
+    /// True for the parts of an image.
+    #[must_use]
+    pub const fn is_image(&self) -> bool {
+        self.has(BATCH_IMAGE | BATCH_IMAGE_LOG | BATCH_IMAGE_COMPLETE)
+    }
+
+    /// The bytes that the frame takes of the follower's window. A heartbeat is free.
+    #[must_use]
+    pub const fn cost(&self) -> usize {
+        let is_heartbeat = self.records.is_empty() && !self.is_image();
+        if is_heartbeat { 0 } else { FRAME_COST + self.records.len() }
+    }
+
     pub(super) fn encode_header(&self) -> Vec<u8> {
         let place_flag = if self.place.is_some() { BATCH_PLACE } else { 0 };
         let leaders_flag = if self.leaders.is_empty() { 0 } else { BATCH_LEADERS };
@@ -105,7 +125,7 @@ impl SlotBatch {
             catalogue: U64::new(self.catalogue),
             epoch: U32::new(self.epoch),
             flags: U16::new(self.flags | place_flag | leaders_flag | upstream_flag),
-            reserved: U16::ZERO,
+            acks: U16::new(self.acks),
         };
         let place = self.place.as_ref().map_or(&[][..], |place| &place.0);
         let upstream = self.upstream.as_ref().map_or(Vec::new(), Upstream::encode);
@@ -114,20 +134,17 @@ impl SlotBatch {
 
     pub(super) fn decode(mut payload: Vec<u8>) -> Result<Self, Reason> {
         let (header, _): (BatchHeader, _) = front(&payload)?;
-        if header.reserved.get() != 0 {
-            return Err(Reason::Reserved { what: "SlotBatch" });
-        }
         let has_upstream = header.flags.get() & BATCH_UPSTREAM != 0;
         let flags = header.flags.get() & !BATCH_UPSTREAM;
         // A batch has at most one of the remaining flags.
         let has_leaders = flags == BATCH_LEADERS;
-        let kind =
-            if has_leaders { 0 } else { flags & !(BATCH_MORE | BATCH_PLACE | BATCH_RESUMED) };
+        let additions = BATCH_MORE | BATCH_PLACE | BATCH_RESUMED | BATCH_RECEIPT;
+        let kind = if has_leaders { 0 } else { flags & !additions };
         let is_image = matches!(kind, BATCH_IMAGE | BATCH_IMAGE_LOG | BATCH_IMAGE_COMPLETE);
         let has_place = flags & BATCH_PLACE != 0;
         if !(is_image || kind == 0 && flags & BATCH_RESUMED == 0)
             || (has_place && kind != BATCH_IMAGE)
-            || (has_upstream && is_image)
+            || (is_image && (has_upstream || flags & BATCH_RECEIPT != 0))
         {
             return Err(Reason::Unknown { what: "batch flags", found: flags.into() });
         }
@@ -159,6 +176,7 @@ impl SlotBatch {
             catalogue,
             epoch: header.epoch.get(),
             flags: flags & !(BATCH_PLACE | BATCH_LEADERS),
+            acks: header.acks.get(),
             place,
             leaders,
             upstream,

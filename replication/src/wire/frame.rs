@@ -1,7 +1,9 @@
 //! Encodes and decodes frames of all kinds.
 
 use crate::wire::{Ack, ErrorFrame, FrameError, FrameHeader, FrameKind, ShardInfo, SlotBatch};
-use crate::wire::{BATCH_RESUMED, ImageMark, OPENING_VERSION, SyncRequest};
+use crate::wire::{
+    BATCH_RECEIPT, BATCH_RESUMED, ImageMark, OPENING_VERSION, STREAM_VERSION, SyncRequest,
+};
 use slotcask_format::Reason;
 use std::time::Duration;
 use zerocopy::{FromBytes, IntoBytes};
@@ -55,6 +57,7 @@ impl Frame {
     /// Lowest protocol version that supports this frame. Must not exceed the version of the session.
     const fn version(&self) -> u16 {
         match self {
+            Self::SlotBatch(batch) if batch.acks > 0 || batch.has(BATCH_RECEIPT) => STREAM_VERSION,
             Self::SlotBatch(batch) if batch.upstream.is_some() => 4,
             Self::SlotBatch(batch) if !batch.leaders.is_empty() => 3,
             Self::Resume(_) => 2,

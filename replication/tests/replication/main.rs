@@ -11,3 +11,4 @@ mod following;
 mod golden;
 mod secret;
 mod simulation;
+mod streams;

@@ -16,9 +16,10 @@ use slotcask_format::layout::Layout;
 use slotcask_format::record::{Record, RecordHeader, RecordKind, SLOT_NONE, record_seed};
 use slotcask_replication::position::{EpochId, FollowerId, HashSecret, Position, StoreIdentity};
 use slotcask_replication::wire::{
-    Ack, AckPayload, BATCH_IMAGE, BATCH_MORE, BATCH_RESUMED, BatchHeader, EpochHeader, ErrorCode,
-    ErrorFrame, ErrorHeader, Frame, FrameHeader, ImageMark, ImagePlace, InfoHeader, ResumePayload,
-    ShardInfo, SlotBatch, SyncPayload, SyncRequest, Upstream, UpstreamHeader, Verdict,
+    Ack, AckPayload, BATCH_IMAGE, BATCH_MORE, BATCH_RECEIPT, BATCH_RESUMED, BatchHeader,
+    EpochHeader, ErrorCode, ErrorFrame, ErrorHeader, Frame, FrameHeader, ImageMark, ImagePlace,
+    InfoHeader, ResumePayload, ShardInfo, SlotBatch, SyncPayload, SyncRequest, Upstream,
+    UpstreamHeader, Verdict,
 };
 
 const STORE: StoreId = StoreId(*b"golden-store-id!");
@@ -111,7 +112,18 @@ pub fn all() -> Vec<Golden> {
             too_old_for_large_tables(),
             &[(payload, ErrorHeader::LAYOUT)],
         ),
+        golden(
+            "slot_batch_of_stream",
+            "one record, read after two more Acks, for writes that wait until it is applied",
+            slot_batch_of_stream(),
+            &[(payload, BatchHeader::LAYOUT), (payload + BatchHeader::SIZE, RecordHeader::LAYOUT)],
+        ),
     ]
+}
+
+fn slot_batch_of_stream() -> Frame {
+    let Frame::SlotBatch(batch) = slot_batch() else { unreachable!("the sample is a batch") };
+    Frame::SlotBatch(SlotBatch { flags: BATCH_RECEIPT, acks: 2, ..batch })
 }
 
 pub fn sync_request() -> Frame {
@@ -175,6 +187,7 @@ pub fn slot_batch() -> Frame {
         catalogue: 0,
         epoch: 3,
         flags: BATCH_MORE,
+        acks: 0,
         place: None,
         leaders: Vec::new(),
         upstream: None,

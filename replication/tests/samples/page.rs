@@ -74,7 +74,7 @@ fn times() -> String {
         ("silence of the leader after which the link counts as down", follower.missed()),
         ("silence of the leader that ends a session", follower.silence()),
         ("time of a new connection for its first frame", leader.greeting),
-        ("time of a follower from an answer to its next question", leader.patience),
+        ("time for which a follower may owe an Ack", leader.patience),
         ("stall of a frame that has begun, on either side", leader.stall),
         ("first wait before the follower connects again, cut by up to a half", RECONNECT_MIN),
         (

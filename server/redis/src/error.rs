@@ -65,6 +65,11 @@ pub enum CommandError {
         "TRYAGAIN the hash slot moves, or other groups must confirm its owner after a start. The command did not run"
     )]
     Held,
+    /// Too few followers can confirm a write. Its whole transaction or script then writes nothing.
+    #[error(
+        "NOREPLICAS Not enough good replicas to write. Fewer than {0} (--sync-replicas) have an earlier write, so this one did not run"
+    )]
+    NoReplicas(usize),
     /// An attempt of a blocking command must have no effect. Never sent to a client.
     #[error("ERR the lists are empty")]
     Blocked,
@@ -129,7 +134,8 @@ impl fmt::Display for Unreadable {
 pub fn store_error(error: &Error) -> String {
     let code = match error {
         Error::ReadOnly { .. } | Error::NotLeader { .. } => "READONLY",
-        Error::NotEnoughReplicas { .. } => "NOREPLICAS",
+        // Clients repeat a command after NOREPLICAS, but this write has taken effect.
+        Error::NotEnoughReplicas { .. } => return format!("UNKNOWN {error} (NOREPLICAS)"),
         Error::DiskFull { .. } | Error::Poisoned { .. } | Error::Io(_) => "MISCONF",
         Error::Memory { .. } => "OOM",
         // A new copy replaces the store, and is served in a moment.

@@ -4,7 +4,7 @@ use crate::acl::initial::Storing;
 use crate::backend::durable::Syncer;
 use crate::backend::format::Answer;
 use crate::backend::lease::Lease;
-use crate::backend::replicas::Replicas;
+use crate::backend::replicas::{Demand, Replicas};
 use crate::backend::tls_ports;
 use crate::commands;
 use crate::connection::clients::Clients;
@@ -77,7 +77,7 @@ pub struct Server {
     pub(crate) syncer: Arc<Syncer>,
     pub(crate) rounds: Rounds,
     /// Followers that must have a write before it is answered.
-    pub(crate) replicas: Option<Replicas>,
+    pub(crate) replicas: Option<Demand>,
     /// Watches the keys for subscribers and trackers.
     pub(crate) listener: Listener,
     /// The table of users, once it exists.
@@ -109,7 +109,7 @@ impl Server {
         clients.maxmemory.cover(&keyspace);
         let (is_writable, replicas, cluster) = match backend {
             Backend::ReadOnly => (false, None, None),
-            Backend::Local(replicas) => (true, replicas, None),
+            Backend::Local(replicas) => (true, replicas.map(Demand::new), None),
             Backend::Cluster(cluster) => (true, None, Some(cluster)),
         };
         keyspace.feature.followers = Some(Box::new(Arc::clone(&host)));

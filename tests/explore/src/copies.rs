@@ -30,6 +30,8 @@ pub enum Scenario {
     CutChanges,
     /// One shard falls behind the other, and a follower behind the copy that is then promoted.
     Lagging,
+    /// Streams over a long, narrow link, through a barrier and through crashes.
+    LongLinks,
     /// No durable write may succeed while its followers confirm nothing.
     Waits,
     /// Fencing tokens must grow through restarts, restores and reshards.
@@ -46,7 +48,7 @@ impl Scenario {
     /// The kinds with large tables.
     pub const LARGE: [Self; 2] = [Self::LargeBackups, Self::LargeCopies];
     /// All other kinds, the quickest first.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Waits,
         Self::Clocks,
         Self::Tokens,
@@ -54,6 +56,7 @@ impl Scenario {
         Self::CutChanges,
         Self::FirstCopies,
         Self::Lagging,
+        Self::LongLinks,
     ];
 
     /// Runs a simulation for each of `seeds` seeds from `first` on. Returns the first violation.
@@ -67,6 +70,7 @@ impl Scenario {
                 Self::FirstCopies => replicate::first_copies(seed).map_err(Into::into),
                 Self::CutChanges => replicate::cut_changes(seed).map_err(Into::into),
                 Self::Lagging => replicate::lagging(seed).map_err(Into::into),
+                Self::LongLinks => replicate::long_links(seed).map_err(Into::into),
                 Self::Waits => waits::live(seed),
                 Self::Tokens => tokens::live(seed),
                 Self::Clocks => clocks::live(seed),

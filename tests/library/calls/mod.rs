@@ -33,7 +33,7 @@ mod snapshot_costs;
 mod snapshots;
 mod test_targets;
 mod thread_end;
-mod tickets;
+pub mod tickets;
 mod transaction_costs;
 mod transactions;
 mod unsafe_code;

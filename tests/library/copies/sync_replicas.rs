@@ -1,8 +1,9 @@
-//! Creations, clears, drops and revocations wait for followers, as puts do.
+//! Under a demand for followers, every call that may write waits for them.
 
+use crate::calls::tickets::block_on;
 use slotcask::{
-    CaskOptions, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options, Store,
-    TableOptions, WriteOptions,
+    CaskOptions, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options, PromotionLoss,
+    Store, SyncLevel, TableOptions, WriteOptions,
 };
 use std::time::Duration;
 
@@ -74,4 +75,137 @@ fn without_a_follower_maps_are_renamed_and_loaded() {
     let loaded = store.load_map::<u32, u32>("loaded", [(3_u32, 4_u32)]);
     assert!(matches!(loaded, Err(Error::NotEnoughReplicas { .. })));
     assert_eq!(store.large_map::<u32, u32>("loaded").unwrap().get(&3).unwrap(), Some(4));
+}
+
+fn listen(store: &Store) -> Leader {
+    Leader::start(store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap()
+}
+
+fn follow(dir: &std::path::Path, leader: &Leader) -> Follower {
+    let (address, options) =
+        (leader.address().to_string(), FollowerOptions::new().store(options()));
+    let follower = Follower::start(dir.join("copy"), address, options).unwrap();
+    leader.wait_replicas(1, PATIENCE).unwrap();
+    follower
+}
+
+#[track_caller]
+fn assert_all_lack_followers(results: &[slotcask::Result<()>]) {
+    for (call, result) in results.iter().enumerate() {
+        assert!(matches!(result, Err(Error::NotEnoughReplicas { .. })), "{call}: {result:?}");
+    }
+}
+
+#[test]
+fn a_call_that_finds_its_work_done_waits_too() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().open(dir.path()).unwrap();
+    let (map, large) =
+        (store.map::<u32, u32>("map").unwrap(), store.large_map::<u32, u32>("large").unwrap());
+    let table = store.create_cask("ordered", &CaskOptions::new().ordered(true)).unwrap();
+    let _leader = lead(&store, Duration::ZERO);
+    let extracted = table.extract_if::<&[u8], _, _>(.., &WriteOptions::new(), |_, _| true);
+    assert_all_lack_followers(&[
+        map.delete(&1).map(drop),
+        map.pop_first().map(drop),
+        map.retain(|_, _| false).map(drop),
+        extracted.and_then(|mut pairs| pairs.try_for_each(|pair| pair.map(drop))),
+        store.transact(|tx| tx.get(&map, &1).map(drop)),
+        large.delete(&1).map(drop),
+        large.pop_first().map(drop),
+        large.retain(|_, _| false).map(drop),
+    ]);
+}
+
+#[test]
+fn the_demand_of_a_store_holds_before_and_after_its_leader() {
+    let dir = tempfile::tempdir().unwrap();
+    options().open(dir.path()).unwrap().cask("t").unwrap();
+    let store = options().sync_replicas(1, Duration::from_millis(5)).open(dir.path()).unwrap();
+    let table = store.cask("t").unwrap();
+    for _ in ["before", "after"] {
+        assert_all_lack_followers(&[
+            table.put("key", "value"),
+            table.write("key", "value").unwrap().wait(),
+            block_on(table.write("key", "value").unwrap()),
+            table.get_durable("key").map(drop),
+            store.sync(),
+        ]);
+        let ticket = table.write("key", "value").unwrap();
+        assert!(
+            !ticket.wait_timeout(Duration::from_millis(20)).unwrap() && !ticket.poll().unwrap()
+        );
+        drop(listen(&store));
+    }
+    store.close().unwrap();
+}
+
+#[test]
+fn the_follower_shows_what_is_confirmed_at_either_level() {
+    for level in [SyncLevel::Durable, SyncLevel::Received] {
+        let dir = tempfile::tempdir().unwrap();
+        options().open(dir.path().join("leader")).unwrap().cask("t").unwrap();
+        let demanding = options().sync_replicas(1, PATIENCE).sync_level(level);
+        let store = demanding.open(dir.path().join("leader")).unwrap();
+        let (table, leader) = (store.cask("t").unwrap(), listen(&store));
+        let follower = follow(dir.path(), &leader);
+        let there = follower.store().unwrap().open_cask("t").unwrap();
+        let write = |writer: u8| {
+            for round in 0..60_u8 {
+                // Some flushes are too long to send their own records.
+                let value = vec![round; if round % 7 == 0 { 50_000 } else { 8 }];
+                match round % 3 {
+                    0 => table.put([writer], &value).unwrap(),
+                    1 => table.write([writer], &value).unwrap().wait().unwrap(),
+                    _ => block_on(table.write([writer], &value).unwrap()).unwrap(),
+                }
+                assert_eq!(there.get([writer]).unwrap(), Some(value), "{level:?}");
+            }
+        };
+        std::thread::scope(|scope| {
+            (0..8).for_each(|writer| drop(scope.spawn(move || write(writer))))
+        });
+    }
+}
+
+#[test]
+fn a_promoted_store_has_the_demand_of_its_options() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().open(dir.path().join("leader")).unwrap();
+    store.cask("t").unwrap();
+    let leader = listen(&store);
+    let demanding = options().sync_replicas(1, Duration::ZERO).leader_addr(leader.address());
+    let copy = demanding.open(dir.path().join("copy")).unwrap();
+    copy.wait_for(&store.position().unwrap(), PATIENCE).unwrap();
+    copy.sync().unwrap();
+    assert_all_lack_followers(&[copy.promote().unwrap().cask("t").unwrap().put("key", "")]);
+}
+
+#[test]
+fn a_leader_ends_only_its_own_demand() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().open(dir.path()).unwrap();
+    let (table, demanding) = (store.cask("t").unwrap(), lead(&store, Duration::ZERO));
+    drop(listen(&store));
+    assert_all_lack_followers(&[table.put("key", "")]);
+    drop(demanding);
+    table.put("key", "").unwrap();
+}
+
+#[test]
+fn a_follower_learns_of_writes_after_the_stop_of_its_leader() {
+    for writes_on in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = options().open(dir.path().join("leader")).unwrap();
+        let (table, leader) = (store.cask("t").unwrap(), lead(&store, PATIENCE));
+        let follower = follow(dir.path(), &leader);
+        table.put("key", "confirmed").unwrap();
+        drop(leader);
+        if writes_on {
+            table.put("key", "alone").unwrap();
+        }
+        store.close().unwrap();
+        let loss = follower.promotion_loss();
+        assert_eq!(loss, writes_on.then_some(PromotionLoss::Records(1)), "{:?}", follower.status());
+    }
 }

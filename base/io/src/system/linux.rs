@@ -7,3 +7,4 @@ pub(super) mod memory;
 mod pieces;
 pub(super) mod process;
 pub(super) mod ring;
+pub(super) mod sockets;

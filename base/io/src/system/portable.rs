@@ -13,6 +13,7 @@ pub(super) mod memory;
 mod posix;
 pub(super) mod process;
 pub(super) mod ring;
+pub(super) mod sockets;
 
 #[cfg(target_vendor = "apple")]
 use apple as native;

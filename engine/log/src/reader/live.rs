@@ -36,6 +36,15 @@ impl<S> ShardLog<S> {
         at.read(self, max, out)
     }
 
+    /// True if one flush in memory has all durable records from `from` on, and at most `max` bytes.
+    #[must_use]
+    pub fn is_at_hand(&self, from: u64, max: usize) -> bool {
+        let is_all = |flush: Arc<Flush>| {
+            flush.header.next_sequence() > self.durable() && flush.records.len() <= max
+        };
+        Source::recent(self, from).is_some_and(is_all)
+    }
+
     /// Keeps the log readable from `from` on, within the limits that [`Hold`] describes.
     #[must_use]
     pub fn hold(&self, from: u64) -> Hold {

@@ -26,7 +26,9 @@ pub fn wait(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>)
             // The commands of a transaction do not wait, and its writes are not synced yet.
             let shards = 0..context.server.keyspace.store().shard_count();
             let last: Vec<_> = shards.filter_map(|at| context.server.last_sequence(at)).collect();
-            let count = leader.as_ref().map_or(0, |leader| leader.count_replicas(&last));
+            let count = leader
+                .as_ref()
+                .map_or(0, |leader| leader.count_confirming(&last, asked.level(leader)));
             asked.write(false, count, context.replies);
         }
         Role::Leads { leader, .. } => {

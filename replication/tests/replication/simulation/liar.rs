@@ -7,7 +7,9 @@ use slotcask_replication::barrier::Barriers;
 use slotcask_replication::end::SessionEnd;
 use slotcask_replication::memory::MemoryStore;
 use slotcask_replication::store::{FollowerStore, LeaderStore, Read, Run};
-use slotcask_replication::wire::{ErrorCode, ErrorFrame, Frame, ShardInfo, SlotBatch, Verdict};
+use slotcask_replication::wire::{
+    ErrorCode, ErrorFrame, Frame, STREAM_VERSION, ShardInfo, SlotBatch, Verdict,
+};
 
 /// Returns a random number that is sometimes the correct one.
 fn number(rng: &Rng) -> u64 {
@@ -27,7 +29,7 @@ fn info(rng: &Rng, leader: &MemoryStore) -> Frame {
     let verdicts =
         [Verdict::Stream, Verdict::Image, Verdict::AsideThenImage, Verdict::GoOn, Verdict::GoOn];
     Frame::ShardInfo(Box::new(ShardInfo {
-        protocol: 1,
+        protocol: [1, STREAM_VERSION][rng.below(2)],
         verdict: verdicts[rng.below(5)],
         shard: rng.below(identity.shard_count.into()) as u8,
         identity,
@@ -56,6 +58,7 @@ fn batch(rng: &Rng, leader: &MemoryStore) -> Frame {
         catalogue: if flags == 8 { number(rng) } else { 0 },
         epoch: if live { 0 } else { run.epoch },
         flags,
+        acks: if rng.one_in(10) { number(rng) as u16 } else { 0 },
         place: None,
         upstream: None,
         leaders: Vec::new(),

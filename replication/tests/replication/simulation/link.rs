@@ -3,7 +3,6 @@
 use super::net::{Arrival, Pipe, Rng};
 use slotcask_replication::barrier::{Barriers, Passage};
 use slotcask_replication::decision::{Facts, holds};
-use slotcask_replication::durable::DurableEnd;
 use slotcask_replication::end::SessionEnd;
 use slotcask_replication::follower::{
     FollowerEffect, FollowerEvent, FollowerLimits, FollowerSession, Own,
@@ -13,8 +12,7 @@ use slotcask_replication::leader::{
 };
 use slotcask_replication::memory::MemoryStore;
 use slotcask_replication::store::{FollowerStore, ImagePart, ImageSource, LeaderStore};
-use slotcask_replication::wire::Frame;
-use std::sync::atomic::AtomicBool;
+use slotcask_replication::wire::{Frame, STREAM_VERSION};
 use std::time::Duration;
 
 /// A node's view of time: its clock runs faster or slower than the others'.
@@ -112,14 +110,15 @@ impl Link {
                 Arrival::Nothing if time.now >= due => LeaderEvent::Ended(SessionEnd::Silent),
                 Arrival::Nothing => return self.leader_next = Some((effect, due)),
             },
-            LeaderEffect::Wait(seen, _) => {
-                let DurableEnd { sequence, epoch } =
-                    store.durable(shard).wait(seen, Duration::ZERO, &AtomicBool::new(false));
-                if sequence <= seen.sequence && epoch <= seen.epoch && time.now < due {
-                    return self.leader_next = Some((effect, due));
+            LeaderEffect::Wait(seen, _) => match self.up.receive(time.now) {
+                Arrival::Frame(frame) => LeaderEvent::Frame(frame),
+                Arrival::Closed => LeaderEvent::Ended(gone()),
+                Arrival::Nothing if now().end.exceeds(seen) || time.now >= due => {
+                    LeaderEvent::Woken(now())
                 }
-                LeaderEvent::Woken(now())
-            }
+                Arrival::Nothing => return self.leader_next = Some((effect, due)),
+            },
+            LeaderEffect::Look => LeaderEvent::Woken(now()),
             LeaderEffect::Send(frame) => {
                 self.down.send(rng, time.now, &frame.encode());
                 LeaderEvent::Done
@@ -186,7 +185,13 @@ impl Link {
                 image: store.finished_image(shard),
                 is_lasting: store.is_lasting(),
             }),
-            FollowerEffect::Send(frame) => {
+            FollowerEffect::Send(mut frame) => {
+                if let Frame::SyncRequest(request) = &mut frame
+                    && rng.one_in(4)
+                {
+                    // One side is of a release without streams.
+                    request.protocol_max = STREAM_VERSION - 1;
+                }
                 self.up.send(rng, time.now, &frame.encode());
                 FollowerEvent::Done
             }
@@ -262,6 +267,7 @@ impl Link {
                 return Some((self.follower.is_healthy(), end));
             }
         };
+        self.follower.observe(Duration::from_micros(time.now), self.down.has_frame());
         let next = self.follower.handle(event);
         let due = match &next {
             FollowerEffect::Receive(within) | FollowerEffect::Pass { within, .. } => {

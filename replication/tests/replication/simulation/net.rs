@@ -78,6 +78,11 @@ impl Pipe {
         self.closed = true;
     }
 
+    /// True if a whole frame came with the last one.
+    pub fn has_frame(&self) -> bool {
+        Frame::decode(&self.arrived).is_ok()
+    }
+
     pub fn receive(&mut self, now: u64) -> Arrival {
         while self.on_the_way.front().is_some_and(|(due, _)| *due <= now) {
             let (_, piece) = self.on_the_way.pop_front().expect("looked at");

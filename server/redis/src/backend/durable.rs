@@ -124,9 +124,7 @@ impl Syncer {
 
 /// Syncs the accepted writes of the shards while the calling loop stands still. Returns `None` if that takes long, or could.
 pub async fn sync_on_loop(server: &Server, shards: Touched) -> Option<Failures> {
-    let is_fast = server.replicas.is_none()
-        && !server.syncer.is_stalled()
-        && server.syncer.recent_us.load(Relaxed) <= SLOW_US;
+    let is_fast = !server.syncer.is_stalled() && server.syncer.recent_us.load(Relaxed) <= SLOW_US;
     let shard = server.keyspace.only_shard.filter(|only| is_fast && shards.shards().eq([*only]))?;
     let ticket = server.keyspace.store().accepted(shard).ok()?;
     let syncer = Arc::clone(&server.syncer);
@@ -148,12 +146,12 @@ pub async fn sync_beside(server: Arc<Server>, shards: Touched) -> Failures {
     }
     let mut sequences: Vec<_> = tickets.iter().map(|it| (it.shard(), it.sequence())).collect();
     let began = tokio::time::Instant::now();
+    // The loop may have synced already.
+    tickets.retain(|ticket| !matches!(ticket.poll(), Ok(true)));
     failures.extend(server.syncer.sync_apart(tickets).await);
     if let Some(replicas) = &server.replicas {
         sequences.retain(|(shard, _)| failures.iter().all(|(failed, _)| failed != shard));
-        failures.extend(
-            replicas.confirm(&sequences, began + replicas.timeout, &server.stage.drain).await,
-        );
+        failures.extend(replicas.confirm(&sequences, began, &server.stage.drain).await);
     }
     failures
 }

@@ -6,11 +6,13 @@ use crate::commands::CommandError;
 use crate::drain::Drain;
 use crate::server::Server;
 use crate::words::{integer, is};
-use slotcask::{Error, FollowerProgress, Leader};
+use parking_lot::Mutex;
+use slotcask::{Error, Leader, SyncLevel};
 use slotcask_resp::{Arguments, Replies};
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -36,58 +38,81 @@ pub struct Replicas {
     pub timeout: Duration,
 }
 
-async fn confirmed(leader: &Leader, sequences: &Sequences, count: usize) {
-    for (shard, sequence) in sequences {
-        leader.replicated(*shard, *sequence, count).await;
+/// The followers that a server waits for, and the writes that they still lack after the timeout.
+#[derive(Debug)]
+pub(crate) struct Demand {
+    replicas: Replicas,
+    /// Whether `overdue` has any. Every write reads it.
+    has_overdue: AtomicBool,
+    overdue: Mutex<Sequences>,
+}
+
+impl Demand {
+    pub(crate) fn new(replicas: Replicas) -> Self {
+        Self { replicas, has_overdue: false.into(), overdue: Mutex::default() }
     }
-}
 
-/// Returns whether enough followers are connected to confirm all `sequences`.
-fn has_followers(leader: &Leader, sequences: &Sequences, count: usize) -> bool {
-    let followers = leader.followers();
-    let connected = |shard: u32| {
-        let of_shard = |one: &&FollowerProgress| one.connected && u32::from(one.shard) == shard;
-        followers.iter().filter(of_shard).count()
-    };
-    sequences.iter().all(|(shard, _)| connected(*shard) >= count)
-}
+    /// Number of followers that confirm `sequence` of `shard`, if that is too few.
+    fn lacks(&self, (shard, sequence): (u32, u64)) -> Option<usize> {
+        let Replicas { leader, count, .. } = &self.replicas;
+        Some(leader.count_confirming(&[(shard, sequence)], leader.sync_level()))
+            .filter(|it| it < count)
+    }
 
-impl Replicas {
-    /// Waits until enough followers have confirmed the sequences, until the deadline, or until the server stops with too few
-    /// followers connected. Returns the error of each shard that lacks confirmations.
+    /// Refuses a write before it runs, while followers lack one that has timed out. Until then writes run and wait, so
+    /// that a follower's restart fails none.
+    #[inline]
+    pub(crate) fn admit(&self) -> Result<(), CommandError> {
+        if !self.has_overdue.load(Relaxed) {
+            return Ok(());
+        }
+        let mut overdue = self.overdue.lock();
+        overdue.retain(|at| self.lacks(*at).is_some());
+        self.has_overdue.store(!overdue.is_empty(), Relaxed);
+        if overdue.is_empty() { Ok(()) } else { Err(CommandError::NoReplicas(self.replicas.count)) }
+    }
+
+    /// Waits until enough followers have confirmed the sequences, until the timeout after `began`, or until the server
+    /// stops with too few followers connected. Returns the error of each shard that lacks confirmations.
     pub(crate) async fn confirm(
         &self,
         sequences: &Sequences,
-        deadline: Instant,
+        began: Instant,
         drain: &Drain,
     ) -> Failures {
-        let (leader, wanted) = (&self.leader, self.count);
+        let Replicas { leader, count: wanted, timeout } = &self.replicas;
+        let confirmed = async {
+            for at in sequences {
+                leader.confirmed(&[*at], *wanted, leader.sync_level()).await;
+            }
+        };
         let hopeless = async {
             drain.begun().await;
-            while has_followers(leader, sequences, wanted) {
+            while sequences.iter().all(|(shard, _)| self.lacks((*shard, 0)).is_none()) {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         };
-        let is_confirmed = tokio::select! {
+        tokio::select! {
             biased;
-            confirmed = timeout_at(deadline, confirmed(leader, sequences, wanted)) => confirmed.is_ok(),
-            () = hopeless => false,
+            Ok(()) = timeout_at(began + *timeout, confirmed) => return Failures::new(),
+            _ = timeout_at(began + *timeout, hopeless) => {}
+        }
+        let mut overdue = self.overdue.lock();
+        let failed = |&(shard, sequence): &(u32, u64)| {
+            let have = self.lacks((shard, sequence))?;
+            overdue.retain(|(other, _)| *other != shard);
+            overdue.push((shard, sequence));
+            self.has_overdue.store(true, Relaxed);
+            Some((shard, Error::NotEnoughReplicas { shard, sequence, have, wanted: *wanted }))
         };
-        let missing =
-            sequences.iter().filter(|_| !is_confirmed).filter_map(|&(shard, sequence)| {
-                let have = leader.count_replicas(&[(shard, sequence)]);
-                let error = Error::NotEnoughReplicas { shard, sequence, have, wanted };
-                (have < wanted).then_some((shard, error))
-            });
-        missing.collect()
+        sequences.iter().filter_map(failed).collect()
     }
 }
 
 /// Maximum duration of `WAIT` without a timeout.
 const WAIT_MAX: Duration = Duration::from_secs(86_400);
 
-/// The arguments of `WAIT replicas timeout` or `WAITAOF local replicas timeout`. Both wait for the same: this server and
-/// its followers confirm only synced writes.
+/// The arguments of `WAIT replicas timeout` or `WAITAOF local replicas timeout`.
 #[derive(Debug, Clone, Copy)]
 pub struct Wait {
     /// The name of the command.
@@ -126,6 +151,12 @@ impl Wait {
             Ok(ms) => Duration::from_millis(ms as u64).min(WAIT_MAX),
         };
         Ok(Self { name: if is_aof { "WAITAOF" } else { "WAIT" }, count, timeout })
+    }
+
+    /// What a follower must have done to count: for `WAIT` as much as for writes, and for `WAITAOF` its sync.
+    #[must_use]
+    pub fn level(self, leader: &Leader) -> SyncLevel {
+        if self.name == "WAIT" { leader.sync_level() } else { SyncLevel::Durable }
     }
 
     /// Writes the answer. `is_synced` tells whether this server has synced all earlier writes.
@@ -169,7 +200,7 @@ impl Count {
                 let failure = syncer.sync_apart(tickets).await.pop();
                 result.get_or_init(|| failure.map_or(Ok(()), |(_, error)| Err(error.into())));
                 match &of_leader {
-                    Some(leader) => confirmed(leader, &of_shards, count).await,
+                    Some(leader) => leader.confirmed(&of_shards, count, asked.level(leader)).await,
                     // As in Redis, the wait ends at its timeout.
                     None if count > 0 => std::future::pending().await,
                     None => {}
@@ -202,9 +233,10 @@ impl Count {
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<usize, Arc<Error>>> {
         ready!(self.wait.as_mut().poll(context));
         let failure = self.synced.get().cloned().and_then(Result::err);
-        let count =
-            || self.leader.as_ref().map_or(0, |leader| leader.count_replicas(&self.sequences));
-        Poll::Ready(failure.map_or_else(|| Ok(count()), Err))
+        let of = |leader: &Arc<Leader>| {
+            leader.count_confirming(&self.sequences, self.asked.level(leader))
+        };
+        Poll::Ready(failure.map_or_else(|| Ok(self.leader.as_ref().map_or(0, of)), Err))
     }
 }
 

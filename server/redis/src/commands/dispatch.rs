@@ -14,7 +14,7 @@ use crate::keyspace::Touched;
 use crate::keyspace::view::Scope;
 use crate::lanes::{Lane, may_block};
 use crate::stats::calls::{CommandStats, Outcome};
-use crate::stats::counters::Class;
+use crate::stats::counters::{Class, Refusal};
 use crate::stats::slow_log::Entry;
 use crate::stats::spikes::Event;
 use slotcask::Error;
@@ -266,7 +266,14 @@ fn attempt(
     }
     let hold = &mut context.session.hold;
     let shards = context.view.commit(command.is_write(), |it| server.clients.deliver(&it, hold))?;
-    let Some(shards) = shards else { return Ok(Attempt::Conflict) };
+    let Some(mut shards) = shards else { return Ok(Attempt::Conflict) };
+    // A write that finds no table, or no key to look at, may still owe its answer to a write that followers lack.
+    if server.replicas.is_some()
+        && shards.is_empty()
+        && (command.is_write() || context.view.has_write_commands())
+    {
+        shards = Touched::all(keyspace.store().shard_count());
+    }
     context.session.select(context.client, context.view.db());
     Ok(Attempt::Done(shards))
 }
@@ -286,6 +293,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         checked = groups::gate::admit(context, command, arguments).map(|()| command);
     }
     checked = checked.and_then(|command| check_role(context, command).map(|()| command));
+    checked = checked.and_then(|command| check_followers(context, command).map(|()| command));
     if let Err(error) = &mut checked {
         gate::report((&context.server.clients, context.client, context.session), error);
     }
@@ -311,6 +319,7 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         Err(
             CommandError::ScriptEnded(_)
             | CommandError::NotUpgraded(_)
+            | CommandError::NoReplicas(_)
             | CommandError::Paused
             | CommandError::Held
             | CommandError::Collection(_)
@@ -413,6 +422,8 @@ fn finish(
     let took = context.tally.ran(began, class, counters);
     if let (Class::Write, Err(CommandError::Store(error))) = (class, result) {
         counters.refuse(error);
+    } else if matches!(result, Err(CommandError::NoReplicas(_))) {
+        counters.refuse_for(Refusal::Replicas);
     }
     context.tally.errors += u64::from(result.is_err());
     let command = command?;
@@ -480,6 +491,7 @@ fn check(
         // A worker on a follower would otherwise wait as for an empty queue.
         check_role(context, command)?;
     }
+    check_followers(context, command)?;
     groups::gate::admit_to_copy(&context.server.keyspace, command, arguments)?;
     if transaction::needs_memory(context.session, command) {
         if context.server.stays_out_of_memory()? {
@@ -490,6 +502,16 @@ fn check(
         context.server.stays_out_of_memory()?;
     }
     Ok(command)
+}
+
+/// Refuses a write command that followers would not confirm.
+#[inline]
+fn check_followers(context: &Context<'_>, command: &Command) -> Result<(), CommandError> {
+    let Some(replicas) = context.server.replicas.as_ref().filter(|_| command.is_write()) else {
+        return Ok(());
+    };
+    // A queued command is judged at `EXEC`.
+    if transaction::queues(context.session, command) { Ok(()) } else { replicas.admit() }
 }
 
 /// Refuses a write command on a follower, before the transaction starts writing.

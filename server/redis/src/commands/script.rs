@@ -97,8 +97,9 @@ fn run(
     interpreter.compile(script).map_err(CommandError::Text)?;
     let words: Vec<&[u8]> = arguments.from(3).collect();
     let (keys, words) = words.split_at(keys);
-    context.view.join_transaction(false);
     let is_read_only = is_read_only || script.is_read_only;
+    // A script that finds its work done reports a success too, so followers must have what it has read.
+    context.view.join_transaction(!is_read_only && server.replicas.is_some());
     let mut is_full = script.allows_oom != Some(true) && server.is_out_of_memory();
     if is_full && !is_read_only && script.allows_oom.is_some() {
         return Err(CommandError::text(

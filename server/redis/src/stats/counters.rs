@@ -238,9 +238,12 @@ impl Counters {
 
     /// Counts a refused write, unless the command itself was invalid.
     pub fn refuse(&self, error: &Error) {
-        if let Some(reason) = Refusal::of(error) {
-            self.refused[reason as usize].fetch_add(1, Ordering::Relaxed);
-        }
+        Refusal::of(error).into_iter().for_each(|reason| self.refuse_for(reason));
+    }
+
+    /// Counts a refused write.
+    pub fn refuse_for(&self, reason: Refusal) {
+        self.refused[reason as usize].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records the time until a client's writes were durable. `errors` is the number of writes that failed.

@@ -1,7 +1,7 @@
 //! A follower of the simulated leader, with an archiver in standby.
 
 use crate::archives::node::{Node, ROOT, Site, Verdict};
-use crate::replicate::link::{Link, Time};
+use crate::replicate::link::{Link, Terms, Time};
 use crate::replicate::machine::{Follows, Links};
 use slotcask::Store;
 use slotcask::parts::{CopyDir, ReplicaReader};
@@ -49,7 +49,10 @@ impl Follower {
                         clock.clone(),
                         self.connections,
                     );
-                    links.insert(self.connections, Link::new((1, 0), shard, ROOM, work, time));
+                    links.insert(
+                        self.connections,
+                        Link::new((1, 0), shard, Terms::near(ROOM), work, time),
+                    );
                     Some(self.connections)
                 },
             )?;

@@ -73,6 +73,7 @@ fn catcher(name: &str, component: &str) -> &'static str {
         | "copy_keeps_history"
         | "change_passes_alone"
         | "catalogue_skips_followers"
+        | "barrier_grants_room"
         | "restore_reuses_epochs"
         | "closed_time_stands" => "copies",
         "change_never_gives_way" => "cut-changes",

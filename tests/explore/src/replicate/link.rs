@@ -1,5 +1,6 @@
 //! A connection for one shard, with a session at each end. Calls advance both sessions.
 
+use super::ledger::Ledger;
 use super::pipe::{Arrival, Pipe};
 use crate::random::Random;
 use slotcask_replication::end::SessionEnd;
@@ -8,6 +9,7 @@ use slotcask_replication::follower::{
 };
 use slotcask_replication::leader::{LeaderEffect, LeaderEvent, LeaderLimits, LeaderSession};
 use slotcask_replication::position::FollowerId;
+use slotcask_replication::wire::{Frame, STREAM_VERSION, WINDOW_FRAMES};
 use slotcask_replication::work::{FollowerWork, LeaderWork};
 use std::time::Duration;
 
@@ -18,6 +20,41 @@ pub struct Time {
     pub world: u64,
     /// Microseconds of the machine, for its timeouts.
     pub own: u64,
+}
+
+/// The properties of a connection.
+#[derive(Debug, Clone, Copy)]
+pub struct Terms {
+    /// Approximate maximum of record bytes in a frame.
+    pub room: u32,
+    /// Least time in transit in each direction, in microseconds.
+    pub delay: u64,
+    /// Bytes in a millisecond towards the follower; 0 for no limit.
+    pub rate: u64,
+    /// One side is of a release without streams.
+    pub is_older: bool,
+    /// The leader's writes wait for the level `received`.
+    pub has_receipts: bool,
+}
+
+impl Terms {
+    /// A short link between equal releases.
+    pub const fn near(room: u32) -> Self {
+        Self { room, delay: 0, rate: 0, is_older: false, has_receipts: false }
+    }
+
+    /// A link with a round trip of 150 ms, and 400 kB a second.
+    pub const fn far(room: u32) -> Self {
+        Self { delay: 75_000, rate: 400, ..Self::near(room) }
+    }
+
+    /// Any link.
+    pub fn any(random: &mut Random) -> Self {
+        let room = 200 << random.below(10);
+        let terms =
+            if random.below(4) == 0 { Self::far(room.max(16 << 10)) } else { Self::near(room) };
+        Self { is_older: random.below(4) == 0, has_receipts: random.below(2) == 0, ..terms }
+    }
 }
 
 /// A connection. Ended sessions are `None`.
@@ -34,6 +71,9 @@ pub struct Link {
     pub leader: Option<LeaderEnd>,
     /// The follower's session.
     pub follower: Option<FollowerEnd>,
+    /// What is under way.
+    pub ledger: Ledger,
+    terms: Terms,
 }
 
 /// The leader's session.
@@ -74,18 +114,31 @@ fn after(time: Time, within: Duration) -> u64 {
 
 impl Link {
     /// Creates a new connection.
-    pub fn new(between: (usize, usize), shard: u8, room: u32, work: LeaderWork, at: Time) -> Self {
+    pub fn new(
+        between: (usize, usize),
+        shard: u8,
+        terms: Terms,
+        work: LeaderWork,
+        at: Time,
+    ) -> Self {
         let mut limits = FollowerLimits::default();
-        limits.room = room;
+        limits.room = terms.room;
         let (follower, first) = FollowerSession::new(shard, limits);
-        let greeting = LeaderLimits::default().greeting;
-        let (leader, receive) = LeaderSession::new(LeaderLimits::default());
+        let limits = LeaderLimits::default();
+        let (greeting, (mut leader, receive)) = (limits.greeting, LeaderSession::new(limits));
+        if terms.has_receipts {
+            leader.want_receipts();
+        }
+        let (mut up, mut down) = (Pipe::default(), Pipe::default());
+        (up.delay, down.delay, down.rate) = (terms.delay, terms.delay, terms.rate);
         let next = Some((receive, after(at, greeting)));
         Self {
             between,
             shard,
-            up: Pipe::default(),
-            down: Pipe::default(),
+            up,
+            down,
+            ledger: Ledger::default(),
+            terms,
             leader: Some(LeaderEnd { session: leader, work, next, who: None, told: 0 }),
             follower: Some(FollowerEnd { session: follower, next: Some((first, 0)) }),
         }
@@ -105,8 +158,11 @@ impl Link {
     pub fn step_leader(&mut self, random: &mut Random, time: Time) -> Result<bool, String> {
         let Some(end) = &mut self.leader else { return Ok(false) };
         let Some((effect, due)) = end.next.take() else { return Ok(false) };
-        let event = match effect {
-            LeaderEffect::Receive(_) => match self.up.receive(time.world)? {
+        // An Ack may arrive in the middle of a burst.
+        let is_read = matches!(effect, LeaderEffect::Read { .. } | LeaderEffect::ReadImage(_));
+        let has_ack = is_read && end.session.takes_acks() && self.up.has_frame();
+        let event = match if has_ack { LeaderEffect::Receive(Duration::ZERO) } else { effect } {
+            effect @ LeaderEffect::Receive(_) => match self.up.receive(time.world)? {
                 Arrival::Frame(frame) => LeaderEvent::Frame(frame),
                 Arrival::Closed => LeaderEvent::Ended(gone()),
                 Arrival::Nothing if time.own >= due => LeaderEvent::Ended(SessionEnd::Silent),
@@ -115,15 +171,28 @@ impl Link {
                     return Ok(false);
                 }
             },
-            LeaderEffect::Wait(seen, _) => {
-                let now = end.work.durable().end();
-                if now.sequence <= seen.sequence && now.epoch <= seen.epoch && time.own < due {
-                    end.next = Some((effect, due));
-                    return Ok(false);
+            effect @ LeaderEffect::Wait(seen, _) => {
+                let has_moved = end.work.durable().end().exceeds(seen);
+                match (end.session.next_read(), has_moved && random.below(2) == 0) {
+                    // A flush sends its own records, before the session has seen the Acks that have arrived.
+                    (Some((after, max)), true) => {
+                        end.work.perform(LeaderEffect::Read { after, max })
+                    }
+                    _ => match self.up.receive(time.world)? {
+                        Arrival::Frame(frame) => LeaderEvent::Frame(frame),
+                        Arrival::Closed => LeaderEvent::Ended(gone()),
+                        Arrival::Nothing if has_moved || time.own >= due => {
+                            LeaderEvent::Woken(end.work.now())
+                        }
+                        Arrival::Nothing => {
+                            end.next = Some((effect, due));
+                            return Ok(false);
+                        }
+                    },
                 }
-                LeaderEvent::Woken(end.work.now())
             }
             LeaderEffect::Send(frame) => {
+                self.ledger.send(&frame, self.terms.room * WINDOW_FRAMES)?;
                 self.down.send(random, time.world, &frame.encode());
                 LeaderEvent::Done
             }
@@ -143,6 +212,9 @@ impl Link {
                 end.work.perform(effect)
             }
         };
+        if matches!(event, LeaderEvent::Read(..) | LeaderEvent::Woken(_) | LeaderEvent::Facts(_)) {
+            self.ledger.look(time);
+        }
         let next = end.session.handle(event);
         let due = match &next {
             LeaderEffect::Receive(within) | LeaderEffect::Wait(_, within) => after(time, *within),
@@ -161,6 +233,7 @@ impl Link {
     ) -> Result<Step, String> {
         let Some(end) = &mut self.follower else { return Ok(Step::Waits) };
         let Some((effect, due)) = end.next.take() else { return Ok(Step::Waits) };
+        self.ledger.perform(&effect);
         let event = match effect {
             FollowerEffect::Receive(_) => match self.down.receive(time.world)? {
                 Arrival::Frame(frame) => FollowerEvent::Frame(frame),
@@ -171,7 +244,10 @@ impl Link {
                     return Ok(Step::Waits);
                 }
             },
-            FollowerEffect::Send(frame) => {
+            FollowerEffect::Send(mut frame) => {
+                if let (Frame::SyncRequest(request), true) = (&mut frame, self.terms.is_older) {
+                    request.protocol_max = STREAM_VERSION - 1;
+                }
                 self.up.send(random, time.world, &frame.encode());
                 FollowerEvent::Done
             }
@@ -200,7 +276,12 @@ impl Link {
             }
             effect => work.perform(self.shard, effect),
         };
+        if let FollowerEvent::Frame(_) = event {
+            self.ledger.receive();
+        }
+        end.session.observe(Duration::from_micros(time.own), self.down.has_frame());
         let next = end.session.handle(event);
+        end.session.take_report().map_or(Ok(()), |report| self.ledger.check(report, time))?;
         let due = match &next {
             FollowerEffect::Receive(within) | FollowerEffect::Pass { within, .. } => {
                 after(time, *within)
@@ -213,5 +294,5 @@ impl Link {
 }
 
 fn frame_of(error: slotcask_replication::wire::ErrorFrame) -> Vec<u8> {
-    slotcask_replication::wire::Frame::Error(error).encode()
+    Frame::Error(error).encode()
 }

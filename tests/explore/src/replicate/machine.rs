@@ -43,6 +43,8 @@ pub struct Machine {
     pub may_have_failed_write: bool,
     /// Last acknowledged durable sequence, by shard.
     pub told: Vec<u64>,
+    /// The highest sequence that readers of its copy have seen, by shard.
+    pub shown: Vec<u64>,
     /// The machine is paused until this time.
     pub paused_until: u64,
     pub process: Process,
@@ -131,6 +133,7 @@ impl Machine {
             had_more: false,
             may_have_failed_write: false,
             told: vec![0; SHARDS as usize],
+            shown: vec![0; SHARDS as usize],
             paused_until: 0,
             process: Process::Off(0),
         }

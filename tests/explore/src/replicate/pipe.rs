@@ -23,6 +23,12 @@ pub struct Pipe {
     last_due: u64,
     closed: bool,
     lost: bool,
+    /// Least time in transit.
+    pub delay: u64,
+    /// Bytes that the link carries in a millisecond; 0 for no limit.
+    pub rate: u64,
+    /// When the link has taken all that was sent.
+    free_at: u64,
 }
 
 impl Pipe {
@@ -37,7 +43,9 @@ impl Pipe {
             let whole = random.below(4) > 0;
             let len = if whole { rest.len() } else { 1 + random.below(rest.len() as u64) as usize };
             let (piece, later) = rest.split_at(len);
-            self.last_due = self.last_due.max(now + random.below(delay));
+            self.free_at =
+                self.free_at.max(now) + (1000 * len as u64).checked_div(self.rate).unwrap_or(0);
+            self.last_due = self.last_due.max(self.free_at + self.delay + random.below(delay));
             self.on_the_way.push_back((self.last_due, piece.to_vec()));
             rest = later;
         }
@@ -62,6 +70,11 @@ impl Pipe {
     pub fn lose(&mut self) {
         self.on_the_way.clear();
         self.lost = true;
+    }
+
+    /// True if a whole frame came with the last one.
+    pub fn has_frame(&self) -> bool {
+        Frame::decode(&self.arrived).is_ok()
     }
 
     /// Returns the next frame that has arrived.

@@ -2,6 +2,7 @@
 
 use super::machine::{Leads, Machine, Process, SHARDS};
 use super::world::{MACHINES, World, contents, text};
+use slotcask_replication::progress::SyncLevel;
 
 /// Maximum number of steps for a copy to get the records of another one.
 const TAKE_TICKS: u32 = 2_000;
@@ -40,6 +41,16 @@ impl World {
         Ok(())
     }
 
+    /// Kills the process of a machine or cuts its power, and starts it again at once. A leader loads nothing.
+    pub(super) fn restart(&mut self, number: usize) -> Result<(), String> {
+        self.kill(number, self.now);
+        if number != self.leader {
+            return self.start(number);
+        }
+        self.machines[number].lead().map_err(text)?;
+        self.begin_to_lead(&[])
+    }
+
     /// Checks a newly opened leader's store, and continues its history. `followed` are the ends of a follower before its
     /// promotion. A promotion logs the drop of an unfinished load, and may reuse the sequence of the load's rename.
     fn begin_to_lead(&mut self, followed: &[u64]) -> Result<(), String> {
@@ -52,6 +63,10 @@ impl World {
                 return Err(format!(
                     "shard {shard} had {lost} acknowledged, its leader ends at {end}"
                 ));
+            }
+            // A write that a follower has only received survives its promotion.
+            if followed.get(shard).is_some_and(|received| end < received) {
+                return Err(format!("a follower had {followed:?}, and leads from {ends:?} on"));
             }
             if !self.is_unsure {
                 let check = |end: u64| self.truth.check(shard, end, &found);
@@ -72,13 +87,22 @@ impl World {
         let Some(leads) = self.leads() else { return Ok(()) };
         let (progress, mut confirmed) = (leads.progress.clone(), Vec::new());
         for one in progress.list() {
-            let (shard, sequence) = (usize::from(one.shard), one.durable);
-            let wanted = self.sync_replicas;
-            let at_once = std::time::Duration::ZERO;
-            if sequence > self.acknowledged[shard]
-                && progress.wait(one.shard, sequence, wanted, at_once).is_ok()
-            {
-                confirmed.push((shard, sequence));
+            let shard = usize::from(one.shard);
+            for sequence in [one.durable, one.applied] {
+                if sequence > self.acknowledged[shard]
+                    && progress.count(&[(one.shard, sequence)]) >= self.sync_replicas
+                {
+                    confirmed.push((shard, sequence));
+                }
+            }
+            let counted = progress.count_at(&[(one.shard, one.applied)], SyncLevel::Received);
+            let shows = |machine: &&Machine| machine.shown[shard] >= one.applied;
+            let have = self.machines.iter().filter(shows).count();
+            if one.applied > 0 && have < counted && !self.is_restored {
+                let sequence = one.applied;
+                return Err(format!(
+                    "{sequence} of shard {shard} counts as received by {counted} followers, and {have} show it"
+                ));
             }
         }
         for (shard, sequence) in confirmed {

@@ -1,6 +1,6 @@
 //! A simulation of four machines. One leads and the others follow, while faults of all kinds occur.
 
-use super::link::Link;
+use super::link::{Link, Terms};
 use super::machine::{Leads, Links, Machine, Process, SHARDS};
 use super::truth::{Contents, Truth};
 use super::writer::Writer;
@@ -58,6 +58,8 @@ pub struct World {
     pub(super) links: Links,
     /// The shard whose connections no leader serves.
     pub(super) stalled: Option<u8>,
+    /// The terms of all new connections, unless each has its own.
+    pub(super) terms: Option<Terms>,
     pub(super) truth: Truth,
     pub(super) writer: Writer,
     tables: Tables,
@@ -100,6 +102,7 @@ impl World {
             leader: 0,
             links: Links::new(),
             stalled: None,
+            terms: None,
             truth: Truth::default(),
             writer: Writer::default(),
             tables,
@@ -222,12 +225,12 @@ impl World {
         let Process::Follows(follows) = &mut process else { return Ok(()) };
         let there = &self.machines[follows.leader];
         let (between, at) = ((number, there.number), there.time(self.now));
-        let made = &mut self.counts.links;
+        let (made, terms) = (&mut self.counts.links, self.terms);
         let mut connect = |links: &mut Links, random: &mut Random, shard: u8| {
             let work = there.work(*made + 1)?;
             *made += 1;
-            let room = 200 << random.below(10);
-            links.insert(*made, Link::new(between, shard, room, work, at));
+            let terms = terms.unwrap_or_else(|| Terms::any(random));
+            links.insert(*made, Link::new(between, shard, terms, work, at));
             Some(*made)
         };
         let went = follows.step(&mut self.links, &mut self.random, time, &mut connect);
@@ -235,6 +238,9 @@ impl World {
         if self.is_busy && self.random.below(8) == 0 {
             let polled = follows.dir.store().map(|store| store.poll());
             trouble = trouble.or(polled.and_then(Result::err).map(text));
+        }
+        for (shown, end) in self.machines[number].shown.iter_mut().zip(follows.dir.ends()) {
+            *shown = end.max(*shown);
         }
         self.machines[number].process = process;
         went?;

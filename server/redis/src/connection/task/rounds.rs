@@ -191,7 +191,10 @@ async fn sync(server: &Arc<Server>, may_block: bool) {
         && may_block
         && arrived <= QUIET_BYTES * writers as u64
         && rounds.next.lock().posts.is_empty();
-    if is_quiet && let Some(failures) = durable::sync_on_loop(server, shards).await {
+    if is_quiet
+        && let Some(failures) = durable::sync_on_loop(server, shards).await
+        && server.replicas.is_none()
+    {
         return outcome.set(failures);
     }
     let server = Arc::clone(server);
