@@ -200,6 +200,9 @@ impl<S> Guard<'_, S> {
         let config = &self.log.config;
         assert!(size <= config.batch_len_max(), "{size} bytes were not refused by name");
         let writer = &mut self.locked.writer;
+        if std::mem::take(&mut writer.is_resting) {
+            self.log.kick();
+        }
         if writer.queued_bytes >= config.queue_size_max {
             return Err(Refusal::QueueFull);
         }
@@ -250,6 +253,19 @@ impl<S> Guard<'_, S> {
             self.log.kick();
         }
         Ok(())
+    }
+
+    /// Lets the shard's thread sleep until the next write wakes it. Returns false if records still need a flush, or the
+    /// proof of their flush.
+    pub fn rest_until_write(&mut self) -> bool {
+        let last = self.last_sequence();
+        let writer = &mut self.locked.writer;
+        writer.is_resting = self.log.durable() >= last && writer.proven >= last;
+        if writer.is_resting {
+            // Without an open flush, a write takes the slow path.
+            writer.close_gather();
+        }
+        writer.is_resting
     }
 
     /// Appends an empty flush, whose header proves that the flush before it is durable. Returns false if there is

@@ -115,6 +115,8 @@ pub(crate) struct Writer {
     pub proven: u64,
     /// A write was refused for lack of a segment, and no room has been made since.
     pub turned_away: bool,
+    /// The shard's thread sleeps longer than the flush interval, so the next write must wake it.
+    pub is_resting: bool,
     /// Full size of a segment in bytes.
     pub segment_size: u64,
     /// Minimum size of prepared segments and of the next opening's spare. Every flush must fit in this size, because

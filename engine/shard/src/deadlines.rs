@@ -109,6 +109,11 @@ impl<T> Deadlines<T> {
         due
     }
 
+    /// The end of the first interval.
+    pub(crate) fn next_ms(&self) -> Option<u64> {
+        self.intervals.first_key_value().map(|(end, _)| *end)
+    }
+
     /// Number of listed values, including overwritten ones.
     pub(crate) fn len(&self) -> usize {
         self.count
@@ -235,6 +240,11 @@ pub struct RecordDeadlines {
 }
 
 impl RecordDeadlines {
+    /// The earliest time at which a table may have values to remove.
+    pub(crate) fn next_ms(&self) -> Option<u64> {
+        self.queue.first().map(|(at, _)| *at)
+    }
+
     /// Creates an empty list. `now_ms` is the approximate current time.
     pub(crate) fn new(now_ms: u64) -> Self {
         Self { now_ms, ..Self::default() }

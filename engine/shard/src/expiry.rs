@@ -35,6 +35,7 @@ use slotcask_format::record::RecordKind;
 use slotcask_format::slot::SlotKind;
 use slotcask_io::{NoMemory, check_memory};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Maximum number of entries to check in one round of upkeep. The limit applies separately to cask
 /// tables and fixed tables.
@@ -111,6 +112,19 @@ impl Shard {
         self.evict_due()?;
         Ok(self.remove_stale_keys(&mut upkeep.passes, more_expire)
             || casks + slots + large.count() > 0)
+    }
+
+    /// Returns whether this shard will have values to remove within `time`.
+    pub(crate) fn expires_within(&self, time: Duration) -> bool {
+        let until_ms = self.timer.now_ms(&self.env).saturating_add(time.as_millis() as u64);
+        let removes = !self.role.follows() && self.lock().state_ref().epoch_open;
+        let is_listed = || {
+            let guard = self.lock();
+            let next =
+                [guard.state_ref().expiry.next_ms(), guard.state_ref().slot_expiry.next_ms()];
+            next.into_iter().flatten().any(|at| at <= until_ms)
+        };
+        removes && (is_listed() || !self.due_tables(until_ms).is_empty())
     }
 
     /// Makes the next round of expiry follow at once.

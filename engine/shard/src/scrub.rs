@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// Bytes to read while holding the upkeep lock, which delays checkpoints.
 const CHUNK: u64 = 1 << 20;
+/// Pause between two passes, so that small tables are not read again and again.
+const PASS_PAUSE: Duration = Duration::from_secs(20);
 /// Number of table ids to visit in that time. Most may have no pages to read.
 const TABLES_PER_CHUNK: u32 = 32;
 
@@ -54,28 +56,33 @@ impl Shard {
         }
     }
 
-    /// Checks as many pages as the configured rate allows for the time `passed`. Called by the shard's thread.
+    /// Checks as many pages as the configured rate allows for the time `passed`. Called by the shard's thread. Returns
+    /// whether a pass is under way.
     ///
     /// # Errors
     /// Same as [`Shard::scrub_all`].
-    pub(crate) fn scrub_slowly(&self, passed: Duration) -> Result<()> {
+    pub(crate) fn scrub_slowly(&self, passed: Duration) -> Result<bool> {
         let rate = self.options.scrub_rate;
         if rate == 0 {
-            return Ok(());
+            return Ok(false);
         }
         // Other upkeep has priority.
-        let Some(mut upkeep) = self.upkeep.try_lock() else { return Ok(()) };
-        if self.check_open().is_err() || self.log.poison_cause().is_some() {
-            return Ok(());
+        let Some(mut upkeep) = self.upkeep.try_lock() else { return Ok(true) };
+        let (mut cursor, now) = (upkeep.scrub, self.env.clock.monotonic());
+        if self.check_open().is_err() || self.log.poison_cause().is_some() || now < cursor.pass_at {
+            return Ok(false);
         }
-        let mut cursor = upkeep.scrub;
         let share = (u128::from(rate) * passed.as_micros() / 1_000_000).min(u128::from(CHUNK));
         cursor.credit = (cursor.credit + share as u64).min(CHUNK);
         let credit = cursor.credit;
         let scrubbed = self.scrub_from(&mut upkeep, &mut cursor, credit);
         cursor.credit = scrubbed.as_ref().map_or(0, |(part, _)| credit.saturating_sub(part.bytes));
+        let has_ended = scrubbed.as_ref().is_ok_and(|(_, has_ended)| *has_ended);
+        if has_ended {
+            cursor.pass_at = now + PASS_PAUSE;
+        }
         upkeep.scrub = cursor;
-        scrubbed.map(drop)
+        scrubbed.map(|_| !has_ended)
     }
 
     /// Checks up to `bytes` of whole pages from `cursor` on. Also returns whether the last page of the last table was

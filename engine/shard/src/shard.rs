@@ -199,6 +199,8 @@ pub struct ScrubCursor {
     pub page: u32,
     /// Bytes that the configured rate allows and that were not read yet.
     pub credit: u64,
+    /// When the next pass through all tables may begin, on the monotonic clock.
+    pub pass_at: Duration,
 }
 
 /// Files that no manifest lists, but that still exist. The next opening deletes the remaining ones.

@@ -17,6 +17,11 @@ use std::time::Duration;
 /// A failure that lasts is logged again after this time.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
+/// After this many idle rounds without work, the thread rests.
+const CALM_ROUNDS: u32 = 10;
+/// The time between two rounds of a resting thread. A write ends the rest.
+const REST: Duration = Duration::from_secs(2);
+
 /// The running thread of a shard. [`Worker::stop`] ends it.
 #[derive(Debug)]
 pub struct Worker {
@@ -117,11 +122,23 @@ impl Drop for Watched {
     }
 }
 
+impl Shard {
+    /// Returns whether the thread may sleep for [`REST`], and if so lets the next write wake it. The first shard never
+    /// rests, because it also tends the cache and the clock of the store.
+    fn rest(&self) -> bool {
+        self.number > 0 && !self.expires_within(REST) && self.lock().rest_until_write()
+    }
+}
+
 fn run(shard: &Shard) {
     let interval = shard.options.flush_interval;
     let mut idle_at = shard.env.clock.monotonic() + interval;
-    let mut report_at = Duration::ZERO;
+    let (mut report_at, mut calm) = (Duration::ZERO, 0);
     loop {
+        let rests = calm >= CALM_ROUNDS && interval < REST && shard.rest();
+        if rests {
+            idle_at = shard.env.clock.monotonic() + REST;
+        }
         // A rate-limited merge may continue earlier.
         let wake_at = match shard.merge_at_us.load(Ordering::Relaxed) {
             0 => idle_at,
@@ -132,13 +149,14 @@ fn run(shard: &Shard) {
         }
         let now = shard.env.clock.monotonic();
         let idle = now >= idle_at;
-        if idle {
+        if idle || rests {
             idle_at = now + interval;
         }
         let round = shard.round(idle).and_then(|done| {
             // The scrub runs only if there was no other work. It does not catch up later.
-            if idle && !done { shard.scrub_slowly(interval) } else { Ok(()) }
+            if idle && !done { shard.scrub_slowly(interval) } else { Ok(done) }
         });
+        calm = if idle && matches!(round, Ok(false)) { calm.saturating_add(1) } else { 0 };
         if let Err(error) = round {
             // Writers get the error from the shard itself, so it only needs to be reported here.
             let (now, text) = (shard.env.clock.monotonic(), error.to_string());

@@ -323,6 +323,7 @@ impl Opening {
             position: 0,
             proven: begin,
             turned_away: false,
+            is_resting: false,
             segment_size: self.config.segment_size,
             step,
             wanted: 0,

@@ -131,7 +131,7 @@ impl Shard {
         Ok(())
     }
 
-    fn due_tables(&self, now_ms: u64) -> Vec<u32> {
+    pub(crate) fn due_tables(&self, now_ms: u64) -> Vec<u32> {
         let guard = self.lock();
         let may_log = guard.state_ref().accepts_records() && !self.role.follows();
         let tables = guard.state_ref().large.expiries.tables.iter().take_while(|_| may_log);
