@@ -263,6 +263,8 @@ pub const CONSENSUS: &[(&str, &str)] = &[
     ),
     ("empty_snapshot_stops_node", "a node stops if it takes a snapshot before its first entry"),
     ("stuck_leader_holds_requests", "requests wait until a new leader has committed an entry"),
+    ("batch_outlives_predecessor", "a batch is applied although the one before it was void"),
+    ("reader_ignores_predecessor", "a batch without writes answers from one that was void"),
     ("copy_fills_disk", "a follower accepts a snapshot that it has no room to install"),
     ("lost_log_votes", "a node that has lost its log takes part under its old id"),
     ("node_ignores_panics", "a node goes on after a panic of one of its tasks"),

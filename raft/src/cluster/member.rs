@@ -17,20 +17,24 @@ use crate::cluster::wire::channel::Channel;
 use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message, Outcome};
 use crate::consensus::Node;
 use crate::consensus::field::Field;
+use crate::consensus::streaming::{APPENDS_LEN, APPENDS_MAX};
 use crate::error::{Error, Result};
 use crate::log::RaftLog;
 use crate::store::TableMachine;
+use futures_util::stream::{FuturesOrdered, StreamExt, unfold};
 use parking_lot::Mutex;
 use slotcask::backing::Pool;
 use slotcask_io::Env;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
+use tokio::task::unconstrained;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The current leader, as this member learned of it.
@@ -211,27 +215,49 @@ impl Member {
         }
     }
 
+    /// Answers the messages of a connection in order. A leader's next appends begin while the last ones wait for the disk.
     async fn serve(self: Arc<Self>, stream: TcpStream, place: Place) -> std::io::Result<()> {
         let accepted = place.keep_for(Channel::accept(&self.env, stream, &self.peers.secrets));
-        let Some(mut channel) = accepted.await.transpose()? else { return Ok(()) };
-        place.set(Standing::Idle);
+        let Some(Channel { incoming, mut outgoing }) = accepted.await.transpose()? else {
+            return Ok(());
+        };
         // After the handshake, a closed connection is not an error.
-        while let Some(Ok(Ok(frame))) = place.keep_for(timeout(IDLE_TIME, channel.receive())).await
-        {
-            place.set(Standing::Busy);
-            self.answering.fetch_add(1, Ordering::Relaxed);
-            let answer = match Message::decode(&frame) {
-                Ok(message) => self.answer(message).await,
-                Err(reason) => Answer::Refused(reason.to_string()),
+        let frames = unfold(incoming, |mut it| async { Some((it.receive().await.ok()?, it)) });
+        let (mut frames, mut running) = (pin!(frames.fuse()), FuturesOrdered::new());
+        let (member, mut held, mut is_open) = (&self, 0, true);
+        loop {
+            let frame = if running.is_empty() {
+                place.set(Standing::Idle);
+                let next = place.keep_for(timeout(IDLE_TIME, frames.next()));
+                let Some(Ok(Some(frame))) = (if is_open { next.await } else { None }) else {
+                    return Ok(());
+                };
+                place.set(Standing::Busy);
+                frame
+            } else {
+                let has_room = is_open && running.len() < APPENDS_MAX && held < APPENDS_LEN;
+                tokio::select! {
+                    biased;
+                    Some((answer, len)) = running.next() => {
+                        is_open = is_open && outgoing.send(&Answer::encode(&answer)).await.is_ok();
+                        self.answering.fetch_sub(1, Ordering::Relaxed);
+                        held -= len;
+                        continue;
+                    }
+                    Some(frame) = frames.next(), if has_room => frame,
+                }
             };
-            let sent = channel.send(&answer.encode()).await;
-            self.answering.fetch_sub(1, Ordering::Relaxed);
-            if sent.is_err() {
-                break;
-            }
-            place.set(Standing::Idle);
+            self.answering.fetch_add(1, Ordering::Relaxed);
+            held += frame.len();
+            // If tokio made an append yield, the next one could reach openraft first.
+            running.push_back(unconstrained(async move {
+                let answer = match Message::decode(&frame) {
+                    Ok(message) => member.answer(message).await,
+                    Err(reason) => Answer::Refused(reason.to_string()),
+                };
+                (answer, frame.len())
+            }));
         }
-        Ok(())
     }
 
     async fn answer(self: &Arc<Self>, message: Message) -> Answer {

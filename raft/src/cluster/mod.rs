@@ -63,6 +63,7 @@ mod stores;
 #[cfg(feature = "archive")]
 mod succession;
 mod timers;
+mod transport;
 pub mod upkeep;
 pub mod watch;
 pub(crate) mod wire;
@@ -76,6 +77,7 @@ pub use embedded::{
 
 pub use leader::application::{Application, Evaluated, Extension, Route};
 pub use leader::evaluator::Evaluator;
+pub use leader::uncommitted::Uncommitted;
 pub use options::ClusterOptions;
 pub use reads::Reading;
 #[cfg(feature = "archive")]

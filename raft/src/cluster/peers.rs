@@ -1,5 +1,5 @@
-//! Calls to other members. Each connection carries one call at a time, so a long transfer never delays a heartbeat.
-//! Idle connections are reused.
+//! Calls to other members. Each connection carries one call or one stream of appends at a time, so a long transfer never
+//! delays a heartbeat. Idle connections are reused.
 //!
 //! A name may lead to the wrong member for a while, for example when members have exchanged their IP addresses. So each
 //! new connection first asks for the member's address, and is kept only if that is the one that was dialled.
@@ -7,8 +7,6 @@
 use crate::cluster::wire::channel::{Channel, Secrets, in_time};
 use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message};
 use crate::consensus::field::Field;
-use crate::consensus::{Call, Transport};
-use bytes::Bytes;
 use parking_lot::Mutex;
 use slotcask_format::mutants;
 use slotcask_io::Env;
@@ -52,10 +50,14 @@ impl From<Silence> for io::Error {
 }
 
 /// A new connection.
-struct Reached {
-    channel: Channel,
+pub(super) struct Reached {
+    pub channel: Channel,
     /// The address of the member that has answered, if it is not the one that was dialled.
     other: Option<String>,
+}
+
+pub(super) fn decode(answer: &[u8]) -> io::Result<Answer> {
+    Answer::decode(answer).map_err(|reason| io::Error::other(reason.to_string()))
 }
 
 fn wrong_member(other: &str) -> io::Error {
@@ -94,26 +96,32 @@ impl Peers {
         address: &str,
         message: &Message,
     ) -> Result<Answer, Silence> {
-        let Reached { mut channel, other } = match self.take(address) {
-            Some(channel) => Reached { channel, other: None },
-            None => self.connect(address).await.map_err(Silence::Unreachable)?,
-        };
         // A new member or another cluster may know the cluster by any name, such as that of a load balancer.
         let suits_all =
             matches!(message, Message::Hello(_) | Message::Join(_) | Message::Pass { .. });
-        if let Some(other) = other.as_ref().filter(|_| !suits_all) {
-            return Err(Silence::Unreachable(wrong_member(other)));
-        }
-        let called = async {
-            channel.send(&message.encode()).await?;
-            channel.receive().await
-        };
-        let answer = called.await.map_err(Silence::Lost)?;
+        let reached = self.channel_to(address, suits_all).await;
+        let Reached { mut channel, other } = reached.map_err(Silence::Unreachable)?;
+        let answer = channel.ask(&message.encode()).await.map_err(Silence::Lost)?;
         if other.is_none() {
             self.keep(address, channel);
         }
-        Answer::decode(&answer)
-            .map_err(|reason| Silence::Lost(io::Error::other(reason.to_string())))
+        decode(&answer).map_err(Silence::Lost)
+    }
+
+    /// Returns an idle or a new connection. With `suits_all`, it may lead to a member with another address.
+    pub(super) async fn channel_to(
+        self: &Arc<Self>,
+        address: &str,
+        suits_all: bool,
+    ) -> io::Result<Reached> {
+        let reached = match self.take(address) {
+            Some(channel) => Reached { channel, other: None },
+            None => self.connect(address).await?,
+        };
+        match &reached.other {
+            Some(other) if !suits_all => Err(wrong_member(other)),
+            _ => Ok(reached),
+        }
     }
 
     /// As [`Peers::ask`], with a timeout.
@@ -163,11 +171,8 @@ impl Peers {
     async fn reach(&self, address: &str) -> io::Result<Reached> {
         let mut channel =
             Channel::connect(&self.env, (address, self.source), &self.secrets).await?;
-        let greeted = in_time(async {
-            channel.send(&Message::Hello(Hello::default()).encode()).await?;
-            channel.receive().await
-        });
-        let Ok(Answer::Hello(hello)) = Answer::decode(&greeted.await?) else {
+        let greeted = in_time(channel.ask(&Message::Hello(Hello::default()).encode())).await?;
+        let Ok(Answer::Hello(hello)) = Answer::decode(&greeted) else {
             return Err(io::Error::other("it sent an unexpected answer"));
         };
         let is_other = hello.address != address && !mutants::active("connection_trusts_name");
@@ -232,32 +237,12 @@ impl Peers {
         None
     }
 
-    fn keep(&self, address: &str, channel: Channel) {
+    pub(super) fn keep(&self, address: &str, channel: Channel) {
         let mut idle = self.idle.lock();
         let channels = idle.entry(address.to_owned()).or_default();
         if channels.len() < IDLE_MAX {
             channels.push(channel);
         }
-    }
-}
-
-/// The Raft transport over the peer connections.
-pub(crate) struct Wires(pub Arc<Peers>);
-
-impl Transport for Wires {
-    fn call(&self, target: u64, address: &str, request: Bytes) -> Call {
-        let (peers, address) = (Arc::clone(&self.0), address.to_owned());
-        Box::pin(async move {
-            let Some(cluster) = peers.cluster.get().copied() else {
-                return Err(io::Error::other("this member belongs to no cluster yet"));
-            };
-            let message = Message::Raft { cluster, target, request };
-            match peers.ask(&address, &message).await? {
-                Answer::Raft(answer) => Ok(answer),
-                Answer::Refused(why) => Err(io::Error::other(why)),
-                _ => Err(io::Error::other("the answer does not match the request")),
-            }
-        })
     }
 }
 
@@ -271,9 +256,9 @@ mod tests {
     /// Accepts a connection as the member at `address`.
     async fn introduce(env: &Env, stream: TcpStream, secrets: &Secrets, address: &str) -> Channel {
         let mut channel = Channel::accept(env, stream, secrets).await.unwrap();
-        channel.receive().await.unwrap();
+        channel.incoming.receive().await.unwrap();
         let hello = Hello { address: address.to_owned(), ..Hello::default() };
-        channel.send(&Answer::Hello(hello).encode()).await.unwrap();
+        channel.outgoing.send(&Answer::Hello(hello).encode()).await.unwrap();
         channel
     }
 

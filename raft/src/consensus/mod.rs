@@ -9,13 +9,14 @@ mod pulse;
 mod receiving;
 pub(crate) mod roster;
 mod sending;
+pub(crate) mod streaming;
 mod timing;
 mod vitals;
 pub(crate) mod wire;
 
 #[cfg(feature = "cluster")]
 pub(crate) use adapter::sole_member;
-pub use network::{Call, Transport};
+pub use network::{Call, Connection, Transport};
 #[cfg(feature = "cluster")]
 pub(crate) use node::FILL_URGENT;
 pub use node::{Members, Node, NodeConfig, NodeState};

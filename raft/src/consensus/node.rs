@@ -151,6 +151,8 @@ pub struct Node<M: StateMachine> {
     syncs: Arc<Mutex<(u64, Duration)>>,
     /// Bytes of the log that the running proposals may take. openraft may not have appended them yet.
     proposed: AtomicU64,
+    /// As `proposed`, for the entries of a leader's unanswered appends.
+    arriving: AtomicU64,
     vitals: Arc<Vitals>,
     receiver: Arc<Receiver<M>>,
     /// True if another node leads, and has reported a full log.
@@ -242,6 +244,7 @@ impl<M: StateMachine> Node<M> {
             heard: Mutex::default(),
             syncs,
             proposed: AtomicU64::new(0),
+            arriving: AtomicU64::new(0),
             vitals,
             receiver,
             #[cfg(feature = "cluster")]
@@ -413,17 +416,19 @@ impl<M: StateMachine> Node<M> {
     pub async fn propose(&self, command: Bytes) -> Result<Bytes> {
         self.check_len("a command", command.len())?;
         self.handler.machine().validate(&command)?;
-        self.propose_valid(command).await
+        Ok(self.propose_valid(command).await?.0)
     }
 
-    /// As [`Node::propose`], for a command that this crate has encoded, and that needs no [`StateMachine::validate`].
-    pub(crate) async fn propose_valid(&self, command: Bytes) -> Result<Bytes> {
+    /// As [`Node::propose`], for a command that this crate has encoded, and that needs no [`StateMachine::validate`]. Also
+    /// returns the index of the entry. Commands are logged in the order of the first polls, unless openraft's queue is full.
+    pub(crate) async fn propose_valid(&self, command: Bytes) -> Result<(Bytes, u64)> {
         self.check_len("a command", command.len())?;
         self.roster.check()?;
         let _share = self.reserve(command.len())?;
         let written = Box::pin(self.raft.client_write(Proposal(command))).await;
-        let Answer(reply) = written.map_err(|error| of_write("write", &error))?.data;
-        Ok(reply)
+        let written = written.map_err(|error| of_write("write", &error))?;
+        let Answer(reply) = written.data;
+        Ok((reply, written.log_id.index()))
     }
 
     /// As [`Node::propose`], for a replicated store. An invalid command gets [`Reply::Invalid`] and is not proposed.

@@ -17,6 +17,7 @@ use slotcask::driven::{self, RowWrite};
 use slotcask::watch::Previous;
 use slotcask::{CaskOptions, CaskTable, Options, Snapshot, Store};
 use slotcask_format::guards::GUARDS_TABLE;
+use slotcask_format::mutants;
 use slotcask_io::Env;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::Path;
@@ -175,6 +176,16 @@ impl TableMachine {
     /// hundred disk reads for their keys.
     #[must_use]
     pub fn removals(&self, now_ms: u64, size: usize) -> WriteSet {
+        self.removals_except(now_ms, size, |_, _| false)
+    }
+
+    /// As [`TableMachine::removals`], without the tables and keys that `is_spared` accepts.
+    pub(crate) fn removals_except(
+        &self,
+        now_ms: u64,
+        size: usize,
+        is_spared: impl Fn(&str, &[u8]) -> bool,
+    ) -> WriteSet {
         let (store, mut writes) = (self.store(), WriteSet::new());
         if driven::next_expiry_ms(&store).is_none_or(|next_ms| next_ms > now_ms) {
             return writes;
@@ -185,7 +196,9 @@ impl TableMachine {
                     break;
                 }
                 driven::expired_keys(&store.open_cask(&table)?, now_ms, |key| {
-                    writes.expire(&table, key);
+                    if !is_spared(&table, key) {
+                        writes.expire(&table, key);
+                    }
                     writes.size() < size
                 })?;
             }
@@ -408,7 +421,10 @@ impl Tables {
                     ))
                 })?;
                 let [run, number, time_ms] = row.numbers;
-                effects.is_void = head.after != Stamp { run, number } || head.term != entry.id.term;
+                let follows = head.after == Stamp { run, number }
+                    || mutants::active("batch_outlives_predecessor")
+                        && head.after.run == head.stamp.run;
+                effects.is_void = !follows || head.term != entry.id.term;
                 if effects.is_void {
                     batch.push(self.state.write(&index, &[]));
                 } else {

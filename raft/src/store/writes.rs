@@ -101,6 +101,7 @@ pub struct WriteSet {
     /// The set has a put, and is not marked as a cleanup.
     takes_space: bool,
     pub(crate) is_preparation: bool,
+    pub(crate) is_barrier: bool,
     /// The entry must have no other writes. A crash makes a member apply it again, and a write to a table that has been
     /// renamed by then would create that table anew.
     pub(crate) is_alone: bool,
@@ -158,6 +159,12 @@ impl WriteSet {
         self.is_preparation = true;
     }
 
+    /// Makes the leader run no further batch until this one is applied. Use it for writes that later requests cannot read
+    /// from the uncommitted ones, such as those behind a cache.
+    pub const fn mark_as_barrier(&mut self) {
+        self.is_barrier = true;
+    }
+
     /// Adds the creation of a cask table with ordered keys. No-op if the table exists.
     pub fn create_ordered(&mut self, table: &str) {
         self.select(ORDERED, table);
@@ -202,7 +209,7 @@ impl WriteSet {
     pub(crate) fn rename(&mut self, table: &str, to: Option<&str>) {
         self.require_guards();
         self.put(GUARDS_TABLE, table.as_bytes(), to.unwrap_or_default().as_bytes(), None);
-        self.is_alone = true;
+        (self.is_alone, self.is_barrier) = (true, true);
     }
 
     /// Adds the removal of an expired value.
@@ -218,8 +225,9 @@ impl WriteSet {
 
     /// Adds all writes of another set.
     pub fn append(&mut self, other: Self) {
+        self.is_barrier |= other.is_barrier;
         if self.is_empty() {
-            *self = other;
+            *self = Self { is_barrier: self.is_barrier, ..other };
             return;
         }
         self.writes.raw(other.writes.finish().get(HEAD_LEN..).unwrap_or_default());

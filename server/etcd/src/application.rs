@@ -1,7 +1,7 @@
 //! Evaluates etcd commands on the leader of a cluster that also runs another application.
 
 use crate::restored::skipping;
-use crate::stored::Stored;
+use crate::stored::{Ahead, Stored};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
@@ -9,7 +9,9 @@ use slotcask::Store;
 use slotcask_io::{Clock, Env, OsOptions};
 use slotcask_mvcc::wire::{Command, Empty, Outcome, Principal, Reply, Request};
 use slotcask_mvcc::{BatchContext, Error, Machine, Renewal, Renewals, Result, State, View};
-use slotcask_raft::cluster::{Application, Cluster, Evaluated, Extension, Route, Running};
+use slotcask_raft::cluster::{
+    Application, Cluster, Evaluated, Extension, Route, Running, Uncommitted,
+};
 use slotcask_raft::store::WriteSet;
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
@@ -119,7 +121,31 @@ impl Extension for EtcdExtension {
 
     fn run(
         &self,
+        leader: (&Store, u64),
+        requests: &[Bytes],
+        set: &mut WriteSet,
+        room: usize,
+    ) -> Vec<Bytes> {
+        self.run_batch(leader, &Uncommitted::default(), requests, set, room)
+    }
+
+    fn run_ahead(
+        &self,
+        leader: (&Store, u64),
+        uncommitted: &Uncommitted,
+        requests: &[Bytes],
+        set: &mut WriteSet,
+        room: usize,
+    ) -> Vec<Bytes> {
+        self.run_batch(leader, uncommitted, requests, set, room)
+    }
+}
+
+impl EtcdExtension {
+    fn run_batch(
+        &self,
         (store, term): (&Store, u64),
+        uncommitted: &Uncommitted,
         requests: &[Bytes],
         set: &mut WriteSet,
         room: usize,
@@ -142,7 +168,7 @@ impl Extension for EtcdExtension {
             if !tables.exist() && is_restored()? {
                 return Ok((vec![outcome_of(Error::Changed); requests.len()], skipping(&tables)?));
             }
-            machine.run_as(&tables, &mut each, context)
+            machine.run_as(&Ahead(&tables, uncommitted), &mut each, context)
         };
         let (outcomes, writes) = match Stored::open(store).and_then(run) {
             Ok(evaluated) => evaluated,
@@ -150,6 +176,9 @@ impl Extension for EtcdExtension {
         };
         if machine.has_users() && store.open_cask(Cluster::ETCD_USERS_TABLE).is_err() {
             set.create_ordered(Cluster::ETCD_USERS_TABLE);
+        }
+        if machine.has_doubts() {
+            set.mark_as_barrier();
         }
         let mut last = None;
         for (table, key, value) in writes.iter() {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use slotcask::{CaskOptions, CaskTable, Durability, Placement, Snapshot, Store, WriteOptions};
 use slotcask_mvcc::{Error, Result, RevisionKey, State, Table, Tables, Visit, Writes};
+use slotcask_raft::cluster::Uncommitted;
 use std::ops::Bound;
 
 /// Converts an error of the store.
@@ -173,6 +174,36 @@ impl Tables for Stored {
             None => visit_all!(table),
         }
         Ok(())
+    }
+}
+
+/// The tables of a cluster's leader, with the writes of the batches under way.
+pub(crate) struct Ahead<'a>(pub &'a Stored, pub &'a Uncommitted);
+
+impl Tables for Ahead<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>> {
+        match self.1.get(table.name(), key) {
+            Some(row) => Ok(row.map(|(value, _)| value.clone())),
+            None => self.0.get(table, key),
+        }
+    }
+
+    fn revisions(&self, keys: &[RevisionKey], size: usize) -> Result<Vec<Option<Bytes>>> {
+        let keys = self.0.first_revisions(keys, size).0;
+        match keys.iter().position(|key| self.1.get(Table::Revisions.name(), key).is_some()) {
+            Some(0) => Ok(vec![self.get(Table::Revisions, &keys[0])?]),
+            written => self.0.fetch_revisions(&keys[..written.unwrap_or(keys.len())]),
+        }
+    }
+
+    fn scan(&self, table: Table, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<()> {
+        let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
+        self.1.scan(
+            table.name(),
+            (bounds, false),
+            &|visit| self.0.scan(table, from, to, visit),
+            visit,
+        )
     }
 }
 

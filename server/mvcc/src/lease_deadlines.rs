@@ -212,6 +212,10 @@ impl LeaseDeadlines {
         expired.take(count).map(|(_, id)| *id).collect()
     }
 
+    pub const fn has_doubts(&self) -> bool {
+        !self.doubtful.is_empty()
+    }
+
     /// Forgets the deadline of a lease if the next batch finds the lease gone.
     pub fn doubt(&mut self, id: i64) {
         self.doubtful.push(id);

@@ -58,6 +58,13 @@ impl Machine {
         self.has_users
     }
 
+    /// Returns whether the next batch must wait until the last one is applied or lost. It forgets the deadlines of leases that
+    /// it finds gone, so it must not see a revocation that could still be lost.
+    #[must_use]
+    pub const fn has_doubts(&self) -> bool {
+        self.deadlines.has_doubts()
+    }
+
     /// As [`Machine::run_as`], for anonymous callers.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! The code that a program runs on the leader, and the routing of requests by their tag.
 
 use crate::cluster::Running;
+use crate::cluster::leader::uncommitted::Uncommitted;
 use crate::store::WriteSet;
 use bytes::Bytes;
 use slotcask::Store;
@@ -19,6 +20,21 @@ pub trait Application: Send + Sync + 'static {
     /// again if the result could not be used.
     fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated;
 
+    /// As [`Application::run`], while earlier batches still wait for a majority. The requests must read their writes from
+    /// `uncommitted`. If those are lost, the result is discarded.
+    ///
+    /// If the method answers no request, as by default, the leader waits until the earlier batches are applied, and calls
+    /// [`Application::run`]. That costs the requests up to one more round trip.
+    fn run_ahead(
+        &self,
+        _store: &Store,
+        _uncommitted: &Uncommitted,
+        _requests: &[Bytes],
+        _room: usize,
+    ) -> Evaluated {
+        Evaluated::default()
+    }
+
     /// Offers a request that has reached the leader, before it is queued for [`Application::run`]. If the request changes
     /// nothing, the application may return a future for its answer, which reads with [`Cluster::read`](crate::Cluster::read).
     /// The request then neither waits for batches nor delays them. After an error, it is offered again.
@@ -26,6 +42,21 @@ pub trait Application: Send + Sync + 'static {
     /// The method and the future run in the context of the member's tokio runtime, and must not block. Default: `None`.
     fn read(&self, _request: &Bytes) -> Option<Running> {
         None
+    }
+}
+
+impl dyn Application + '_ {
+    pub(crate) fn run_on(
+        &self,
+        store: &Store,
+        ahead: Option<&Uncommitted>,
+        requests: &[Bytes],
+        room: usize,
+    ) -> Evaluated {
+        match ahead {
+            Some(uncommitted) => self.run_ahead(store, uncommitted, requests, room),
+            None => self.run(store, requests, room),
+        }
     }
 }
 
@@ -50,6 +81,18 @@ pub trait Extension: Debug + Send + Sync + 'static {
         writes: &mut WriteSet,
         room: usize,
     ) -> Vec<Bytes>;
+
+    /// As [`Extension::run`], under the rules of [`Application::run_ahead`]. Default: no answers.
+    fn run_ahead(
+        &self,
+        _leader: (&Store, u64),
+        _uncommitted: &Uncommitted,
+        _requests: &[Bytes],
+        _writes: &mut WriteSet,
+        _room: usize,
+    ) -> Vec<Bytes> {
+        Vec::new()
+    }
 
     /// As [`Application::read`].
     fn read(&self, request: &Bytes) -> Option<Running>;
@@ -79,7 +122,35 @@ impl Route {
     pub fn run(
         &self,
         other: &dyn Application,
+        leader: (&Store, u64),
+        requests: &[Bytes],
+        room: usize,
+    ) -> Evaluated {
+        self.run_on(other, leader, None, requests, room)
+    }
+
+    /// Runs requests in the extension.
+    pub(crate) fn extend(
+        &self,
+        leader: (&Store, u64),
+        ahead: Option<&Uncommitted>,
+        requests: &[Bytes],
+        writes: &mut WriteSet,
+        room: usize,
+    ) -> Vec<Bytes> {
+        match ahead {
+            Some(uncommitted) => {
+                self.extension.run_ahead(leader, uncommitted, requests, writes, room)
+            }
+            None => self.extension.run(leader, requests, writes, room),
+        }
+    }
+
+    pub(crate) fn run_on(
+        &self,
+        other: &dyn Application,
         (store, term): (&Store, u64),
+        ahead: Option<&Uncommitted>,
         requests: &[Bytes],
         room: usize,
     ) -> Evaluated {
@@ -88,7 +159,7 @@ impl Route {
         };
         let Evaluated { answers, mut writes } = match &select(requests, false)[..] {
             [] => Evaluated::default(),
-            others => other.run(store, others, room),
+            others => other.run_on(store, ahead, others, room),
         };
         // The batch ends before the first request that the application did not answer.
         let mut places = requests.iter().enumerate().filter(|(_, it)| !self.takes(it));
@@ -96,7 +167,7 @@ impl Route {
         let asked = select(requests, true);
         let own = match asked.is_empty() {
             true => Vec::new(),
-            false => self.extension.run((store, term), &asked, &mut writes, room),
+            false => self.extend((store, term), ahead, &asked, &mut writes, room),
         };
         if own.len() < asked.len() {
             // Unanswered requests run again, so the writes that the application made for them must not be kept.

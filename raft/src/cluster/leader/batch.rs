@@ -5,6 +5,7 @@ use crate::cluster::leader::job::Job;
 use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::leader::overlay::{OWN, Rows};
 use crate::cluster::leader::tables::{guard_of, types_key, types_of};
+use crate::cluster::leader::uncommitted::Uncommitted;
 use crate::cluster::wire::request::{
     Answer, Change, End, Hasher, Life, Place, Put, Read, Refusal, Request,
 };
@@ -52,6 +53,12 @@ impl<'a> Batch<'a> {
     ) -> Self {
         let (rows, room) = (Rows::new(store), size_max(room));
         Self { rows, tables: WriteSet::new(), lessor, term, time_ms, room, wants_digest: false }
+    }
+
+    /// Makes the requests see the writes of earlier batches.
+    pub(crate) const fn on(mut self, uncommitted: Option<&'a Uncommitted>) -> Self {
+        self.rows.uncommitted = uncommitted;
+        self
     }
 
     /// Runs requests until the batch is full, then revokes expired leases unless `keeps_leases` is set. This order lets

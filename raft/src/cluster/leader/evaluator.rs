@@ -1,9 +1,9 @@
 //! Runs requests on the leader.
 //!
 //! Queued requests form a batch. They run in order on the state after the previous batch, and see each other's writes.
-//! Their writes become one entry, and the answers are sent once that entry is applied. Only then does the next batch
-//! run, so no answer depends on writes that could be lost. If another entry was applied first, every member discards
-//! the batch, and its requests run again.
+//! Their writes become one entry, and the answers are sent once that entry is applied. Meanwhile the next batch runs on top
+//! of these [uncommitted](Uncommitted) writes; the [pipeline](super::pipeline) voids it if they are lost. If another entry
+//! was applied first, every member discards the batch, and its requests run again.
 //!
 //! All requests of a batch see the same time. The entry first deletes the values that have expired by that time, so a
 //! later leader never returns a value that a read already found expired.
@@ -15,8 +15,10 @@ use crate::cluster::leader::application::{Application, Evaluated, Route};
 use crate::cluster::leader::batch::Batch;
 use crate::cluster::leader::job::{Job, Kind};
 use crate::cluster::leader::lessor::Lessor;
+use crate::cluster::leader::pipeline::{Pipeline, Ran};
 use crate::cluster::leader::queue::{Queue, Request};
 use crate::cluster::leader::tables::guarded_in;
+use crate::cluster::leader::uncommitted::Uncommitted;
 use crate::cluster::wire::message::Outcome;
 use crate::cluster::wire::request::{Answer, READ_INDEX};
 use crate::consensus::Node;
@@ -40,7 +42,7 @@ const REQUESTS_MAX: usize = 4096;
 /// Maximum wait of a request for a leader or its majority. The time in which the leader runs other requests does not count.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// Interval of checks for timed-out requests, expired values and leases, and free disk space.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Maximum interval in milliseconds between entries that advance the stores' time, while any value has an expiry.
 const TICK_MS: u64 = 1000;
 /// A batch stops deleting expired values once the deletes reach this size in bytes.
@@ -48,17 +50,14 @@ const REMOVALS_SIZE: usize = 512 << 10;
 /// Bytes reserved for the header of an entry.
 const ROOM_FOR_HEAD: usize = 64;
 
-/// Outcome of a batch.
+/// What has become of a batch when it has run.
 #[derive(Debug, PartialEq, Eq)]
-enum Fate {
-    Applied,
-    /// Another batch was applied since the requests ran.
-    Void,
-    NotDone,
-    DiskLow,
-    /// The batch was not proposed, because it panicked, got no answer, or had invalid writes.
+enum Start {
+    UnderWay,
+    /// Its requests are back in the queue, because they cannot run on uncommitted writes.
+    Waits,
+    /// It was not proposed, and its requests have errors or run again.
     Dropped,
-    Unknown,
 }
 
 /// Runs client requests while this member is the leader.
@@ -67,7 +66,7 @@ pub struct Evaluator {
     application: Arc<dyn Application>,
     route: Option<Route>,
     pub(crate) queue: Queue,
-    /// Held while a batch runs, and during a leadership transfer.
+    /// Held while batches run or are under way, and during a leadership transfer.
     pub(crate) turn: tokio::sync::Mutex<()>,
     run: u64,
     /// Source of cluster time; `None` to use the local clock.
@@ -175,24 +174,49 @@ impl Evaluator {
         let (mut leading, mut number, mut last) = (None::<Leading>, 0, Kind::Own);
         let (mut space, mut looked) = (self.measure_space(), Instant::now());
         let (machine, mut expired) = (self.node.handler().machine(), 0);
+        let (mut pipeline, mut turn) = (Pipeline::default(), None);
         loop {
-            // After a batch that has removed expired values, others may be left.
-            let has_backlog = std::mem::replace(&mut expired, machine.expired()) != expired
-                && machine.next_expiry_ms().is_some_and(|next_ms| next_ms <= machine.time_ms());
-            let pause = if has_backlog { Duration::ZERO } else { LOOK_EVERY };
-            let has_requests = self.queue.wait(pause).await;
-            let _turn = self.turn.lock().await;
+            let is_ahead = !pipeline.is_empty();
+            if is_ahead && !pipeline.wait(&self.queue).await {
+                continue;
+            }
+            let mut has_requests = true;
+            if !is_ahead {
+                if pipeline.reopen(&self.queue) {
+                    // The store may have other leases by now, or their holders could not renew them. Reload them.
+                    leading = None;
+                }
+                drop(turn.take());
+                // After a batch that has removed expired values, others may be left.
+                let has_backlog = std::mem::replace(&mut expired, machine.expired()) != expired
+                    && machine.next_expiry_ms().is_some_and(|next_ms| next_ms <= machine.time_ms());
+                let pause = if has_backlog { Duration::ZERO } else { LOOK_EVERY };
+                has_requests = self.queue.wait(pause).await;
+                turn = Some(self.turn.lock().await);
+            }
             if looked.elapsed() >= LOOK_EVERY {
                 (space, looked) = (self.measure_space(), Instant::now());
             }
             let term = self.node.leads_in();
-            if leading.as_ref().map(|leading| leading.term) != term {
+            let is_new = leading.as_ref().map(|leading| leading.term) != term;
+            if is_ahead && (is_new || space != Space::Enough) {
+                pipeline.close();
+                continue;
+            }
+            if is_new {
                 leading = self.begin(term).await;
             }
             let (Some(state), Some(time_ms)) = (&mut leading, self.time_ms()) else {
                 self.queue.refuse_all();
                 continue;
             };
+            let time_ms = pipeline.last().map_or(time_ms, |(_, last_ms)| last_ms.max(time_ms));
+            let uncommitted =
+                is_ahead.then(|| pipeline.uncommitted(&machine.store(), time_ms)).flatten();
+            if is_ahead && uncommitted.is_none() {
+                pipeline.close();
+                continue;
+            }
             let may_write = space != Space::None;
             let ends_leases = may_write && state.lessor.due().is_some();
             if !has_requests && !ends_leases && (!may_write || !self.is_due(time_ms)) {
@@ -202,25 +226,32 @@ impl Evaluator {
             let has_own = ends_leases || self.queue.has(Kind::Own);
             let is_others_turn =
                 self.queue.has(Kind::Application) && (last == Kind::Own || !has_own);
-            last = if is_others_turn { Kind::Application } else { Kind::Own };
+            let kind = if is_others_turn { Kind::Application } else { Kind::Own };
             // When disk space is low, run one request per batch, so that reads do not fail together with refused
             // writes. For the same reason, expired leases end in a batch without requests.
             let count_max = match space {
                 Space::Enough => REQUESTS_MAX,
-                _ if ends_leases && last == Kind::Own => 0,
+                _ if ends_leases && kind == Kind::Own => 0,
                 _ => 1,
             };
-            let batch = self.queue.take(last, count_max);
+            let batch = self.queue.take(kind, count_max);
+            if is_ahead && batch.is_empty() && !(ends_leases && kind == Kind::Own) {
+                // The clients have left.
+                last = kind;
+                continue;
+            }
             number += 1;
             let stamp = Stamp { run: self.run, number };
             let time_ms = Some(time_ms).filter(|_| may_write);
-            match self.run((last, batch), state, stamp, time_ms).await {
-                Fate::Applied => state.lessor.commit(),
-                // A client can repeat such a batch without end, so it must not restart the leases.
-                Fate::DiskLow | Fate::Dropped => state.lessor.undo(),
-                // The store may have other leases by now, or their holders could not renew them. Reload them.
-                Fate::Void | Fate::NotDone | Fate::Unknown => leading = None,
+            let start =
+                self.run((kind, batch), (&mut pipeline, uncommitted), state, stamp, time_ms);
+            match start {
+                Start::UnderWay => state.lessor.commit(),
+                // A client can repeat a batch that is dropped without end, so it must not restart the leases.
+                Start::Waits | Start::Dropped => state.lessor.undo(),
             }
+            // Requests that wait keep their turn.
+            last = if start == Start::Waits { last } else { kind };
         }
     }
 
@@ -228,7 +259,7 @@ impl Evaluator {
     /// live.
     async fn begin(&self, term: Option<u64>) -> Option<Leading> {
         let term = term?;
-        self.confirm_in_time(&mut []).await.then_some(())?;
+        self.confirm_in_time().await.then_some(())?;
         let lessor = Lessor::of(&self.node.handler().machine().store());
         let lessor = lessor.inspect_err(|why| tracing::error!(?why, "the leases cannot be read"));
         Some(Leading { term, lessor: lessor.ok()? })
@@ -279,19 +310,24 @@ impl Evaluator {
         space
     }
 
-    /// Runs a batch at `time_ms`. If `time_ms` is `None`, the batch must not write.
-    async fn run(
+    /// Runs a batch at `time_ms`, and adds it to the pipeline. If `time_ms` is `None`, the batch must not write.
+    fn run(
         &self,
         (kind, mut batch): (Kind, Vec<Request>),
+        (pipeline, uncommitted): (&mut Pipeline, Option<Uncommitted>),
         leading: &mut Leading,
         stamp: Stamp,
         time_ms: Option<u64>,
-    ) -> Fate {
-        let machine = self.node.handler().machine();
-        let (after, store, may_write) = (machine.stamp(), machine.store(), time_ms.is_some());
+    ) -> Start {
+        let (machine, ahead) = (self.node.handler().machine(), uncommitted.as_ref());
+        let after = pipeline.last().map_or_else(|| machine.stamp(), |(stamp, _)| stamp);
+        let (store, may_write) = (machine.store(), time_ms.is_some());
         let time_ms = time_ms.unwrap_or_else(|| machine.time_ms());
         let head = Head { after, stamp, term: leading.term, time_ms };
-        let mut writes = machine.removals(time_ms, if may_write { REMOVALS_SIZE } else { 0 });
+        let is_written =
+            |table: &str, key: &[u8]| ahead.is_some_and(|it| it.get(table, key).is_some());
+        let mut writes =
+            machine.removals_except(time_ms, if may_write { REMOVALS_SIZE } else { 0 }, is_written);
         // The room is constant, so that the size limit of a write set does not depend on how many values expire.
         let room = self.room();
         let jobs = batch.iter().map(|request| &request.job);
@@ -299,11 +335,11 @@ impl Evaluator {
             Kind::Application if batch.is_empty() => Evaluated::default(),
             Kind::Application => {
                 let requests: Vec<_> = jobs.map(Job::bytes).collect();
-                let context = (&store, head.term);
+                let (context, application) = ((&store, head.term), &*self.application);
                 match &self.route {
                     Some(route) if requests.iter().all(|request| route.takes(request)) => {
                         let mut writes = WriteSet::new();
-                        let answers = route.extension.run(context, &requests, &mut writes, room);
+                        let answers = route.extend(context, ahead, &requests, &mut writes, room);
                         // Unanswered requests run again, so their writes must not be kept.
                         match answers.len() < requests.len() {
                             true => Evaluated::default(),
@@ -311,12 +347,13 @@ impl Evaluator {
                         }
                     }
                     Some(route) if requests.iter().any(|request| route.takes(request)) => {
-                        route.run(&*self.application, context, &requests, room)
+                        route.run_on(application, context, ahead, &requests, room)
                     }
-                    _ => self.application.run(&store, &requests, room),
+                    _ => application.run_on(&store, ahead, &requests, room),
                 }
             }
             Kind::Own => Batch::new(&store, &mut leading.lessor, (head.term, time_ms), room)
+                .on(ahead)
                 .run(jobs, !may_write),
         };
         let began = Instant::now();
@@ -328,16 +365,21 @@ impl Evaluator {
             batch.iter_mut().for_each(|request| request.until = until);
             self.queue.renew();
         }
-        let Ok(evaluated) = evaluated else {
-            // The panic was logged when it happened.
-            batch.iter_mut().for_each(|request| request.answer(Outcome::Unknown));
-            return Fate::Dropped;
+        let refuse = |mut batch: Vec<Request>, outcome: Outcome| {
+            batch.iter_mut().for_each(|request| request.answer(outcome.clone()));
+            Start::Dropped
         };
-        let answers = evaluated.answers;
+        // The panic was logged when it happened.
+        let Ok(evaluated) = evaluated else { return refuse(batch, Outcome::Unknown) };
+        let mut answers = evaluated.answers;
         let is_unanswered = answers.is_empty() && !batch.is_empty();
         if is_unanswered && !evaluated.writes.is_preparation {
-            batch.iter_mut().for_each(|request| request.answer(Outcome::NotDone));
-            return Fate::Dropped;
+            if ahead.is_none() {
+                return refuse(batch, Outcome::NotDone);
+            }
+            self.queue.put_back(kind, batch);
+            pipeline.close();
+            return Start::Waits;
         }
         // If a preparation fails, the first request gets the error.
         self.queue.put_back(kind, batch.split_off(answers.len().max(1).min(batch.len())));
@@ -345,79 +387,53 @@ impl Evaluator {
             // Reads hide the expired values until the next batch removes them.
             writes = WriteSet::new();
         }
+        if is_unanswered || evaluated.writes.is_barrier {
+            pipeline.close();
+        }
         let (size, removed) = (evaluated.writes.size(), writes.size());
-        // If the write set and the deletes of expired values do not fit together, propose only the deletes and rerun
-        // the requests.
-        let is_put_off = size <= room && size + removed > room;
-        if !is_put_off {
+        if size <= room && size + removed > room {
+            // The write set and the deletes of expired values do not fit together. Propose only the deletes, and rerun the
+            // requests.
+            answers.clear();
+            pipeline.fail();
+        } else {
             writes.append(evaluated.writes);
         }
-        let fate = if writes.is_empty() && !(may_write && self.is_due(time_ms)) {
-            self.confirm(&mut batch, head).await
+        let command = if writes.is_empty() && !(may_write && self.is_due(time_ms)) {
+            if ahead.is_none() && machine.stamp() != after {
+                // Another entry was applied while the requests read.
+                self.queue.put_back(kind, batch);
+                pipeline.fail();
+                return Start::Dropped;
+            }
+            None
         } else if size > room {
             tracing::error!(size, room, "a batch is too large, and was dropped");
-            Fate::Dropped
+            return refuse(batch, Outcome::Unknown);
         } else if !may_write || writes.takes_space() && self.is_disk_low() {
-            Fate::DiskLow
+            return refuse(batch, Outcome::DiskLow);
         } else if self.node.is_nearly_full() {
             // The requests are repeated until old entries are purged.
-            Fate::NotDone
+            pipeline.fail();
+            return refuse(batch, Outcome::NotDone);
         } else {
-            let command = writes.encode(head);
-            let is_checked = kind == Kind::Own || !store.has_guards();
-            match if is_checked { None } else { guarded_in(&store, &command) } {
-                None => self.propose(&mut batch, command).await,
-                Some(table) => {
-                    tracing::error!(
-                        table,
-                        "the application wrote to a guarded table; its batch was dropped"
-                    );
-                    Fate::Dropped
-                }
-            }
+            Some(writes.encode(head))
         };
-        let fate = if is_put_off && fate == Fate::Applied { Fate::Void } else { fate };
-        let outcome = match fate {
-            Fate::Void => {
-                self.queue.put_back(kind, batch);
-                return fate;
-            }
-            Fate::Applied if is_unanswered => {
-                self.queue.put_back(kind, batch);
-                self.queue.renew();
-                return fate;
-            }
-            Fate::Applied => {
-                let index = machine.last_batch();
-                for (request, answer) in batch.iter_mut().zip(answers) {
-                    request.answer(Outcome::Done(answer, index));
-                }
-                return fate;
-            }
-            Fate::NotDone => Outcome::NotDone,
-            Fate::DiskLow => Outcome::DiskLow,
-            Fate::Dropped | Fate::Unknown => Outcome::Unknown,
-        };
-        batch.iter_mut().for_each(|request| request.answer(outcome.clone()));
-        fate
-    }
-
-    /// Confirms that the state read by a batch is still current, and that this member still leads.
-    async fn confirm(&self, batch: &mut [Request], head: Head) -> Fate {
-        let is_current = || {
-            self.node.handler().machine().stamp() == head.after
-                && self.node.leads_in() == Some(head.term)
-        };
-        match self.confirm_in_time(batch).await {
-            true if is_current() => Fate::Applied,
-            true => Fate::Void,
-            false => Fate::NotDone,
+        let unchecked = command.as_ref().filter(|_| kind != Kind::Own && store.has_guards());
+        if let Some(table) = unchecked.and_then(|command| guarded_in(&store, command)) {
+            tracing::error!(
+                table,
+                "the application wrote to a guarded table; its batch was dropped"
+            );
+            return refuse(batch, Outcome::Unknown);
         }
+        pipeline.push(&self.node, Ran { kind, head, requests: batch, answers, command });
+        Start::UnderWay
     }
 
     /// Returns whether a majority confirms this leader within [`PATIENCE`]. A new leader must commit an entry first, which
     /// takes long while a follower catches up. Meanwhile refuses the requests that have waited too long.
-    async fn confirm_in_time(&self, batch: &mut [Request]) -> bool {
+    async fn confirm_in_time(&self) -> bool {
         if mutants::active("stuck_leader_holds_requests") {
             return self.node.confirm().await.is_ok();
         }
@@ -426,36 +442,7 @@ impl Evaluator {
             if let Ok(confirmed) = timeout(LOOK_EVERY, &mut confirmed).await {
                 return matches!(confirmed, Ok(Ok(())));
             }
-            self.expire(batch, &Outcome::NotDone);
-        }
-    }
-
-    /// Refuses the queued requests that have waited too long, and answers those of the running batch with `outcome`.
-    fn expire(&self, batch: &mut [Request], outcome: &Outcome) {
-        self.queue.expire();
-        let now = Instant::now();
-        let late = batch.iter_mut().filter(|request| request.until <= now);
-        late.for_each(|request| request.answer(outcome.clone()));
-    }
-
-    /// Proposes the writes of a batch. Without a majority this may take long, and the clients get errors meanwhile.
-    async fn propose(&self, batch: &mut [Request], command: Bytes) -> Fate {
-        let mut proposed = pin!(self.node.propose_valid(command));
-        let reply = loop {
-            if let Ok(reply) = timeout(LOOK_EVERY, &mut proposed).await {
-                break reply;
-            }
-            self.expire(batch, &Outcome::Unknown);
-        };
-        match reply {
-            Ok(reply) if reply == TableMachine::APPLIED => Fate::Applied,
-            Ok(reply) if reply == TableMachine::VOID => Fate::Void,
-            Err(Error::NotLeader { .. } | Error::LostLog { .. } | Error::LogFull) => Fate::NotDone,
-            Ok(_) => Fate::Unknown,
-            Err(error) => {
-                tracing::warn!(%error, "it is unknown whether a batch was applied");
-                Fate::Unknown
-            }
+            self.queue.expire();
         }
     }
 }

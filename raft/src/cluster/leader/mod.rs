@@ -6,5 +6,7 @@ pub(crate) mod evaluator;
 pub(crate) mod job;
 pub(crate) mod lessor;
 pub(crate) mod overlay;
+mod pipeline;
 mod queue;
 pub(crate) mod tables;
+pub(crate) mod uncommitted;

@@ -1,7 +1,9 @@
-//! A view of the leader's store that includes the uncommitted writes of the running batch.
+//! A view of the leader's store that includes the uncommitted writes of the running batch and of earlier ones.
 
+use crate::cluster::leader::uncommitted::Uncommitted;
 use crate::cluster::wire::request::Put;
 use crate::store::WriteSet;
+use bytes::Bytes;
 use slotcask::{CaskTable, Error, Result, Store};
 use slotcask_typed::{Overlay, Span};
 use std::collections::BTreeSet;
@@ -29,6 +31,7 @@ type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<bool>;
 
 pub(crate) struct Rows<'a> {
     pub store: &'a Store,
+    pub uncommitted: Option<&'a Uncommitted>,
     /// Values have their expiry time in milliseconds since 1970.
     pub writes: Pending<Option<u64>>,
     /// Ordered tables that the batch creates.
@@ -37,7 +40,7 @@ pub(crate) struct Rows<'a> {
 
 impl<'a> Rows<'a> {
     pub(crate) const fn new(store: &'a Store) -> Self {
-        Self { store, writes: no_writes(), created: BTreeSet::new() }
+        Self { store, uncommitted: None, writes: no_writes(), created: BTreeSet::new() }
     }
 
     /// The table in the store; `None` if it does not exist yet.
@@ -48,17 +51,23 @@ impl<'a> Rows<'a> {
         }
     }
 
+    /// The newest write to a key, as [`Uncommitted::get`] returns it.
+    fn written(&self, table: &str, key: &[u8]) -> Option<Option<(&Bytes, Option<u64>)>> {
+        let own = self.writes.get(table, key).map(|put| put.map(|put| (&put.bytes, put.expiry)));
+        own.or_else(|| self.uncommitted?.get(table, key))
+    }
+
     pub(crate) fn get(&self, table: &str, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        match self.writes.get(table, key) {
-            Some(put) => Ok(put.map(|put| put.bytes.to_vec())),
+        match self.written(table, key) {
+            Some(put) => Ok(put.map(|(value, _)| value.to_vec())),
             None => self.table(table)?.map_or(Ok(None), |table| table.get(key)),
         }
     }
 
     /// Expiry time of a key; `None` if it has no value.
     pub(crate) fn expiry(&self, table: &str, key: &[u8]) -> Result<Option<Option<u64>>> {
-        if let Some(put) = self.writes.get(table, key) {
-            return Ok(put.map(|put| put.expiry));
+        if let Some(put) = self.written(table, key) {
+            return Ok(put.map(|(_, expires_ms)| expires_ms));
         }
         let expiry = self.table(table)?.map_or(Ok(None), |table| table.expiry(key))?;
         Ok(expiry.map(|expiry| expiry.deadline_ms()))
@@ -81,7 +90,12 @@ impl<'a> Rows<'a> {
             {}
             Ok(())
         };
-        self.writes.scan(table, (bounds(span), descending), stored, &mut |key, value| {
+        let range = (bounds(span), descending);
+        let earlier = |visit: Visit<'_>| match self.uncommitted {
+            Some(uncommitted) => uncommitted.scan(table, range, &stored, visit),
+            None => stored(visit),
+        };
+        self.writes.scan(table, range, earlier, &mut |key, value| {
             if limit > 0 {
                 f(key, value);
                 limit -= 1;

@@ -28,6 +28,13 @@ impl Request {
     }
 }
 
+/// Answers the requests that have waited too long with `outcome`.
+pub(crate) fn expire(requests: &mut [Request], outcome: &Outcome) {
+    let now = Instant::now();
+    let late = requests.iter_mut().filter(|request| request.until <= now);
+    late.for_each(|request| request.answer(outcome.clone()));
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,

@@ -6,14 +6,17 @@
 use crate::cluster::address;
 use crate::cluster::identity::FORMAT;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use slotcask_io::Env;
 use slotcask_replication::secret::{Exchange, Secret, TransportState};
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
 /// Name of the protocol.
@@ -34,8 +37,18 @@ pub(crate) type Secrets = Vec<Secret>;
 
 /// A connection between two members.
 pub(crate) struct Channel {
-    stream: BufReader<TcpStream>,
-    keys: TransportState,
+    pub incoming: Incoming,
+    pub outgoing: Outgoing,
+}
+
+/// The half of a [`Channel`] that receives.
+pub(crate) type Incoming = Half<BufReader<OwnedReadHalf>>;
+/// The half of a [`Channel`] that sends.
+pub(crate) type Outgoing = Half<OwnedWriteHalf>;
+
+pub(crate) struct Half<S> {
+    stream: S,
+    keys: Arc<Mutex<TransportState>>,
     message: Vec<u8>,
 }
 
@@ -150,16 +163,33 @@ impl Channel {
     }
 
     fn begin(stream: BufReader<TcpStream>, exchange: Exchange) -> io::Result<Self> {
-        Ok(Self { stream, keys: exchange.finish().map_err(failed)?, message: Vec::new() })
+        // The first frame follows the answer to the greeting, so nothing else has been read.
+        if !stream.buffer().is_empty() {
+            return Err(unknown());
+        }
+        let keys = Arc::new(Mutex::new(exchange.finish().map_err(failed)?));
+        let (reader, writer) = stream.into_inner().into_split();
+        let outgoing = Half { stream: writer, keys: Arc::clone(&keys), message: Vec::new() };
+        let incoming = Half { stream: BufReader::new(reader), keys, message: Vec::new() };
+        Ok(Self { incoming, outgoing })
     }
 
     /// Returns whether the other side has neither closed the connection nor sent anything.
     pub(crate) fn is_idle(&self) -> bool {
-        let read = self.stream.get_ref().try_read(&mut [0]);
-        self.stream.buffer().is_empty()
+        let stream = &self.incoming.stream;
+        let read = stream.get_ref().try_read(&mut [0]);
+        stream.buffer().is_empty()
             && read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
+    /// Sends a frame, and receives the answer.
+    pub(crate) async fn ask(&mut self, frame: &[u8]) -> io::Result<Bytes> {
+        self.outgoing.send(frame).await?;
+        self.incoming.receive().await
+    }
+}
+
+impl Outgoing {
     /// Sends a frame.
     pub(crate) async fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         let mut plain = Vec::with_capacity(LEN_LEN + frame.len());
@@ -167,13 +197,16 @@ impl Channel {
         plain.extend_from_slice(frame);
         for part in plain.chunks(MESSAGE_LEN_MAX - TAG_LEN) {
             self.message.resize(2 + part.len() + TAG_LEN, 0);
-            let len = self.keys.write_message(part, &mut self.message[2..]).map_err(failed)?;
+            let len =
+                self.keys.lock().write_message(part, &mut self.message[2..]).map_err(failed)?;
             self.message[..2].copy_from_slice(&(len as u16).to_le_bytes());
             self.stream.write_all(&self.message[..2 + len]).await?;
         }
         Ok(())
     }
+}
 
+impl Incoming {
     /// Receives a frame.
     pub(crate) async fn receive(&mut self) -> io::Result<Bytes> {
         let mut plain = Vec::new();
@@ -183,7 +216,7 @@ impl Channel {
             plain.resize(begin + len.checked_sub(TAG_LEN).ok_or_else(unknown)?, 0);
             self.message.resize(len, 0);
             self.stream.read_exact(&mut self.message).await?;
-            self.keys.read_message(&self.message, &mut plain[begin..]).map_err(failed)?;
+            self.keys.lock().read_message(&self.message, &mut plain[begin..]).map_err(failed)?;
             let len = plain.first_chunk::<LEN_LEN>().ok_or_else(unknown)?;
             let len = u32::from_le_bytes(*len) as usize;
             if len > FRAME_LEN_MAX || plain.len() > LEN_LEN + len {

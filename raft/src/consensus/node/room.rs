@@ -8,13 +8,14 @@ use crate::log::size_of_entry;
 use crate::machine::StateMachine;
 use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
+use openraft::type_config::alias::EntryOf;
 use slotcask_format::mutants;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Log usage in thousandths above which a node refuses commands.
 const FILL_LAST: u32 = 950;
 
-/// The part of [`Node::proposed`] that belongs to one proposal.
+/// The part of [`Node::proposed`] or [`Node::arriving`] that belongs to one proposal or append.
 pub(super) struct Share<'a>(&'a AtomicU64, u64);
 
 impl Drop for Share<'_> {
@@ -41,7 +42,13 @@ impl<M: StateMachine> Node<M> {
         mut request: AppendEntriesRequest<TypeConfig>,
         len: usize,
     ) -> Result<Appended> {
-        let Some((count, refusal)) = self.first_misfit(&request) else {
+        let size_of = |entry: &EntryOf<TypeConfig>| match &entry.payload {
+            EntryPayload::Normal(Proposal(command)) => self.share_of(command.len()),
+            _ => 0,
+        };
+        let share = Share(&self.arriving, request.entries.iter().map(size_of).sum());
+        let earlier = self.arriving.fetch_add(share.1, Ordering::Relaxed);
+        let Some((count, refusal)) = self.first_misfit(&request, earlier) else {
             return self.receiver.append(request, len).await;
         };
         if mutants::active("full_log_hides_conflict") {
@@ -72,9 +79,13 @@ impl<M: StateMachine> Node<M> {
         Err(refusal)
     }
 
-    /// Returns the position of the first entry that the log cannot take, and the reason.
-    fn first_misfit(&self, request: &AppendEntriesRequest<TypeConfig>) -> Option<(usize, Error)> {
-        let mut size = 0;
+    /// Returns the position of the first entry that the log cannot take, and the reason. Earlier appends may still need
+    /// `size` bytes.
+    fn first_misfit(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        mut size: u64,
+    ) -> Option<(usize, Error)> {
         request.entries.iter().enumerate().find_map(|(at, entry)| {
             let EntryPayload::Normal(Proposal(command)) = &entry.payload else { return None };
             // The leader may use larger segments.

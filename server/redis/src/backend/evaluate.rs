@@ -23,8 +23,8 @@ use crate::server::Server;
 use crate::stats::counters::Tally;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use slotcask::Store;
-use slotcask_raft::cluster::{self, Application, Evaluated};
+use slotcask::{Error, Store};
+use slotcask_raft::cluster::{self, Application, Evaluated, Uncommitted};
 use slotcask_resp::{Arguments, Replies};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -68,7 +68,8 @@ impl Evaluator {
     }
 
     fn run_step(&self, server: &Server, request: &[u8], room: usize) -> Evaluated {
-        let evaluated = groups::evaluate::run(server, request, room);
+        let mut evaluated = groups::evaluate::run(server, request, room);
+        evaluated.writes.mark_as_barrier();
         if let Some(outgoing) = &server.keyspace.ownership.latest().outgoing
             && outgoing.stage >= slotcask_groups::Stage::Frozen
         {
@@ -82,10 +83,15 @@ impl Evaluator {
         let server = self.server.lock().upgrade();
         server.inspect(|server| _ = server.clients.hear(messages));
     }
-}
 
-impl Application for Evaluator {
-    fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated {
+    /// Runs a batch. On top of uncommitted writes, it ends before the first request that needs the store to have them.
+    fn run_batch(
+        &self,
+        store: &Store,
+        ahead: Option<&Uncommitted>,
+        requests: &[Bytes],
+        room: usize,
+    ) -> Evaluated {
         let server = self.server.lock().upgrade();
         // Answer nothing while the server starts, stops or switches to a new copy of the store. The requests are
         // retried, possibly on another leader.
@@ -93,6 +99,11 @@ impl Application for Evaluator {
         else {
             return Evaluated::default();
         };
+        if ahead.is_some()
+            && (self.prepared.lock().is_some() || slotcask_groups::Request::is_in(&requests[0]))
+        {
+            return Evaluated::default();
+        }
         let prepared = self.prepared.lock().take();
         if let Some(prepared) = prepared.filter(|it| it.is_for(&server, &requests[0])) {
             return self.go_on(&server, prepared, room);
@@ -104,8 +115,8 @@ impl Application for Evaluator {
             step => &requests[..step.unwrap_or(requests.len())],
         };
         let (mut batch, mut answers, mut len) =
-            (Batch::new(&server, &self.absent, room), Vec::new(), 0);
-        let mut building = None;
+            (Batch::new(&server, &self.absent, ahead, room), Vec::new(), 0);
+        let (mut building, mut is_barrier) = (None, false);
         let writes = lanes::run(|| {
             for request in requests {
                 let answer = batch.answer(request);
@@ -122,6 +133,8 @@ impl Application for Evaluator {
             }
             batch.serve_called(requests, &mut answers, ANSWERS.saturating_sub(len));
             let mut view = View::new(&server.keyspace, &mut batch.evaluation);
+            // Later commands read the users and the map of databases from the store.
+            is_barrier = view.ends_batch() || !batch.changed_users.is_empty();
             building = view.has_builds().then(|| view.take_builds());
             view.take_writes(room)
         });
@@ -129,6 +142,9 @@ impl Application for Evaluator {
         // If a value cannot be read to keep its expiry time, answer nothing, so that the requests run again.
         let evaluated = writes.map(|mut writes| {
             batch.changed_users.add_to(&mut writes);
+            if is_barrier {
+                writes.mark_as_barrier();
+            }
             Evaluated { answers, writes }
         });
         let mut evaluated = evaluated.unwrap_or_default();
@@ -141,6 +157,22 @@ impl Application for Evaluator {
                 evaluated
             }
         }
+    }
+}
+
+impl Application for Evaluator {
+    fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated {
+        self.run_batch(store, None, requests, room)
+    }
+
+    fn run_ahead(
+        &self,
+        store: &Store,
+        uncommitted: &Uncommitted,
+        requests: &[Bytes],
+        room: usize,
+    ) -> Evaluated {
+        self.run_batch(store, Some(uncommitted), requests, room)
     }
 
     fn read(&self, request: &Bytes) -> Option<cluster::Running> {
@@ -203,15 +235,22 @@ struct Batch<'a> {
     /// Stands in for the client of the current request.
     client: Arc<Client>,
     changed_users: Change,
-    /// No command has run yet.
+    /// The batch runs on top of uncommitted writes.
+    is_ahead: bool,
+    /// No command has run since the last applied batch.
     is_first: bool,
     /// No more commands may run before the writes are applied.
     is_over: bool,
 }
 
 impl<'a> Batch<'a> {
-    fn new(server: &'a Arc<Server>, absent: &'a Mutex<AbsentWatches>, room: usize) -> Self {
-        let mut evaluation = Evaluation::default();
+    fn new(
+        server: &'a Arc<Server>,
+        absent: &'a Mutex<AbsentWatches>,
+        ahead: Option<&Uncommitted>,
+        room: usize,
+    ) -> Self {
+        let mut evaluation = Evaluation::on(ahead.cloned());
         // The evaluator is the only writer of the store.
         View::new(&server.keyspace, &mut evaluation).begin(0, Scope::Transaction, true);
         Self {
@@ -231,7 +270,8 @@ impl<'a> Batch<'a> {
             db: 0,
             client: Arc::clone(&server.clients.placeholder),
             changed_users: Change::default(),
-            is_first: true,
+            is_ahead: ahead.is_some(),
+            is_first: ahead.is_none(),
             is_over: false,
         }
     }
@@ -272,11 +312,10 @@ impl<'a> Batch<'a> {
                     }
                 }
             }
-            // Versions in the table do not reflect this batch's writes. End the batch, so that `EXEC` runs in the next
-            // one.
-            Kind::Exec(watched) if !watched.keys.is_empty() && self.has_writes() => {
-                self.is_over = true;
-            }
+            // Versions in the table do not reflect pending writes. End the batch, so that `EXEC` runs in a later one.
+            Kind::Exec(watched) if self.may_have_written(watched) => self.is_over = true,
+            // The sweeper finds its rows in the store.
+            Kind::Bookmark(_) | Kind::Sweep(_) if self.is_ahead => self.is_over = true,
             Kind::Exec(watched) => {
                 let is_unchanged = self.absent.lock().is_unchanged(self.server, watched);
                 let all = || commands.iter(request);
@@ -386,6 +425,7 @@ impl<'a> Batch<'a> {
         self.is_held = matches!(result, Err(CommandError::Held));
         if self.is_held
             || matches!(result, Err(CommandError::Paused))
+            || self.is_ahead && matches!(result, Err(CommandError::Store(Error::Conflict)))
             || (view.has_builds() || changes_users || is_too_large) && !is_first
         {
             view.undo(mark);
@@ -421,6 +461,13 @@ impl<'a> Batch<'a> {
         self.is_over =
             changes_users || view.ends_batch() || self.tally.began() > self.began + BATCH_TIME;
         true
+    }
+
+    /// Returns whether this batch or an uncommitted one may have written a watched key.
+    fn may_have_written(&mut self, watched: &Watched) -> bool {
+        let view = View::new(&self.server.keyspace, &mut self.evaluation);
+        watched.keys.iter().any(|(db, key, _)| view.is_uncommitted(*db, key))
+            || !watched.keys.is_empty() && self.has_writes()
     }
 
     fn has_writes(&mut self) -> bool {

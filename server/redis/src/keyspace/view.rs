@@ -26,6 +26,7 @@ mod receipts;
 mod spill;
 mod sweep;
 mod timed;
+mod uncommitted;
 
 pub use excerpts::LongValue;
 pub use sweep::Sweep;
@@ -41,10 +42,12 @@ use crate::keyspace::{Keyspace, Quiet, Touched, Until};
 use crate::lanes::{self, may_block};
 use crate::types::value::{encode_string, lifetime};
 use slotcask::{CaskTable, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
+use slotcask_raft::cluster::Uncommitted;
 use std::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The reads and pending writes of a command, transaction or script.
 #[derive(Default)]
@@ -108,6 +111,8 @@ pub struct Evaluation {
     effects: Effects,
     /// In a cluster: the snapshot of commands that only read.
     frozen: Option<Rc<Frozen>>,
+    /// On a cluster's leader: the writes of earlier batches.
+    uncommitted: Option<Uncommitted>,
     /// The state of the group, once it was read with a snapshot.
     ownership: Option<Arc<slotcask_groups::State>>,
 }
@@ -187,8 +192,11 @@ impl<'a> View<'a> {
 
     /// Turns the loss of the snapshot into a conflict, if other writers may have caused it.
     fn repeat_if_over(&self, error: Error) -> Error {
+        let Evaluation { quiet, uncommitted, .. } = &*self.evaluation;
         match error {
-            Error::SnapshotOver { .. } if self.evaluation.quiet.is_some() => Error::Conflict,
+            Error::SnapshotOver { .. } if quiet.is_some() || uncommitted.is_some() => {
+                Error::Conflict
+            }
             error => error,
         }
     }
@@ -280,6 +288,11 @@ impl<'a> View<'a> {
         if let Some(head) = self.evaluation.open_head(slot, key) {
             return Ok(Some(head.to_vec()));
         }
+        if let Some(row) = self.evaluation.uncommitted(&table.cask, key) {
+            // Beginning the transaction sets the time by which fields expire.
+            let value = row.map(|(value, _)| value.to_vec());
+            return self.read(slot, key).map(|_| value);
+        }
         let Some(pending) = self.read(slot, key)? else { return Ok(None) };
         let stored = pending.get(&table.cask, key).map_err(|it| self.repeat_if_over(it))?;
         if stored.is_none() && self.evaluation.writer.is_none() {
@@ -322,6 +335,12 @@ impl<'a> View<'a> {
         }
         if let Some(frozen) = &self.evaluation.frozen {
             return frozen.expiry(&table.cask, key);
+        }
+        if let Some(row) = self.evaluation.uncommitted(&table.cask, key) {
+            let (expires_ms, now_ms) = (row.map(|(_, expires_ms)| expires_ms), self.now_ms()?);
+            let left = |at: u64| Duration::from_millis(at.saturating_sub(now_ms).max(1));
+            let at = |deadline_ms| Expiry::At { deadline_ms, left: left(deadline_ms) };
+            return Ok(expires_ms.map(|it| it.map_or(Expiry::Never, at)));
         }
         match self.read(slot, key)? {
             Some(pending) => pending.expiry(&table.cask, key).map_err(|it| self.repeat_if_over(it)),
@@ -410,8 +429,13 @@ impl<'a> View<'a> {
             // The expiry time comes from the snapshot, and another writer may change it.
             self.expiry(key)?;
         }
+        let options = match self.evaluation.uncommitted(&table.cask, key) {
+            Some(Some((_, Some(at)))) => Until::At(at).options(),
+            Some(_) => WriteOptions::new(),
+            None => WriteOptions::new().keep_ttl(),
+        };
         let is_new = self.is_new(key)?;
-        self.stage(slot, key, Some((value, WriteOptions::new().keep_ttl())))?;
+        self.stage(slot, key, Some((value, options)))?;
         self.note_put(key, value, None, is_new);
         // Keeping the expiry time counts as a read, which the commit must validate.
         self.part(key)?.has_reads = true;
@@ -503,9 +527,7 @@ impl<'a> View<'a> {
 
     /// Returns whether the evaluation has cleared or created the table, and has not written the key since.
     fn has_removed(&self, slot: Slot, table: &CaskTable, key: &[u8]) -> bool {
-        let has_write =
-            |it: &Part| it.transaction.with_backend(|all| all.staged(table, key).is_some());
-        self.evaluation.is_emptied(slot) && !self.evaluation.parts.iter().any(has_write)
+        self.evaluation.is_emptied(slot) && !self.evaluation.has_written(table, key)
     }
 
     /// As [`View::part`], for a row that is about to be read or written.
@@ -543,6 +565,13 @@ impl Evaluation {
     /// Creates an evaluation whose commands read a snapshot, and must not write.
     pub fn of_frozen(frozen: Rc<Frozen>, db: u8) -> Self {
         Self { db, frozen: Some(frozen), ..Self::default() }
+    }
+
+    /// Returns whether a transaction has a write to a key.
+    fn has_written(&self, table: &CaskTable, key: &[u8]) -> bool {
+        let has_write =
+            |it: &Part| it.transaction.with_backend(|all| all.staged(table, key).is_some());
+        self.parts.iter().any(has_write)
     }
 
     /// Returns whether the stored rows of a table do not count.

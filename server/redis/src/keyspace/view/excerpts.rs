@@ -111,8 +111,9 @@ impl View<'_> {
         if self.evaluation.scope != Scope::Read && !self.exists(key)? {
             return Ok(None);
         }
-        let mut pending = self.evaluation.parts.iter().map(|part| &part.transaction);
-        if pending.any(|it| it.with_backend(|all| all.staged(table, key).is_some())) {
+        if self.evaluation.has_written(table, key)
+            || self.evaluation.uncommitted(table, key).is_some()
+        {
             return Ok(None);
         }
         let stored = self.stored_rows()?;

@@ -36,7 +36,7 @@ impl View<'_> {
 
     /// Builds the index of the keys that the transaction or script itself has changed in a table.
     fn index_own_keys(&mut self, slot: Slot) -> Result<&mut OwnKeys, Error> {
-        if !self.evaluation.is_exclusive {
+        if !self.evaluation.is_exclusive || self.evaluation.uncommitted.is_some() {
             return Err(Error::Conflict);
         }
         let (table, parts) = (self.keyspace.find(slot)?, &self.evaluation.parts);

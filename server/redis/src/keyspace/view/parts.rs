@@ -38,6 +38,7 @@ impl View<'_> {
             summary,
             open: evaluation.open_parts(id),
             pending: evaluation.parts.first().map(|part| Rc::clone(&part.transaction)),
+            uncommitted: evaluation.uncommitted.clone(),
             build: evaluation.builds.get(id),
             stored: self.stored_rows()?,
             fetched: Fetched::default(),

@@ -48,6 +48,7 @@ impl<'a> View<'a> {
             Err(error) if error.is_corruption() => true,
             timer => timer.map_err(|error| self.repeat_if_over(error))?.is_some(),
         };
+        let has_timer = has_timer || self.evaluation.uncommitted(meta, &row).is_some();
         Ok(has_timer && self.stored(key)?.is_none())
     }
 

@@ -8,6 +8,7 @@ use crate::keyspace::view::open::OpenParts;
 use crate::lanes::may_block;
 use slotcask::{CachedRecord, CaskTable, Error, Excerpt, Transaction};
 use slotcask_collections::{self as collections, Source, Summary};
+use slotcask_raft::cluster::Uncommitted;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -38,6 +39,7 @@ pub(super) struct Rows {
     pub summary: Summary,
     pub open: Option<OpenParts>,
     pub pending: Option<Rc<Transaction>>,
+    pub uncommitted: Option<Uncommitted>,
     pub build: Option<Arc<Build>>,
     pub stored: Stored,
     pub fetched: Fetched,
@@ -64,7 +66,7 @@ impl Fetched {
 }
 
 impl Rows {
-    /// If the evaluation has changed a part, calls `f` with it. The inner `None` stands for a deleted part.
+    /// If the evaluation or an uncommitted batch has changed a part, calls `f` with it. The inner `None` stands for a deleted part.
     pub(super) fn pending<T>(&self, number: u32, f: impl Fn(&[u8]) -> T) -> Option<Option<T>> {
         let pass = |part: &Option<Vec<u8>>| part.as_deref().map(&f);
         if let Some(open) = self.open.as_ref().and_then(|all| all.borrow().get(&number).map(pass)) {
@@ -74,7 +76,10 @@ impl Rows {
         let staged = self.pending.as_ref().and_then(|pending| {
             pending.with_backend(|all| Some(all.staged(&self.table, &key)?.map(&f)))
         });
-        staged.or_else(|| self.build.as_ref()?.changes.get(&number).map(pass))
+        let earlier = || {
+            Some(self.uncommitted.as_ref()?.get(self.table.name(), &key)?.map(|(part, _)| f(part)))
+        };
+        staged.or_else(|| self.build.as_ref()?.changes.get(&number).map(pass)).or_else(earlier)
     }
 
     /// The id under which the unchanged parts are stored, if there are any.

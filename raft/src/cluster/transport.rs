@@ -1,0 +1,87 @@
+//! The Raft transport over the connections between members.
+
+use crate::cluster::peers::{Peers, decode};
+use crate::cluster::wire::channel::{Channel, Incoming, Outgoing};
+use crate::cluster::wire::message::{Answer, Message};
+use crate::consensus::field::Field;
+use crate::consensus::{Call, Connection, Transport};
+use bytes::Bytes;
+use futures_util::future::{Either, ready};
+use std::io;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+pub(crate) struct Wires(pub Arc<Peers>);
+
+impl Wires {
+    fn line(&self, target: u64, address: &str) -> Line {
+        Line { peers: Arc::clone(&self.0), target, address: address.into(), halves: None }
+    }
+}
+
+impl Transport for Wires {
+    fn call(&self, target: u64, address: &str, request: Bytes) -> Call {
+        let mut line = self.line(target, address);
+        Box::pin(async move { line.call(request).await })
+    }
+
+    fn connect(&self, target: u64, address: &str) -> Option<Box<dyn Connection>> {
+        Some(Box::new(self.line(target, address)))
+    }
+}
+
+/// Calls that share a channel. Each gets the two halves from the call before it, so requests and answers stay in order.
+/// A call that fails or is dropped closes its halves, which fails all later calls.
+struct Line {
+    peers: Arc<Peers>,
+    target: u64,
+    address: Arc<str>,
+    /// The halves, once the last call is done with them.
+    halves: Option<(oneshot::Receiver<Outgoing>, oneshot::Receiver<Incoming>)>,
+}
+
+impl Connection for Line {
+    fn call(&mut self, request: Bytes) -> Call {
+        let ((sent, outgoing), (received, incoming)) = (oneshot::channel(), oneshot::channel());
+        let before = self.halves.replace((outgoing, incoming));
+        let (peers, target, address) =
+            (Arc::clone(&self.peers), self.target, Arc::clone(&self.address));
+        Box::pin(async move {
+            let Some(cluster) = peers.cluster.get().copied() else {
+                return Err(io::Error::other("this member belongs to no cluster yet"));
+            };
+            let broken = |_| io::Error::other("an earlier request has failed");
+            let (mut outgoing, incoming) = match before {
+                Some((outgoing, incoming)) => {
+                    (outgoing.await.map_err(broken)?, Either::Left(incoming))
+                }
+                None => {
+                    let Channel { incoming, outgoing } =
+                        peers.channel_to(&address, false).await?.channel;
+                    (outgoing, Either::Right(ready(Ok(incoming))))
+                }
+            };
+            outgoing.send(&Message::Raft { cluster, target, request }.encode()).await?;
+            drop(sent.send(outgoing));
+            let mut incoming = incoming.await.map_err(broken)?;
+            let answer = incoming.receive().await?;
+            drop(received.send(incoming));
+            match decode(&answer)? {
+                Answer::Raft(answer) => Ok(answer),
+                Answer::Refused(why) => Err(io::Error::other(why)),
+                _ => Err(io::Error::other("the answer does not match the request")),
+            }
+        })
+    }
+}
+
+impl Drop for Line {
+    /// Returns the channel for reuse, if all calls have their answers.
+    fn drop(&mut self) {
+        if let Some((outgoing, incoming)) = &mut self.halves
+            && let (Ok(outgoing), Ok(incoming)) = (outgoing.try_recv(), incoming.try_recv())
+        {
+            self.peers.keep(&self.address, Channel { incoming, outgoing });
+        }
+    }
+}
