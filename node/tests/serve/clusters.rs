@@ -45,7 +45,11 @@ impl Trio {
     }
 
     pub fn relayed() -> Self {
-        let (mut trio, relays) = (Self::unstarted(), Relays::new(3));
+        Self::unstarted().started_with_relays()
+    }
+
+    pub fn started_with_relays(self) -> Self {
+        let (mut trio, relays) = (self, Relays::new(3));
         trio.members = relays.addresses.iter().map(|(relay, _)| relay.to_string()).collect();
         trio.relays = Some(Arc::new(relays));
         trio.start_all();

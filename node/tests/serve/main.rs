@@ -17,6 +17,7 @@ mod client_modes;
 mod cluster_clients;
 mod cluster_histories;
 mod cluster_maps;
+mod cluster_pipelines;
 mod cluster_ports;
 mod cluster_reads;
 mod clusters;

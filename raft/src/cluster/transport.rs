@@ -85,3 +85,52 @@ impl Drop for Line {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::leader::job::Kind;
+    use crate::cluster::wire::message::Outcome;
+    use crate::cluster::{Application, Cluster, ClusterOptions, Evaluated};
+    use parking_lot::Mutex;
+    use slotcask::{Secret, Store};
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    /// Answers with the next broadcast that the member hears.
+    struct Listens(Mutex<mpsc::Receiver<Bytes>>);
+
+    impl Application for Listens {
+        fn run(&self, _: &Store, _: &[Bytes], _: usize) -> Evaluated {
+            let heard = self.0.lock().recv_timeout(PATIENCE).unwrap_or_default();
+            Evaluated { answers: vec![heard], ..Evaluated::default() }
+        }
+    }
+
+    #[test]
+    fn a_member_begins_a_message_before_it_answers_the_last_and_answers_in_order() {
+        let (dir, (hear, heard)) = (tempfile::tempdir().unwrap(), mpsc::channel());
+        let secret = Secret::new(b"the secret of this test").unwrap();
+        let options = ClusterOptions::new(["127.0.0.1:0"], secret)
+            .on_broadcast(move |it| drop(hear.send(Bytes::copy_from_slice(it))));
+        let sole = Cluster::start(dir.path(), &options, Arc::new(Listens(heard.into()))).unwrap();
+        sole.wait_ready(PATIENCE).unwrap();
+        let member = &sole.link.member;
+        let (cluster, address) = (*member.peers.cluster.get().unwrap(), member.hello().address);
+        let answers = sole.link.runtime.block_on(async {
+            let mut channel = member.peers.channel_to(&address, true).await.unwrap().channel;
+            let run = Message::Run { cluster, requests: vec![(Kind::Application, "?".into())] };
+            channel.outgoing.send(&run.encode()).await.unwrap();
+            let tell = Message::Tell { cluster, messages: vec!["news".into()] };
+            [channel.ask(&tell.encode()).await, channel.incoming.receive().await]
+        });
+        let [Answer::Ran(ran), Answer::Done] = answers.map(|it| decode(&it.unwrap()).unwrap())
+        else {
+            panic!("the answers are out of order");
+        };
+        assert!(matches!(&ran[..], [Outcome::Done(heard, _)] if heard == "news"), "{ran:?}");
+        sole.stop().unwrap();
+    }
+}

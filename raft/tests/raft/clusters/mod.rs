@@ -13,6 +13,7 @@ mod layers;
 mod leases;
 mod members;
 mod networks;
+mod pipelines;
 mod reads;
 mod recovery;
 mod relays;

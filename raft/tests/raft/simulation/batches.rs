@@ -7,10 +7,10 @@ use bytes::Bytes;
 use slotcask::{Options, Store};
 use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{SimDisk, SimOptions};
-use slotcask_raft::cluster::{Application, Evaluated, Evaluator};
+use slotcask_raft::cluster::{Application, Evaluated, Evaluator, Uncommitted};
 use slotcask_raft::consensus::{Members, Node, NodeConfig};
 use slotcask_raft::machine::{Handler, SnapshotPolicy};
-use slotcask_raft::store::TableMachine;
+use slotcask_raft::store::{Head, Stamp, TableMachine, WriteSet};
 use slotcask_raft::{Error, GroupId, RaftLog, RaftLogConfig};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,26 +30,47 @@ const REFUSED_WITHIN: Duration = Duration::from_secs(6);
 
 type Name = [u8; 1];
 
-/// Adds one to the counter that a request names, and answers with its value.
+/// Adds one to the counter that a request names, and answers with its value. A `?` before the name only reads it.
 struct Counters;
 
 fn counter(store: &Store, name: &[u8]) -> Result<u64, slotcask::Error> {
     let found = store.cask("counters")?.get(name)?;
-    Ok(found.map_or(0, |value| u64::from_le_bytes(value.try_into().expect("eight bytes"))))
+    Ok(found.map_or(0, |value| number(&value)))
+}
+
+fn number(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(bytes.try_into().expect("eight bytes"))
 }
 
 impl Application for Counters {
-    fn run(&self, store: &Store, requests: &[Bytes], _: usize) -> Evaluated {
+    fn run(&self, store: &Store, requests: &[Bytes], room: usize) -> Evaluated {
+        self.run_ahead(store, &Uncommitted::default(), requests, room)
+    }
+
+    fn run_ahead(
+        &self,
+        store: &Store,
+        uncommitted: &Uncommitted,
+        requests: &[Bytes],
+        _: usize,
+    ) -> Evaluated {
         let (mut own, mut evaluated) = (BTreeMap::new(), Evaluated::default());
-        for name in requests {
-            let before = own.get(name).map_or_else(|| counter(store, name), |value| Ok(*value));
+        for request in requests {
+            let name = request.strip_prefix(b"?").unwrap_or(request);
+            let earlier =
+                || uncommitted.get("counters", name).flatten().map(|(value, _)| number(value));
+            let before =
+                own.get(name).copied().or_else(earlier).map_or_else(|| counter(store, name), Ok);
             // The disk of a killed member fails.
-            let Ok(before) = before else { return Evaluated::default() };
-            own.insert(name.clone(), before + 1);
-            evaluated.answers.push(Bytes::copy_from_slice(&(before + 1).to_le_bytes()));
+            let Ok(mut value) = before else { return Evaluated::default() };
+            if name.len() == request.len() {
+                value += 1;
+                own.insert(name, value);
+            }
+            evaluated.answers.push(Bytes::copy_from_slice(&value.to_le_bytes()));
         }
         for (name, value) in own {
-            evaluated.writes.put("counters", &name, &value.to_le_bytes(), None);
+            evaluated.writes.put("counters", name, &value.to_le_bytes(), None);
         }
         evaluated
     }
@@ -160,6 +181,8 @@ impl World {
                 let mut wires = self.network.wires();
                 wires.cut.clear();
                 wires.loss = self.random.below(150);
+                // Batches overlap on a long link.
+                wires.distance_ms = 20 * self.random.below(3);
             }
             _ => {
                 for at in 0..self.machines.len() {
@@ -305,6 +328,120 @@ async fn stuck_leader(seed: u64) -> Result<(), String> {
     tokio::time::sleep(Duration::from_secs(3)).await;
     let first = ask().await.map_err(|_| "the leader is still stuck")?.map_err(failed)?;
     if first[..] == 1_u64.to_le_bytes() { Ok(()) } else { Err("a refused request ran".to_owned()) }
+}
+
+/// The leader of a cluster whose links take a fixed time.
+struct Distant {
+    world: World,
+    node: Arc<Node<TableMachine>>,
+    evaluator: Arc<Evaluator>,
+}
+
+impl Distant {
+    async fn found(seed: u64) -> Result<Self, String> {
+        let world = found(seed).await?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let id = world.network.wires().nodes[&1].state().leader.ok_or("no leader")?;
+        let node = world.network.wires().nodes[&id].clone();
+        let evaluator = world.evaluators.lock().unwrap()[&id].clone();
+        world.network.wires().distance_ms = 100;
+        let distant = Self { world, node, evaluator };
+        distant.ask(b"a").await.await.unwrap().map_err(failed)?;
+        Ok(distant)
+    }
+
+    /// Sends a request, and leaves it the time to begin a batch of its own.
+    async fn ask(&self, request: &'static [u8]) -> JoinHandle<slotcask_raft::Result<u64>> {
+        let evaluator = self.evaluator.clone();
+        let asked =
+            tokio::spawn(async move { evaluator.ask(request.into()).await.map(|it| number(&it)) });
+        tokio::time::sleep(Duration::from_millis(30)).await;
+        asked
+    }
+
+    /// Proposes a value for the counter `a` past the evaluator.
+    fn set(&self, value: u64) -> JoinHandle<slotcask_raft::Result<Bytes>> {
+        let (node, mut writes) = (self.node.clone(), WriteSet::new());
+        writes.put("counters", b"a", &value.to_le_bytes(), None);
+        let (after, stamp) = (node.handler().machine().stamp(), Stamp { run: 1, number: value });
+        let command = writes.encode(Head { after, stamp, term: node.state().term, time_ms: 0 });
+        tokio::spawn(async move { node.propose(command).await })
+    }
+
+    /// Number of entries in a member's log that the leader has not applied.
+    fn under_way(&self, member: u64) -> u64 {
+        let last = self.world.network.wires().nodes[&member].log().state().last;
+        last.unwrap().index - self.node.state().applied.unwrap().index
+    }
+}
+
+async fn answers(asked: Vec<JoinHandle<slotcask_raft::Result<u64>>>) -> Result<Vec<u64>, String> {
+    let mut answers = Vec::new();
+    for answer in asked {
+        answers.push(answer.await.unwrap().map_err(failed)?);
+    }
+    Ok(answers)
+}
+
+#[test]
+fn batches_and_appends_wait_for_no_earlier_answer_and_no_sync() {
+    let live = async |seed| {
+        let distant = Distant::found(seed).await?;
+        let (leader, mut asked) = (distant.node.id(), Vec::new());
+        // The followers' disks finish no sync.
+        let followers = distant.world.machines.iter().filter(|it| it.id != leader);
+        followers.clone().for_each(|it| it.running.as_ref().unwrap().tasks[1].abort());
+        for _ in 0..4 {
+            asked.push(distant.ask(b"a").await);
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        assert_eq!([1, 2, 3].map(|member| distant.under_way(member)), [4; 3]);
+        assert!(distant.world.network.wires().unanswered_max >= 4);
+        assert!(!asked.iter().any(JoinHandle::is_finished), "an answer came before its commit");
+        for follower in followers {
+            let log = distant.world.network.wires().nodes[&follower.id].log().log().clone();
+            log.poll().map_err(failed)?;
+        }
+        assert_eq!(answers(asked).await?, [2, 3, 4, 5]);
+        Ok(())
+    };
+    super::for_seeds(2, |seed| super::simulate(seed, live(seed)));
+}
+
+#[test]
+fn the_batches_under_way_are_limited() {
+    let live = async |seed| {
+        let (distant, mut asked) = (Distant::found(seed).await?, Vec::new());
+        distant.world.network.wires().loses_entries = true;
+        for _ in 0..20 {
+            asked.push(distant.ask(b"a").await);
+        }
+        assert_eq!(distant.under_way(distant.node.id()), 16);
+        distant.world.network.wires().loses_entries = false;
+        assert_eq!(answers(asked).await?, Vec::from_iter(2..22));
+        Ok(())
+    };
+    super::for_seeds(2, |seed| super::simulate(seed, live(seed)));
+}
+
+#[test]
+pub fn a_void_batch_voids_those_that_have_read_its_writes() {
+    let live = async |seed| {
+        let distant = Distant::found(seed).await?;
+        distant.set(10).await.unwrap().map_err(failed)?;
+        // This entry voids the first addition, which reads 10.
+        let first = distant.set(100);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        let asked =
+            vec![distant.ask(b"a").await, distant.ask(b"a").await, distant.ask(b"?a").await];
+        assert_eq!(distant.under_way(distant.node.id()), 3);
+        assert_eq!(first.await.unwrap().map_err(failed)?, TableMachine::APPLIED);
+        match answers(asked).await?[..] {
+            [101, 102, 102] => Ok(()),
+            ref other => Err(format!("answers from a void batch: {other:?}")),
+        }
+    };
+    super::for_seeds(2, |seed| super::simulate(seed, live(seed)));
 }
 
 #[test]

@@ -3,13 +3,14 @@
 use super::witness::Witness;
 use crate::common::Random;
 use bytes::Bytes;
-use slotcask_raft::consensus::{Call, Node, Transport};
+use slotcask_raft::consensus::{Call, Connection, Node, Transport};
 use slotcask_raft::machine::StateMachine;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// The first bytes of messages between nodes.
@@ -46,6 +47,9 @@ fn has_entries(request: &[u8]) -> bool {
     request[0] == kind::APPEND && request.len() > 1 + 3 * 17 + 4
 }
 
+/// The place of a request on an ordered connection: the signals that the one before it, and that it, has arrived.
+type Place = (Option<oneshot::Receiver<()>>, oneshot::Sender<()>);
+
 pub struct Wires<M: StateMachine> {
     /// Nodes that run.
     pub nodes: BTreeMap<u64, Arc<Node<M>>>,
@@ -67,6 +71,8 @@ pub struct Wires<M: StateMachine> {
     pub swallows: BTreeSet<u8>,
     /// The next call of this node panics.
     pub panics_in: Option<u64>,
+    /// The most requests that one connection has had without their answers.
+    pub unanswered_max: usize,
     /// Number of delivered requests, by kind.
     delivered: BTreeMap<u8, u64>,
     /// Hash of the times, ends and bytes of all delivered requests.
@@ -97,6 +103,7 @@ impl<M: StateMachine> Network<M> {
             loses_entries: false,
             swallows: BTreeSet::new(),
             panics_in: None,
+            unanswered_max: 0,
             delivered: BTreeMap::new(),
             trace: DefaultHasher::new(),
             since: Instant::now(),
@@ -130,11 +137,21 @@ impl<M: StateMachine> Network<M> {
     }
 
     /// Delivers a request to the target, and returns its answer unless the node has stopped by then.
-    async fn ask(&self, from: u64, to: u64, request: &Bytes) -> io::Result<Bytes> {
+    async fn ask(
+        &self,
+        from: u64,
+        to: u64,
+        request: &Bytes,
+        place: Option<Place>,
+    ) -> io::Result<Bytes> {
         let lost = || io::Error::from(io::ErrorKind::ConnectionReset);
         self.travel(from, to).await?;
         if self.swallows(without_roster(request)) {
             return std::future::pending().await;
+        }
+        let (before, arrived) = place.unzip();
+        if let Some(before) = before.flatten() {
+            before.await.map_err(|_| lost())?;
         }
         let rate = self.wires().rates.get(&to).copied();
         if let Some(rate) = rate {
@@ -153,6 +170,7 @@ impl<M: StateMachine> Network<M> {
             (wires.since.elapsed(), from, to, request).hash(&mut wires.trace);
             node
         };
+        arrived.map(|it| it.send(()));
         let answer = node.handle(request).await;
         let is_up =
             |wires: &Wires<M>| wires.nodes.get(&to).is_some_and(|now| Arc::ptr_eq(now, &node));
@@ -170,8 +188,41 @@ pub struct Port<M: StateMachine> {
     pub network: Arc<Network<M>>,
 }
 
+/// An ordered connection. A lost request takes all later ones with it.
+struct Line<M: StateMachine> {
+    port: Port<M>,
+    target: u64,
+    last: Option<oneshot::Receiver<()>>,
+    /// Each unanswered request has a reference.
+    unanswered: Arc<()>,
+}
+
+impl<M: StateMachine> Connection for Line<M> {
+    fn call(&mut self, request: Bytes) -> Call {
+        let ((arrived, last), counted) = (oneshot::channel(), Arc::clone(&self.unanswered));
+        let call = self.port.send(self.target, request, Some((self.last.replace(last), arrived)));
+        let mut wires = self.port.network.wires();
+        wires.unanswered_max = wires.unanswered_max.max(Arc::strong_count(&counted) - 1);
+        Box::pin(async move {
+            let _counted = counted;
+            call.await
+        })
+    }
+}
+
 impl<M: StateMachine> Transport for Port<M> {
     fn call(&self, target: u64, _address: &str, request: Bytes) -> Call {
+        self.send(target, request, None)
+    }
+
+    fn connect(&self, target: u64, _address: &str) -> Option<Box<dyn Connection>> {
+        let port = Self { from: self.from, network: self.network.clone() };
+        Some(Box::new(Line { port, target, last: None, unanswered: Arc::default() }))
+    }
+}
+
+impl<M: StateMachine> Port<M> {
+    fn send(&self, target: u64, request: Bytes, place: Option<Place>) -> Call {
         let (from, network) = (self.from, self.network.clone());
         if network.wires().panics_in.take_if(|id| *id == from).is_some() {
             std::panic::resume_unwind(Box::new("a planned panic"));
@@ -183,9 +234,9 @@ impl<M: StateMachine> Transport for Port<M> {
             };
             if is_doubled {
                 let (network, request) = (network.clone(), request.clone());
-                tokio::spawn(async move { network.ask(from, target, &request).await });
+                tokio::spawn(async move { network.ask(from, target, &request, None).await });
             }
-            network.ask(from, target, &request).await
+            network.ask(from, target, &request, place).await
         })
     }
 }

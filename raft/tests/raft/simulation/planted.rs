@@ -67,6 +67,10 @@ planted::searches! {
     troubles::a_node_with_a_lost_disk_elects_no_leader {
         "lost_log_votes" => "it takes part" | "violation",
     }
+    batches::a_void_batch_voids_those_that_have_read_its_writes {
+        "batch_outlives_predecessor" => "answers from a void batch",
+        "reader_ignores_predecessor" => "answers from a void batch",
+    }
     batches::a_leader_that_cannot_commit_refuses_requests {
         "stuck_leader_holds_requests" => "without a first entry answered Err(Elapsed",
     }
