@@ -47,6 +47,7 @@ fn commands(random: u64) -> Vec<String> {
         28..31 => format!("GETRANGE b 0 3;STRLEN b;SET b {n}{}", long.repeat(20 + n as usize % 3)),
         31..34 => format!("ZINCRBY z 1 {};ZRANGE z 0 -1 WITHSCORES", n % 4),
         34 => format!("SET new-{random} 1"),
+        35 if n % 2 == 0 => "EVAL return~redis.pcall('dbsize') 0".to_owned(),
         35 => "DBSIZE".to_owned(),
         36..38 => "COPY s s DB 1".to_owned(),
         38 => "SWAPDB 1 2".to_owned(),
@@ -118,4 +119,18 @@ fn exec_notices_an_uncommitted_write_of_a_watched_key() {
         !written.is_empty() && written.iter().copied().eq(1..=written.len() as u32),
         "{written:?}"
     );
+}
+
+#[test]
+fn an_exec_that_must_wait_for_earlier_batches_keeps_its_watch() {
+    on_distant_leader(|number, mut client| {
+        let step = |step| {
+            assert_eq!(client.ask(&format!("WATCH key-{number}-{step}")), "OK");
+            for command in ["MULTI", "DBSIZE", &format!("SET key-{number}-{step} 1")] {
+                client.ask(command);
+            }
+            assert_ne!(client.ask("EXEC"), "nil");
+        };
+        (0..5).map(step).collect()
+    });
 }

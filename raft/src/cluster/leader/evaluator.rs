@@ -50,7 +50,7 @@ const REMOVALS_SIZE: usize = 512 << 10;
 /// Bytes reserved for the header of an entry.
 const ROOM_FOR_HEAD: usize = 64;
 
-/// What has become of a batch when it has run.
+/// State of a batch after its requests have run.
 #[derive(Debug, PartialEq, Eq)]
 enum Start {
     UnderWay,

@@ -322,6 +322,19 @@ impl<'a> Batch<'a> {
                 let exec =
                     |context: &mut Context<'_>| exec(context, is_unchanged, commands.len(), all());
                 done = if self.call(&mut replies, exec) { commands.len().max(1) } else { 0 };
+                // A transaction that is left for a later batch needs its watch again.
+                if done > 0 {
+                    self.absent.lock().end(self.server, watched);
+                }
+            }
+            // The table lacks the version of such a key, and a ticket would miss its put.
+            Kind::Watch
+                if commands
+                    .iter(request)
+                    .flat_map(|it| it.from(1))
+                    .any(|key| self.is_uncommitted(self.db, key)) =>
+            {
+                self.is_over = true
             }
             Kind::Watch if !self.admits(&mut replies, commands.iter(request)) => {
                 done = usize::from(!replies.is_empty());
@@ -465,9 +478,12 @@ impl<'a> Batch<'a> {
 
     /// Returns whether this batch or an uncommitted one may have written a watched key.
     fn may_have_written(&mut self, watched: &Watched) -> bool {
-        let view = View::new(&self.server.keyspace, &mut self.evaluation);
-        watched.keys.iter().any(|(db, key, _)| view.is_uncommitted(*db, key))
+        watched.keys.iter().any(|(db, key, _)| self.is_uncommitted(*db, key))
             || !watched.keys.is_empty() && self.has_writes()
+    }
+
+    fn is_uncommitted(&mut self, db: u8, key: &[u8]) -> bool {
+        View::new(&self.server.keyspace, &mut self.evaluation).is_uncommitted(db, key)
     }
 
     fn has_writes(&mut self) -> bool {

@@ -76,8 +76,16 @@ impl AbsentWatches {
         self.size = self.tickets.values().map(|(_, size)| size).sum();
     }
 
-    /// Ends a watch, and returns whether none of its keys was written. A key that cannot be read counts as written.
-    pub fn is_unchanged(&mut self, server: &Server, watched: &Watched) -> bool {
+    /// Ends a watch.
+    pub fn end(&mut self, server: &Server, watched: &Watched) {
+        let tickets = watched.keys.iter().filter_map(|(.., version)| *version);
+        for ticket in tickets.filter(|_| watched.run == leadership(server)) {
+            self.size -= self.tickets.remove(&ticket).map_or(0, |(_, size)| size);
+        }
+    }
+
+    /// Returns whether none of the keys of a watch was written. A key that cannot be read counts as written.
+    pub fn is_unchanged(&self, server: &Server, watched: &Watched) -> bool {
         if !watched.keys.is_empty() && watched.run != leadership(server) {
             return false;
         }
@@ -91,9 +99,8 @@ impl AbsentWatches {
         for (db, key, version) in &watched.keys {
             let now =
                 server.keyspace.mapping().and_then(|it| server.keyspace.version(it.slot(*db), key));
-            is_unchanged &= match version.and_then(|ticket| self.tickets.remove(&ticket)) {
-                Some((absent, size)) => {
-                    self.size -= size;
+            is_unchanged &= match version.and_then(|ticket| self.tickets.get(&ticket)) {
+                Some((absent, _)) => {
                     matches!(now, Ok(None)) && !absent.was_put(&server.keyspace.absent)
                 }
                 None => now.is_ok_and(|now| now == *version),
