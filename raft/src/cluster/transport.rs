@@ -112,14 +112,18 @@ mod tests {
     #[test]
     fn a_member_begins_a_message_before_it_answers_the_last_and_answers_in_order() {
         let (dir, (hear, heard)) = (tempfile::tempdir().unwrap(), mpsc::channel());
+        hear.send(Bytes::new()).unwrap();
         let secret = Secret::new(b"the secret of this test").unwrap();
-        let options = ClusterOptions::new(["127.0.0.1:0"], secret)
+        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let options = ClusterOptions::new([free.to_string()], secret)
             .on_broadcast(move |it| drop(hear.send(Bytes::copy_from_slice(it))));
         let sole = Cluster::start(dir.path(), &options, Arc::new(Listens(heard.into()))).unwrap();
         sole.wait_ready(PATIENCE).unwrap();
         let member = &sole.link.member;
         let (cluster, address) = (*member.peers.cluster.get().unwrap(), member.hello().address);
         let answers = sole.link.runtime.block_on(async {
+            // A new leader may refuse a request, and only `run` repeats it.
+            sole.run("?").await.unwrap();
             let mut channel = member.peers.channel_to(&address, true).await.unwrap().channel;
             let run = Message::Run { cluster, requests: vec![(Kind::Application, "?".into())] };
             channel.outgoing.send(&run.encode()).await.unwrap();

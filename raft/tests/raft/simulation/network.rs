@@ -170,8 +170,15 @@ impl<M: StateMachine> Network<M> {
             (wires.since.elapsed(), from, to, request).hash(&mut wires.trace);
             node
         };
-        arrived.map(|it| it.send(()));
-        let answer = node.handle(request).await;
+        let answer = if let Some(arrived) = arrived {
+            // In the sender's task, a panic of a later call would unwind through this one, and stop the receiver too.
+            let (node, request) = (node.clone(), request.clone());
+            let handled = tokio::spawn(async move { node.handle(&request).await });
+            let _ = arrived.send(());
+            handled.await.map_err(|_| lost())?
+        } else {
+            node.handle(request).await
+        };
         let is_up =
             |wires: &Wires<M>| wires.nodes.get(&to).is_some_and(|now| Arc::ptr_eq(now, &node));
         if !is_up(&self.wires()) {
