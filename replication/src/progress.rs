@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use slotcask_format::mutants;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -78,6 +79,8 @@ pub struct NotEnoughReplicas {
 pub struct Progress {
     state: Mutex<State>,
     level: SyncLevel,
+    /// The last Ack that has woken waiters has woken several.
+    has_crowd: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -126,13 +129,19 @@ impl Progress {
     /// Creates the progress of a store whose writes wait for `level`.
     #[must_use]
     pub fn new(level: SyncLevel) -> Self {
-        Self { state: Mutex::default(), level }
+        Self { level, ..Self::default() }
     }
 
     /// The level that the store's writes wait for.
     #[must_use]
     pub const fn level(&self) -> SyncLevel {
         self.level
+    }
+
+    /// True if an Ack has just woken several writers, which are about to write again.
+    #[must_use]
+    pub fn has_crowd(&self) -> bool {
+        self.has_crowd.load(Relaxed)
     }
 
     /// Progress of all known followers and shards.
@@ -246,7 +255,12 @@ impl Progress {
         state.followers.insert((shard, follower), (number, one));
         let ready = state.take_ready(shard);
         drop(state);
-        Some(ready.into_iter().map(Waker::wake).count())
+        let count = ready.len();
+        if count > 0 {
+            self.has_crowd.store(count > 1, Relaxed);
+        }
+        ready.into_iter().for_each(Waker::wake);
+        Some(count)
     }
 
     /// Records the end of session `number`.

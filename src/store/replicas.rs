@@ -147,9 +147,13 @@ impl StoreInner {
         sequence: u64,
         deadline: Option<Duration>,
     ) -> Result<()> {
+        let log = &self.shards[shard].log;
+        if demand.progress.has_crowd() && !log.is_flush_coming(sequence) {
+            // Writers that were woken with this one then join its flush.
+            std::thread::yield_now();
+        }
         // Followers get only durable records. So if another writer flushes this one, one sleep covers both waits.
-        let is_flushed = self.shards[shard].log.is_flush_coming(sequence);
-        if is_flushed && demand.wait(shard, sequence, RELY_FOR).is_ok() {
+        if log.is_flush_coming(sequence) && demand.wait(shard, sequence, RELY_FOR).is_ok() {
             return Ok(());
         }
         self.shards[shard].wait_durable(sequence, deadline)?;

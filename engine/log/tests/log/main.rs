@@ -5,5 +5,6 @@ mod history;
 mod reader;
 mod recovery_document;
 mod recovery_rows;
+mod rest;
 mod skipped;
 mod space;
