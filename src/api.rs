@@ -5,16 +5,18 @@ use crate::conditional::{self, Swapped};
 use crate::expiry::Expiry;
 use crate::large::LargeTable;
 use crate::options::WriteOptions;
-use crate::store::{Entry, NamedTable, Passage, StoreHandle};
+use crate::snapshot::Snapshot;
+use crate::store::{Entry, NamedTable, Passage, StoreHandle, other_kind, writable};
 use crate::table::Table;
 use crate::ticket::Ticket;
 use crate::watch::{Pairs, Watch, Watcher};
 use crate::write::{self, WriteTable};
-#[cfg(doc)]
 use slotcask_shard::Error;
 use slotcask_shard::TableHandle;
 use slotcask_shard::{CaskShared, LargeShared, Result, TableInfo, TableShared, WaitPolicy};
+use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 macro_rules! table {
@@ -37,9 +39,8 @@ macro_rules! table {
 
             /// The table of this proxy in the current copy.
             fn within(&self, copy: &Passage<'_>) -> Result<Self> {
-                let $kind(shared) = copy.table(&self.shared)? else {
-                    return Err(self.shared.gone());
-                };
+                let table = copy.table(&self.shared)?;
+                let $kind(shared) = table else { return Err(other_kind(table, Self::KIND)) };
                 Ok(Self { store: copy.store.local(), shared: shared.local() })
             }
 
@@ -47,14 +48,51 @@ macro_rules! table {
             #[inline(never)]
             fn current(&self, entry: Entry) -> Result<Self> {
                 let gate = self.store.gate().ok_or_else(|| self.store.unreadable(&self.shared))?;
-                gate.pass(entry, |copy| self.within(&copy))
+                gate.pass_to(entry, &self.shared, |copy| self.within(&copy))
             }
 
-            /// See `readable!`.
+            /// Calls `f` with the table of this proxy.
             #[cold]
             #[inline(never)]
             pub(crate) fn forward<T>(&self, f: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
                 f(&self.current(Entry::New)?)
+            }
+
+            /// As `forward`, for a read. It runs again if the table was replaced meanwhile.
+            #[cold]
+            #[inline(never)]
+            pub(crate) fn reread<T>(&self, mut f: impl FnMut(&Self) -> Result<T>) -> Result<T> {
+                loop {
+                    let table = self.current(Entry::New)?;
+                    let result = f(&table);
+                    if !table.shared.is_retired(Ordering::Acquire) {
+                        return result;
+                    }
+                }
+            }
+
+            #[inline(always)]
+            pub(crate) fn is_promoted(&self) -> bool {
+                self.store.is_promoted()
+            }
+
+            /// The id of the table. That of a proxy changes when another table takes its name.
+            pub(crate) fn current_id(&self) -> u32 {
+                self.behind(Entry::Admitted).as_ref().unwrap_or(self).shared.id
+            }
+
+            /// The table that takes the writes of this handle.
+            pub(crate) fn target(&self) -> Result<Cow<'_, Self>> {
+                writable!(self, table => Ok(Cow::Owned(table.clone())));
+                Ok(Cow::Borrowed(self))
+            }
+
+            /// The table of a proxy at a snapshot; a clone of any other table.
+            pub(crate) fn resolved_at(&self, snapshot: &Snapshot) -> Self {
+                match snapshot.table_of(&self.store, &self.shared) {
+                    Some((store, $kind(shared))) => Self { store, shared },
+                    _ => self.clone(),
+                }
             }
 
             /// The table of a proxy, for calls that cannot fail. Without it, the proxy reports the error later.
@@ -68,7 +106,7 @@ macro_rules! table {
                 self.behind(entry).unwrap_or_else(|| self.clone())
             }
 
-            /// As `forward`, but returns `None` instead of waiting for the next copy.
+            /// As `forward`, but returns `None` instead of waiting for the next copy or table.
             #[cold]
             #[inline(never)]
             pub(crate) fn try_forward<T>(
@@ -76,7 +114,10 @@ macro_rules! table {
                 f: impl FnOnce(&Self) -> Result<Option<T>>,
             ) -> Result<Option<T>> {
                 let gate = self.store.gate().ok_or_else(|| self.store.unreadable(&self.shared))?;
-                gate.try_pass(Entry::New, |copy| self.within(&copy)).map_or(Ok(None), |it| f(&it?))
+                match gate.try_pass(Entry::New, |copy| self.within(&copy)).map(|it| f(&it?)) {
+                    None | Some(Err(Error::TableDropped { .. } | Error::TableKind { .. })) => Ok(None),
+                    Some(result) => result,
+                }
             }
 
             /// Name of the table.
@@ -112,7 +153,7 @@ macro_rules! table {
             /// ```
             pub fn watch(&self) -> Watch {
                 let table = Arc::new(self.resolved(Entry::New));
-                Watch::new(table, self.shared.id, &self.shared.schema.placement)
+                Watch::new(table.clone(), table.shared.id, &table.shared.schema.placement)
             }
 
             /// Returns the pairs whose keys begin with `prefix`, and a watcher for all later changes to such keys. The
@@ -176,6 +217,7 @@ macro_rules! table {
                 value: impl AsRef<[u8]>,
                 options: &WriteOptions,
             ) -> Result<()> {
+                writable!(self, table => table.put_with(key, value, options));
                 let deadline = self.store.deadline(options);
                 let policy = WaitPolicy::Until(deadline);
                 let (shard, sequence) =
@@ -204,6 +246,7 @@ macro_rules! table {
                 pairs: &[(K, V)],
                 options: &WriteOptions,
             ) -> Result<()> {
+                writable!(self, table => table.put_many_with(pairs, options));
                 write::put_many(self, pairs, options)
             }
 
@@ -237,6 +280,7 @@ macro_rules! table {
                 value: impl AsRef<[u8]>,
                 options: &WriteOptions,
             ) -> Result<Ticket> {
+                writable!(self, table => table.write_with(key, value, options));
                 let policy = WaitPolicy::Until(self.store.deadline(options));
                 let accepted = write::put(self, key.as_ref(), value.as_ref(), options, policy)?;
                 Ok(self.store.ticket(accepted))
@@ -272,6 +316,7 @@ macro_rules! table {
                 value: impl AsRef<[u8]>,
                 options: &WriteOptions,
             ) -> Result<Ticket> {
+                writable!(self, table => table.try_write_with(key, value, options));
                 let (key, value) = (key.as_ref(), value.as_ref());
                 Ok(self.store.ticket(write::put(self, key, value, options, WaitPolicy::None)?))
             }
@@ -304,6 +349,7 @@ macro_rules! table {
                 key: impl AsRef<[u8]>,
                 options: &WriteOptions,
             ) -> Result<bool> {
+                writable!(self, table => table.delete_with(key, options));
                 let deadline = self.store.deadline(options);
                 let deleted = self.delete_accept(key.as_ref(), WaitPolicy::Until(deadline))?;
                 deleted.finish(&self.store, options, deadline)
@@ -314,6 +360,7 @@ macro_rules! table {
             /// # Errors
             /// As `delete`.
             pub fn write_delete(&self, key: impl AsRef<[u8]>) -> Result<Ticket> {
+                writable!(self, table => table.write_delete(key));
                 let deleted = self.delete_accept(key.as_ref(), WaitPolicy::Until(None))?;
                 Ok(self.store.ticket((deleted.shard, deleted.sequence)))
             }
@@ -350,6 +397,7 @@ macro_rules! table {
                 value: impl AsRef<[u8]>,
                 options: &WriteOptions,
             ) -> Result<bool> {
+                writable!(self, table => table.put_if_absent_with(key, value, options));
                 let put = conditional::put_if_absent(self, key.as_ref(), value.as_ref(), options)?;
                 Ok(put.is_some())
             }
@@ -392,6 +440,7 @@ macro_rules! table {
                 new: Option<&[u8]>,
                 options: &WriteOptions,
             ) -> Result<Swapped> {
+                writable!(self, table => table.compare_and_swap_with(key, expected, new, options));
                 conditional::compare_and_swap(self, key.as_ref(), expected, new, options)
             }
 
@@ -436,6 +485,7 @@ macro_rules! table {
                 options: &WriteOptions,
                 mut f: impl FnMut(Option<&[u8]>) -> Option<Vec<u8>>,
             ) -> Result<Option<Vec<u8>>> {
+                writable!(self, table => table.update_with(key, options, f));
                 conditional::update(self, key.as_ref(), options, |old| Ok(f(old)))
             }
 
@@ -451,6 +501,7 @@ macro_rules! table {
                 key: impl AsRef<[u8]>,
                 ttl: Duration,
             ) -> Result<Option<Expiry>> {
+                writable!(self, table => table.expire_in(key, ttl));
                 conditional::set_expiry(self, key.as_ref(), &WriteOptions::new().ttl(ttl))
             }
 
@@ -463,6 +514,7 @@ macro_rules! table {
                 key: impl AsRef<[u8]>,
                 deadline_ms: u64,
             ) -> Result<Option<Expiry>> {
+                writable!(self, table => table.expire_at(key, deadline_ms));
                 let options = WriteOptions::new().deadline_ms(deadline_ms);
                 conditional::set_expiry(self, key.as_ref(), &options)
             }
@@ -473,6 +525,7 @@ macro_rules! table {
             /// # Errors
             /// As `put`, and as `get`.
             pub fn persist(&self, key: impl AsRef<[u8]>) -> Result<Option<Expiry>> {
+                writable!(self, table => table.persist(key));
                 conditional::set_expiry(self, key.as_ref(), &WriteOptions::new())
             }
         }

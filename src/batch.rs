@@ -10,7 +10,7 @@ use crate::cask::CaskTable;
 use crate::either::{AnyTable, any};
 use crate::large::LargeTable;
 use crate::options::WriteOptions;
-use crate::store::{Store, StoreHandle};
+use crate::store::{Store, StoreHandle, promoted, writable};
 use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_shard::{Error, Result, Shard, TableHead};
@@ -94,11 +94,13 @@ macro_rules! batched {
                 value: Option<&[u8]>,
                 options: Option<&WriteOptions>,
             ) -> Result<()> {
+                writable!(self, table => table.stage(batch, key, value, options));
                 self.check_lengths(key, value)?;
                 batch.stage($kind(self.clone()), (key, value), options)
             }
 
             fn read(&self, batch: &Batch, key: &[u8]) -> Result<Option<Vec<u8>>> {
+                writable!(self, table => table.read(batch, key));
                 match batch.staged(&self.store, self.shared.id, key) {
                     Some(value) => Ok(value.map(<[u8]>::to_vec)),
                     None => self.get(key),
@@ -115,6 +117,7 @@ batched!(LargeTable, AnyTable::Large);
 impl Store {
     /// Returns an empty batch.
     pub fn batch(&self) -> Batch {
+        promoted!(self.inner, store => store.batch());
         Batch {
             store: self.inner.local(),
             shard: None,
@@ -248,7 +251,11 @@ impl Batch {
 
     /// Checks that a key belongs to the store and shard of this batch. The first key determines the shard.
     pub(crate) fn join(&mut self, store: &StoreHandle, shard: usize) -> Result<()> {
-        self.check_store(store)?;
+        if let Err(error) = self.check_store(store) {
+            // The batch may be older than a promotion.
+            self.store = self.store.promoted().ok_or(error)?.inner;
+            self.check_store(store)?;
+        }
         match self.shard {
             Some(first) if first != shard => {
                 Err(Error::BatchOverShards { first: first as u32, second: shard as u32 })

@@ -2,10 +2,11 @@
 
 use crate::cask::CaskTable;
 use crate::large::LargeTable;
-use crate::store::{NamedTable, Passage, StoreHandle, other_kind};
+use crate::store::{Entry, NamedTable, StoreHandle, other_kind};
 use crate::table::Table;
 use slotcask_format::schema::TableKind;
 use slotcask_shard::{Result, TableHead, TableInfo};
+use std::sync::atomic::Ordering;
 
 /// The underlying table of a [`Map`](crate::Map). Its rows are the encoded keys and values.
 #[derive(Debug, Clone)]
@@ -50,6 +51,48 @@ impl MapTable {
 
     pub(crate) fn id(&self) -> u32 {
         either!(self, table => table.shared.id)
+    }
+
+    #[inline(always)]
+    pub(crate) fn inner(&self) -> &StoreHandle {
+        either!(self, table => &table.store)
+    }
+}
+
+/// The methods of a proxy, as those of the tables. A migration may give its name to a table of the other kind.
+impl MapTable {
+    #[inline(always)]
+    pub(crate) fn is_promoted(&self) -> bool {
+        self.inner().is_promoted()
+    }
+
+    fn current(&self, entry: Entry) -> Result<Self> {
+        let gate = self.inner().gate().ok_or_else(|| self.inner().unreadable(self.head()))?;
+        let (store, table) = gate.table_of(entry, self.head())?;
+        AnyTable::new(&store, table).into_map()
+    }
+
+    pub(crate) fn current_id(&self) -> u32 {
+        let current = self.inner().gate().and_then(|_| self.current(Entry::Admitted).ok());
+        current.as_ref().unwrap_or(self).id()
+    }
+
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn forward<T>(&self, f: impl FnOnce(&Self) -> Result<T>) -> Result<T> {
+        f(&self.current(Entry::New)?)
+    }
+
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn reread<T>(&self, mut f: impl FnMut(&Self) -> Result<T>) -> Result<T> {
+        loop {
+            let table = self.current(Entry::New)?;
+            let result = f(&table);
+            if !table.head().is_retired(Ordering::Acquire) {
+                return result;
+            }
+        }
     }
 }
 
@@ -96,11 +139,6 @@ impl AnyTable {
             NamedTable::Cask(shared) => Self::Cask(CaskTable::new(store, shared)),
             NamedTable::Large(shared) => Self::Large(LargeTable::new(store, shared)),
         }
-    }
-
-    /// The table of this proxy in the current copy.
-    pub(crate) fn within(&self, copy: &Passage<'_>) -> Result<Self> {
-        Ok(Self::new(&copy.store.local(), copy.table(self.head())?.clone()))
     }
 
     #[inline]

@@ -9,7 +9,7 @@ pub use range::MapRange;
 use crate::either::MapTable;
 use crate::expiry::Expiry;
 use crate::options::{TableOptions, WriteOptions};
-use crate::store::{Store, readable};
+use crate::store::{Store, promoted, readable};
 use crate::table::{Iter, Route, Table};
 use crate::ticket::Ticket;
 use crate::write::GROUP;
@@ -73,8 +73,20 @@ impl Store {
     /// [`Error::SchemaMismatch`] when the table has other lengths or number types, or was created by [`Store::map`]; otherwise as
     /// [`Store::create_table`].
     pub fn fixed_map<K: FixedKey, V: FixedValue>(&self, name: &str) -> Result<FixedMap<K, V>> {
+        promoted!(self.inner, store => store.fixed_map(name));
         let options = TableOptions::fixed(size_of::<K>(), size_of::<V>());
         let table = self.table_or_create(name, options)?;
+        let map = self.fixed_map_of(table)?;
+        if let Some(gate) = self.inner.gate() {
+            gate.expect(&map.table.shared, |store, table| {
+                let table = Table::new(store.inner.clone(), table.into_fixed()?);
+                store.fixed_map_of::<K, V>(table).map(|_| true)
+            });
+        }
+        Ok(map)
+    }
+
+    fn fixed_map_of<K: FixedKey, V: FixedValue>(&self, table: Table) -> Result<FixedMap<K, V>> {
         self.check_no_map(&MapTable::Fixed(table.clone()))?;
         let map = FixedMap::of(table)?;
         self.check_number_types::<K, V>(&map.table)?;

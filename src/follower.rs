@@ -103,7 +103,8 @@ pub enum FollowerState {
     Following,
     /// At least one shard is disconnected and tries to reconnect.
     Connecting,
-    /// The follower cannot continue without an operator's help; see [`FollowerStatus::last_error`].
+    /// The leader refuses the follower, or the copy has failed; see [`FollowerStatus::last_error`]. A refused follower
+    /// keeps asking, and goes on once the cause is gone.
     Failed,
     /// The follower was stopped.
     Stopped,
@@ -208,6 +209,8 @@ pub struct FollowerStatus {
     pub follows_copy: bool,
     /// Directory of the records that were most recently set aside because the leader lacks them, if any.
     pub aside: Option<PathBuf>,
+    /// Each shard is connected, or still waits for the result of its first attempt.
+    pub(crate) is_starting: bool,
 }
 
 /// Keeps a copy of a leader's store up to date until it is stopped or dropped.
@@ -235,7 +238,7 @@ pub struct Follower {
 
 impl Follower {
     /// Follows `leader`, a name or address with a port. The directory `path` must be empty, or contain an earlier copy
-    /// or the store of a former leader.
+    /// or the store of a former leader. That store becomes a copy once the leader has accepted it.
     ///
     /// # Errors
     /// Errors of opening a store; [`Error::Replication`] when `path` holds a leader's store and the server at `leader`
@@ -257,7 +260,7 @@ impl Follower {
     ) -> Result<Self> {
         let client = options.client(leader);
         if options.heir.is_none() {
-            circle::refuse(&env, path, &client)?;
+            circle::refuse(&env, path, &client, gate.is_some())?;
         }
         let mut dir = CopyDir::open(env, path, options.store, &client.leader)?;
         dir.gate = gate;

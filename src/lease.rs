@@ -2,7 +2,7 @@
 
 use crate::cask::{CaskOptions, CaskTable};
 use crate::options::{Durability, WriteOptions};
-use crate::store::{Store, StoreHandle, forward};
+use crate::store::{Store, StoreHandle, forward, promoted};
 use slotcask_format::lease::{LeaseRow, lease_table};
 use slotcask_format::{LeaseId, mutants};
 use slotcask_lease::{Lease, Pin};
@@ -76,6 +76,7 @@ impl Leases {
     /// # Errors
     /// As [`Leases::grant`], and [`Error::LeaseExists`].
     pub fn grant_as(&self, id: LeaseId, ttl: Duration) -> Result<()> {
+        promoted!(self.store.inner, store => store.leases().grant_as(id, ttl));
         let inner = &self.store.inner;
         inner.check_writable("grant a lease")?;
         let ttl_ms = u64::try_from(ttl.as_millis()).ok().filter(|ttl_ms| *ttl_ms > 0);
@@ -96,6 +97,7 @@ impl Leases {
     /// # Errors
     /// [`Error::NoSuchLease`] once the lease has ended; [`Error::NotLeader`], [`Error::ReadOnly`], [`Error::Closed`].
     pub fn keep_alive(&self, id: LeaseId) -> Result<Duration> {
+        promoted!(self.store.inner, store => store.leases().keep_alive(id));
         let inner = &self.store.inner;
         inner.check_writable("renew a lease")?;
         let renewed = inner.leases.lessor()?.renew(id, inner.leases.now());
@@ -108,12 +110,14 @@ impl Leases {
     /// [`Error::NoSuchLease`], and the errors of [`CaskTable::delete`]. If a delete fails, the lease has still ended,
     /// and the store removes the remaining values later.
     pub fn revoke(&self, id: LeaseId) -> Result<()> {
+        promoted!(self.store.inner, store => store.leases().revoke(id));
         self.revoke_here(id)?;
         self.store.inner.await_followers()
     }
 
     /// As [`Leases::revoke`], without waiting for followers.
     pub(crate) fn revoke_here(&self, id: LeaseId) -> Result<()> {
+        promoted!(self.store.inner, store => store.leases().revoke_here(id));
         self.store.inner.check_writable("end a lease")?;
         match self.store.inner.leases.revoke(id)? {
             true => Ok(()),
@@ -177,6 +181,7 @@ impl Leases {
     /// # Errors
     /// Errors of removing the attached values. The next call retries.
     pub fn expire(&self, count: usize) -> Result<usize> {
+        promoted!(self.store.inner, store => store.leases().expire(count));
         self.store.inner.check_maintained("end leases")?;
         self.store.inner.leases.expire(count)
     }

@@ -8,7 +8,7 @@ use crate::either::MapTable;
 use crate::lease::{LeasedKey, Leases};
 use crate::options::{Durability, WriteOptions};
 use crate::pool::Lane;
-use crate::store::Store;
+use crate::store::{Store, writable};
 use slotcask_format::LeaseId;
 use slotcask_lease::FencingToken;
 use slotcask_shard::{Error, Result};
@@ -62,6 +62,7 @@ impl Lock {
     /// # Errors
     /// As [`Leases::grant`] and [`CaskTable::put_if_absent_with`].
     pub fn try_acquire(&self, holder: impl AsRef<[u8]>) -> Result<Option<Held>> {
+        writable!(self.table, table => Self::new(table, &self.key, self.ttl).try_acquire(holder));
         if self.table.contains(&self.key)? {
             return Ok(None);
         }
@@ -89,6 +90,7 @@ impl Lock {
     /// # Errors
     /// [`Error::TimedOut`]; otherwise as [`Lock::try_acquire`].
     pub fn acquire(&self, holder: impl AsRef<[u8]>, timeout: Duration) -> Result<Held> {
+        writable!(self.table, table => Self::new(table, &self.key, self.ttl).acquire(holder, timeout));
         let store = &self.table.store;
         let until = store.env.clock.monotonic().saturating_add(timeout);
         let left = || until.saturating_sub(store.env.clock.monotonic());

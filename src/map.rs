@@ -26,7 +26,7 @@ use crate::cask::check_compression;
 use crate::either::AnyTable;
 use crate::either::MapTable;
 use crate::options::{Durability, TableOptions, WriteOptions};
-use crate::store::{Store, TYPES};
+use crate::store::{NamedTable, Store, TYPES, promoted};
 use crate::table::Table;
 use slotcask_format::schema::{Placement, TableSchema};
 use slotcask_shard::{Bar, Error, Result};
@@ -192,6 +192,7 @@ impl Store {
 
     /// Durably records the types of a map that will get another name.
     pub(crate) fn record_types_by_id(&self, id: u32, (key, value): (String, String)) -> Result<()> {
+        promoted!(self.inner, store => store.record_types_by_id(id, (key, value)));
         let types: Map<String, Types> = Map::new(MapTable::Cask(self.cask(TYPES)?));
         // The absence of followers must not fail the call before the rename.
         types.write(&key_by_id(id), &(id, key, value))?.here().wait()
@@ -221,6 +222,7 @@ impl Store {
         placement: Placement,
         schema: impl FnOnce() -> Result<TableSchema>,
     ) -> Result<Map<K, V>> {
+        promoted!(self.inner, store => store.open_map(name, placement, schema));
         self.await_table(name)?;
         let open = || self.any_table(name)?.into_map().map(AnyTable::from);
         self.open_typed::<K, V>(open, placement, schema)?.into_map().map(Map::new)
@@ -248,7 +250,18 @@ impl Store {
         // Check this first, so that no types are recorded for a refused map.
         check_placement(&table, self.inner.placement(placement))?;
         self.check_types(&table, K::LEN.zip(V::VALUE_LEN), types())?;
+        self.inner.gate().inspect(|gate| gate.expect(table.head(), Self::has_types::<K, V>));
         Ok(table)
+    }
+
+    /// Checks the types of a table that takes the place of a proxy's map. Returns whether they are recorded.
+    fn has_types<K: Key, V: Value>(&self, table: NamedTable) -> Result<bool> {
+        check_compression(&table.schema)?;
+        let table = AnyTable::new(&self.inner, table);
+        if self.types_of(&table)?.is_none() {
+            return Ok(false);
+        }
+        self.check_types(&table, None, (K::type_name(), V::value_name())).map(|()| true)
     }
 
     /// Creates the table of a map, and records its types. Both become durable together, and before any row.

@@ -12,7 +12,7 @@ mod run;
 use crate::backing::{Backing, Failure, GuardKind, Outcome, after};
 use crate::either::MapTable;
 use crate::options::WriteOptions;
-use crate::store::{MIGRATIONS, Store, Turn};
+use crate::store::{MIGRATIONS, Store, Turn, promoted};
 use crate::transact::{Transaction, TransactionBackend};
 use parking_lot::ReentrantMutexGuard;
 use read::Row;
@@ -79,6 +79,7 @@ impl Store {
     /// As [`Store::transact`]; all keys must lie on shard 0. After an error, nothing is written, and the next call runs `f`.
     /// If `f` returns `Ok`, the migration is complete, also after a rollback.
     pub fn migrate(&self, name: &str, f: impl FnMut(&Transaction) -> Result<()>) -> Result<bool> {
+        promoted!(self.inner, store => store.migrate(name, f));
         let turn = self.turn_of(name);
         let _turn = self.take_turn(&turn)?;
         self.check_name_is_free(name, None)?;
@@ -130,6 +131,7 @@ impl Store {
         new: &N,
         mut f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
     ) -> std::result::Result<bool, E> {
+        promoted!(self.inner, store => store.try_migrate_rows(name, old, new, f));
         // On one shard, each step conflicts with the completion. On several, a late step could overwrite newer rows.
         let turn = self.turn_of(name);
         let _turn = (self.shard_count() > 1).then(|| self.take_turn(&turn)).transpose()?;
@@ -139,7 +141,9 @@ impl Store {
             let [Some(from), Some(to)] = [old.source().placed(), new.source().placed()]
                 .map(|map| map.filter(|map| map.store().is(&self.inner)))
             else {
-                return Err(refusal("a map belongs to another store".to_owned()));
+                return Err(refusal(
+                    "a map belongs to another store, or was opened before its promotion".to_owned(),
+                ));
             };
             // Refuse unreadable maps while the old one can still be written.
             self.inner.check_readable(to.0.head())?;
@@ -162,6 +166,7 @@ impl Store {
     /// # Errors
     /// As [`Map::get`](crate::Map); [`Error::TimedOut`] as [`Store::migrate_rows`].
     pub fn is_migrated(&self, name: &str) -> Result<bool> {
+        promoted!(self.inner, store => store.is_migrated(name));
         if !self.is_listed(name)? {
             return Ok(false);
         }

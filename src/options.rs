@@ -87,6 +87,8 @@ pub struct Options {
     pub(crate) promote: bool,
     /// Turns a former leader's store into a copy.
     pub(crate) follow: bool,
+    /// With `follow`, a leader's store stays one on disk until another leader accepts it.
+    pub(crate) awaits_acceptance: bool,
     /// The leader's epoch at which its history diverged from this copy's.
     pub(crate) went_on: Option<Arc<Epoch>>,
     #[cfg(feature = "encryption")]
@@ -168,6 +170,7 @@ impl Default for Options {
             origin: None,
             promote: false,
             follow: false,
+            awaits_acceptance: false,
             went_on: None,
             #[cfg(feature = "encryption")]
             keys: None,

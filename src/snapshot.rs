@@ -1,13 +1,13 @@
 //! Snapshots: all tables of a store as they were at one moment, while writers continue.
 
 use crate::reentry::refuse_in_update;
-use crate::store::{Store, StoreHandle, forward};
+use crate::store::{Entry, NamedTable, Store, StoreHandle, forward};
 use parking_lot::RwLock;
 use slotcask_cask::{KeyHash, Location};
 use slotcask_io::File;
 use slotcask_large::{Part, View};
 use slotcask_shard::scan::{PastOrder, Sources};
-use slotcask_shard::{Error, OpenSnapshot, Reads, Result, Shard};
+use slotcask_shard::{Error, OpenSnapshot, Reads, Result, Shard, TableHead};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -220,6 +220,24 @@ impl Snapshot {
     #[inline]
     pub(crate) fn is_live(&self, deadline_ms: u64) -> bool {
         deadline_ms == 0 || deadline_ms > self.inner.now_ms
+    }
+}
+
+impl Snapshot {
+    /// Returns the table that a proxy stands for at this snapshot. If another table has taken its name since, the result
+    /// counts as dropped. `None` if this is no proxy, or has no table.
+    pub(crate) fn table_of(
+        &self,
+        store: &StoreHandle,
+        proxy: &TableHead,
+    ) -> Option<(StoreHandle, NamedTable)> {
+        let gate = store.gate()?;
+        let (store, mut table) = gate.table_of(Entry::Admitted, proxy).ok()?;
+        if store.is(&self.inner.store) && gate.is_newer(proxy, self.inner.names_taken) {
+            table = table.hollow();
+            table.retire();
+        }
+        Some((store, table))
     }
 }
 

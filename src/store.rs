@@ -36,7 +36,7 @@ use names::Names;
 pub(crate) use names::TYPES;
 pub(crate) use names::{NamedTable, other_kind};
 use parking_lot::{Mutex, RwLock};
-pub(crate) use proxy::{Proxy, forward, readable};
+pub(crate) use proxy::{Proxy, forward, promoted, readable, writable};
 use role::Role;
 use slotcask_format::StoreId;
 use slotcask_format::checksum::{route_hash, route_hash_prefix};
@@ -53,7 +53,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 #[cfg(feature = "replication")]
-pub(crate) use {gate::Gate, proxy::Stop};
+pub(crate) use {gate::Gate, health::judge_aside, proxy::Stop};
 
 /// An open store. Cheap to clone; dropping the last handle closes it. Tables, maps, batches and iterators are handles
 /// too. Tickets do not keep the store open, because closing flushes their writes anyway.
@@ -208,6 +208,7 @@ impl Store {
 
     /// With an `id`, drops the table only if it still has this name.
     pub(crate) fn drop_if(&self, name: &str, id: Option<u32>) -> Result<()> {
+        promoted!(self.inner, store => store.drop_if(name, id));
         self.inner.check_writable("drop a table")?;
         visible(name)?;
         self.inner.drop_table(name, id).map_err(|error| error.refusing("dropping a table"))?;
@@ -218,8 +219,9 @@ impl Store {
     /// Renames the table `from` with its indexes, and replaces any table `to`. This is atomic, whatever the size of the
     /// tables, and durable when this returns: fill a new table, and rename it to make all its rows visible at once.
     ///
-    /// Handles and watches of both tables end with [`Error::TableDropped`]; open `to` again. The first rename gives the
-    /// store a feature that earlier releases refuse.
+    /// Handles and watches of both tables end with [`Error::TableDropped`]; open `to` again. Those of a store that was
+    /// opened with `leader_addr` go on with the new table. The first rename gives the store a feature that earlier
+    /// releases refuse.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -239,6 +241,7 @@ impl Store {
 
     /// As [`Store::rename_table`]. With a name in `kept`, the replaced table takes that name, and is not dropped.
     pub(crate) fn rename_keeping(&self, from: &str, to: &str, kept: Option<&str>) -> Result<()> {
+        promoted!(self.inner, store => store.rename_keeping(from, to, kept));
         self.inner.check_writable("rename a table")?;
         self.check_rename(from, to)?;
         let id = self.keep_types_by_id(from)?;
@@ -255,6 +258,7 @@ impl Store {
     /// [`Error::NoSuchTable`], [`Error::Schema`].
     #[doc(hidden)]
     pub fn check_rename(&self, from: &str, to: &str) -> Result<()> {
+        promoted!(self.inner, store => store.check_rename(from, to));
         self.inner.check_rename(from, to)
     }
 
@@ -289,6 +293,7 @@ impl Store {
 
     /// With an `id`, clears the table only if it still has this name.
     pub(crate) fn clear_if(&self, name: &str, id: Option<u32>) -> Result<()> {
+        promoted!(self.inner, store => store.clear_if(name, id));
         self.inner.check_writable("clear a table")?;
         visible(name)?;
         self.inner.clear_table(name, id).map_err(|error| error.refusing("clearing a table"))?;

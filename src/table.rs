@@ -8,9 +8,10 @@ pub use iter::Iter;
 
 use crate::options::TableOptions;
 use crate::reentry::refuse_in_update;
-use crate::store::{Entry, NamedTable, Store, StoreHandle, readable};
+use crate::store::{Entry, NamedTable, Store, StoreHandle, other_kind, promoted, readable};
 use crate::write::GROUP;
 use slotcask_fixed::{SlotMeta, SlotReader};
+use slotcask_format::schema::TableKind;
 use slotcask_shard::TableHandle;
 use slotcask_shard::{Error, Result, TableShared, index_hash};
 use std::borrow::Borrow;
@@ -33,6 +34,7 @@ impl Store {
     /// [`Error::TableExists`], [`Error::Schema`], [`Error::ReadOnly`], and errors of the disk. After
     /// [`Error::NotEnoughReplicas`], the table exists.
     pub fn create_table(&self, name: &str, options: impl Borrow<TableOptions>) -> Result<Table> {
+        promoted!(self.inner, store => store.create_table(name, options));
         self.inner.check_writable("create a table")?;
         let schema = options.borrow().schema(name, self.inner.shard_count)?;
         let created = self.inner.create(schema).map_err(|error| error.refusing("a new table"))?;
@@ -57,6 +59,7 @@ impl Store {
     /// # Errors
     /// As [`Store::open_table`] and [`Store::create_table`].
     pub fn table_or_create(&self, name: &str, options: impl Borrow<TableOptions>) -> Result<Table> {
+        promoted!(self.inner, store => store.table_or_create(name, options));
         self.await_table(name)?;
         match self.open_table(name) {
             Err(Error::NoSuchTable { .. }) => {
@@ -79,6 +82,7 @@ impl Store {
     /// # Errors
     /// [`Error::NoSuchTable`], [`Error::Closed`], [`Error::Reentered`].
     pub fn open_table(&self, name: &str) -> Result<Table> {
+        promoted!(self.inner, store => store.open_table(name));
         Ok(Table::new(self.inner.clone(), self.named(name)?.into_fixed()?))
     }
 }
@@ -176,9 +180,10 @@ impl Table {
     #[inline(never)]
     pub(crate) fn get_forwarded(&self, key: &[u8], out: &mut [u8]) -> Result<bool> {
         let gate = self.store.gate().ok_or_else(|| self.store.unreadable(&self.shared))?;
-        gate.pass(Entry::Admitted, |copy| {
-            let NamedTable::Fixed(table) = copy.table(&self.shared)? else {
-                return Err(self.shared.gone());
+        gate.pass_to(Entry::Admitted, &self.shared, |copy| {
+            let table = match copy.table(&self.shared)? {
+                NamedTable::Fixed(table) => table,
+                other => return Err(other_kind(other, TableKind::Fixed)),
             };
             let reader = table.readers[copy.store.route(&table.schema.placement, key)].as_ref();
             let found =

@@ -2,7 +2,7 @@
 
 use crate::reentry::refuse_in_update;
 use crate::store::replicas::Demand;
-use crate::store::{Store, StoreInner};
+use crate::store::{Store, StoreInner, promoted};
 use slotcask_shard::Shard;
 use slotcask_shard::{Error, Result};
 use std::fmt;
@@ -150,6 +150,7 @@ impl Store {
     /// # Errors
     /// [`Error::Options`] when the shard does not exist; [`Error::ReadOnly`], [`Error::Closed`], [`Error::Reentered`].
     pub fn accepted(&self, shard: u32) -> Result<Ticket> {
+        promoted!(self.inner, store => store.accepted(shard));
         self.inner.check_unguarded("wait for writes")?;
         let at = shard as usize;
         if at >= self.inner.shards.len() {

@@ -17,7 +17,7 @@ use crate::expiry::Expiry;
 use crate::options::{Durability, WriteOptions};
 use crate::reads::Read;
 use crate::reentry::{Closure, ReentryGuard};
-use crate::store::Store;
+use crate::store::{Store, promoted};
 use conflicts::Conflicts;
 use slotcask_format::mutants;
 use slotcask_shard::{Error, KeySpans, Result, at_one_time};
@@ -199,6 +199,7 @@ impl Store {
     /// [`Error::ReadOnly`] for a store that was opened for reading, [`Error::Closed`], [`Error::Reentered`],
     /// [`Error::InTransaction`].
     pub fn begin(&self, options: &WriteOptions) -> Result<Transaction> {
+        promoted!(self.inner, store => store.begin(options));
         self.inner.check_maintained("transact")?;
         Ok(self.transaction(options, false))
     }
@@ -210,6 +211,7 @@ impl Store {
     /// # Errors
     /// As [`Batch::commit_with`].
     pub fn commit(&self, transaction: Transaction) -> Result<bool> {
+        promoted!(self.inner, store => store.commit(transaction));
         let (mut backend, reads) = transaction.into_parts();
         backend.batch.check_store(&self.inner)?;
         backend.commit(&reads, self.inner.deadline(&backend.options))
@@ -238,6 +240,7 @@ impl Store {
         mut f: impl FnMut(&Transaction) -> std::result::Result<T, E>,
         runs_again: impl Fn(&E) -> bool,
     ) -> std::result::Result<T, E> {
+        promoted!(self.inner, store => store.run(options, f, runs_again));
         self.inner.check_writable("transact")?;
         let mut options = *options;
         if mutants::active("transact_answers_early") {

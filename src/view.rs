@@ -7,7 +7,6 @@ mod record;
 use crate::cask::CaskTable;
 use crate::reentry::refuse_in_update;
 use crate::snapshot::Snapshot;
-use crate::store::Entry;
 use crate::table::Table;
 use slotcask_cask::Keydir;
 use slotcask_fixed::SlotReader;
@@ -27,7 +26,7 @@ macro_rules! view {
             /// Returns a view of the table at a snapshot.
             #[must_use]
             pub fn at(&self, snapshot: &Snapshot) -> TableView<Self> {
-                TableView { table: self.resolved(Entry::Admitted), snapshot: snapshot.clone() }
+                TableView { table: self.resolved_at(snapshot), snapshot: snapshot.clone() }
             }
         }
 

@@ -97,7 +97,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has stopped to follow"
-          description: It needs an operator. slotcask status says what to do.
+          description: It is refused, or its disk has failed. slotcask status says what to do.
 
       - alert: SlotcaskCopyTakesLong
         expr: slotcask_replication_copying == 1

@@ -1,5 +1,6 @@
 //! The network side of a follower: one connection and one thread for each shard.
 
+mod lookup;
 mod session;
 
 pub use session::ask;
@@ -80,7 +81,8 @@ pub struct ShardStatus {
     pub last_end: Option<SessionEnd>,
     /// The follower's store failed and has accepted no records since, although the leader has more.
     pub is_stuck: bool,
-    /// The shard has stopped reconnecting. `last_end` has the reason and the remedy.
+    /// The shard is refused until something changes on one side. `last_end` has the reason and the remedy. The client
+    /// keeps asking, unless that end [is final](SessionEnd::is_final).
     pub stopped: bool,
 }
 
@@ -134,6 +136,10 @@ struct State {
     stop: bool,
     /// Whether all shards are connected; `None` before the first result.
     linked: Option<bool>,
+    /// A refusal was logged since all shards were last connected.
+    was_refused: bool,
+    /// Number of sessions that the leader has accepted.
+    accepted: u64,
     shards: Vec<ShardStatus>,
     sockets: Vec<Option<TcpStream>>,
     /// By shard, the connection on which the leader has announced its end. It takes that back there if its store writes on.
@@ -230,9 +236,11 @@ impl Drop for ReplicationClient {
 }
 
 impl Shared {
-    /// Starts a thread for each shard that has none yet.
+    /// Starts a thread for each shard that has none yet, and wakes the refused ones. Each accepted session calls this.
     fn follow(shared: &Arc<Self>, shard_count: u8) -> Result<(), String> {
         let mut state = shared.state.lock();
+        state.accepted += 1;
+        shared.changed.notify_all();
         while state.shards.len() < usize::from(shard_count) && !state.stop {
             let shard = state.shards.len() as u8;
             let own = Arc::clone(shared);
@@ -249,7 +257,9 @@ impl Shared {
     /// Changes the status of `shard` and wakes the waiting threads.
     fn update(&self, shard: u8, change: impl FnOnce(&mut ShardStatus)) {
         let mut state = self.state.lock();
-        change(&mut state.shards[usize::from(shard)]);
+        let status = &mut state.shards[usize::from(shard)];
+        change(status);
+        status.stopped &= !status.following;
         self.tell(&mut state, shard);
         drop(state);
         self.changed.notify_all();
@@ -260,8 +270,13 @@ impl Shared {
         // A shard that cannot write reconnects in a loop, so it does not count as connected.
         let linked = state.shards.iter().all(|at| at.following && !at.is_stuck);
         let leader = &self.options.leader;
-        let end = state.shards[usize::from(shard)].last_end.as_ref();
-        match (linked, end) {
+        let status = &state.shards[usize::from(shard)];
+        state.was_refused &= !linked;
+        match (linked, &status.last_end) {
+            (_, Some(reason)) if status.stopped && !reason.is_final() && !state.was_refused => {
+                tracing::warn!(%leader, %reason, "the follower is refused, and keeps asking");
+                state.was_refused = true;
+            }
             _ if state.stop || state.linked == Some(linked) => return,
             (true, _) => tracing::info!(%leader, "connected to the leader"),
             (false, Some(SessionEnd::Store(reason))) => {
@@ -276,6 +291,26 @@ impl Shared {
             (false, None) => return,
         }
         state.linked = Some(linked);
+    }
+
+    /// Waits before the next session of `shard`. Returns false after a stop.
+    ///
+    /// Of the refused shards, only the first one asks again, so a refusal costs one connection in each pause. The others
+    /// wait for its success.
+    fn rest(&self, shard: u8, pause: Duration) -> bool {
+        let (mut state, shard) = (self.state.lock(), usize::from(shard));
+        let accepted = state.accepted;
+        let is_behind = |state: &mut State| {
+            let is_refused = |at: &ShardStatus| at.stopped;
+            let (earlier, own) = (&state.shards[..shard], &state.shards[shard]);
+            is_refused(own) && earlier.iter().any(is_refused) && state.accepted == accepted
+        };
+        if is_behind(&mut state) {
+            self.changed.wait_while(&mut state, |state| !state.stop && is_behind(state));
+        } else {
+            self.changed.wait_while_for(&mut state, |state| !state.stop, pause);
+        }
+        !state.stop
     }
 
     /// Records that bytes of an answer have arrived, so that the leader does not count as silent.
@@ -308,7 +343,7 @@ impl Drop for Watched<'_> {
     }
 }
 
-/// Follows one shard until the client is stopped or an error is permanent.
+/// Follows one shard until the client is stopped or an error is final.
 fn run(shared: &Arc<Shared>, shard: u8) {
     let _watched = Watched(shared, shard);
     let mut reconnect = Reconnect::default();
@@ -317,7 +352,7 @@ fn run(shared: &Arc<Shared>, shard: u8) {
         shared.keep(shard, None);
         shared.work.leave(shard);
         tracing::debug!(shard, reason = %end, "the session with the leader ended");
-        let (stopped, is_away) = (!end.may_retry(), end.is_away());
+        let (is_final, is_away) = (end.is_final(), end.is_away());
         let (now, limits) = (shared.env.clock.monotonic(), &shared.options.limits);
         shared.update(shard, |status| {
             // A proxy may have closed an idle connection, while the leader still runs.
@@ -332,11 +367,7 @@ fn run(shared: &Arc<Shared>, shard: u8) {
         let mut random = [0; 4];
         shared.env.entropy.fill(&mut random);
         let wait = reconnect.wait(healthy || is_away, u32::from_le_bytes(random));
-        let mut state = shared.state.lock();
-        if !stopped {
-            shared.changed.wait_while_for(&mut state, |state| !state.stop, wait);
-        }
-        if stopped || state.stop {
+        if is_final || !shared.rest(shard, wait) {
             return;
         }
     }

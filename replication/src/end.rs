@@ -89,6 +89,16 @@ impl SessionEnd {
         }
     }
 
+    /// True if no new connection can succeed, whatever changes at the leader or its address. A follower retries after
+    /// every other end, also if [`SessionEnd::may_retry`] is false.
+    #[must_use]
+    pub const fn is_final(&self) -> bool {
+        match self {
+            Self::Told(error) => matches!(error.code, ErrorCode::HandedOver),
+            _ => matches!(self, Self::Store(StoreError::Failed(_)) | Self::Stopping),
+        }
+    }
+
     /// True if the peer closed the connection itself, so it was running until then.
     #[must_use]
     pub const fn is_closed_by_peer(&self) -> bool {

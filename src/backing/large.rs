@@ -5,7 +5,7 @@ use crate::large::{LargeTable, LargeView};
 use crate::options::WriteOptions;
 use crate::pool::Pool;
 use crate::snapshot::Snapshot;
-use crate::store::Store;
+use crate::store::{Store, writable};
 use crate::transact::{Transaction, TransactionBackend};
 use slotcask_shard::{Reads, Result};
 use slotcask_typed::BackendTable;
@@ -62,7 +62,10 @@ impl Backing for LargeTable {
     }
 
     fn own_snapshot(&self, guard: Option<&Self>) -> Result<Snapshot> {
-        Snapshot::open(&self.store, Reads::Tables(self.shared.id, guard.unwrap_or(self).shared.id))
+        Snapshot::open(
+            &self.store,
+            Reads::Tables(self.current_id(), guard.unwrap_or(self).current_id()),
+        )
     }
 
     fn view(&self, snapshot: &Snapshot) -> LargeView {
@@ -86,6 +89,7 @@ impl Backing for LargeTable {
     }
 
     fn add_guard(&self, kind: GuardKind, _: Option<&str>) -> Result<Self> {
+        writable!(self, table => table.add_guard(kind, None));
         self.store.check_writable("guard a table")?;
         self.check_guardable(kind)?;
         let guard =
@@ -94,6 +98,7 @@ impl Backing for LargeTable {
     }
 
     fn drop_guard(&self) -> Result<()> {
+        writable!(self, table => Backing::drop_guard(table));
         self.owner().drop_guard(&self.shared)
     }
 
@@ -114,13 +119,15 @@ impl Backing for LargeTable {
     }
 
     fn pass(&self, backend: &mut TransactionBackend, guard: Option<&Self>) -> Result<()> {
+        writable!(self, table => table.pass(backend, guard));
         backend.pass(
             (self, &self.shared),
-            guard.map_or(Bar::None, |guard| Bar::Indexed(guard.shared.id)),
+            guard.map_or(Bar::None, |guard| Bar::Indexed(guard.current_id())),
         )
     }
 
     fn pass_as_guard(&self, backend: &mut TransactionBackend) -> Result<()> {
+        writable!(self, table => table.pass_as_guard(backend));
         backend.pass((self, &self.shared), Bar::Guard)
     }
 

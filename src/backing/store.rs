@@ -7,7 +7,7 @@ use crate::map::MapTableView;
 use crate::options::WriteOptions;
 use crate::pool::Pool;
 use crate::snapshot::Snapshot;
-use crate::store::{Store, StoreHandle};
+use crate::store::{Store, StoreHandle, writable};
 use crate::transact::{Transaction, TransactionBackend};
 use slotcask_format::guards::GuardKind;
 use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX};
@@ -31,10 +31,6 @@ impl Failure for Error {
 }
 
 impl MapTable {
-    pub(crate) fn inner(&self) -> &StoreHandle {
-        either!(self, table => &table.store)
-    }
-
     pub(crate) fn store(&self) -> Store {
         Store { inner: self.inner().clone() }
     }
@@ -154,7 +150,10 @@ impl Backing for MapTable {
     }
 
     fn own_snapshot(&self, guard: Option<&Self>) -> Result<Snapshot> {
-        Snapshot::open(self.inner(), Reads::Tables(self.id(), guard.unwrap_or(self).id()))
+        Snapshot::open(
+            self.inner(),
+            Reads::Tables(self.current_id(), guard.unwrap_or(self).current_id()),
+        )
     }
 
     fn view(&self, snapshot: &Snapshot) -> MapTableView {
@@ -174,6 +173,7 @@ impl Backing for MapTable {
         running: Running<'_, TransactionBackend>,
         key: &[u8],
     ) -> Result<Option<Living>> {
+        writable!(self, table => table.living(running, key));
         either!(self, table => table.living(running, key))
     }
 
@@ -183,6 +183,7 @@ impl Backing for MapTable {
     }
 
     fn add_guard(&self, kind: GuardKind, _: Option<&str>) -> Result<Self> {
+        writable!(self, table => table.add_guard(kind, None));
         let store = self.inner();
         store.check_writable("guard a table")?;
         self.check_guardable(kind)?;
@@ -191,6 +192,7 @@ impl Backing for MapTable {
     }
 
     fn drop_guard(&self) -> Result<()> {
+        writable!(self, table => Backing::drop_guard(table));
         self.store().drop_guard(self.head())
     }
 
@@ -211,10 +213,15 @@ impl Backing for MapTable {
     }
 
     fn pass(&self, backend: &mut TransactionBackend, guard: Option<&Self>) -> Result<()> {
-        backend.pass((self, self.head()), guard.map_or(Bar::None, |guard| Bar::Indexed(guard.id())))
+        writable!(self, table => table.pass(backend, guard));
+        backend.pass(
+            (self, self.head()),
+            guard.map_or(Bar::None, |guard| Bar::Indexed(guard.current_id())),
+        )
     }
 
     fn pass_as_guard(&self, backend: &mut TransactionBackend) -> Result<()> {
+        writable!(self, table => table.pass_as_guard(backend));
         backend.pass((self, self.head()), Bar::Guard)
     }
 

@@ -1,7 +1,6 @@
 //! Reads of cask tables that need only a range of a value, or none of it. They do not copy the rest.
 
 use crate::cask::shared::{CaskRoute, CaskTable};
-use crate::store::readable;
 use crate::view::TableView;
 use slotcask_cask::{CacheKey, CachedRecord, Excerpt, LONG_FROM, Location};
 use slotcask_shard::Result;
@@ -45,7 +44,9 @@ impl CaskTable {
         mut f: impl FnMut(Excerpt<'_>) -> T,
     ) -> Result<Option<T>> {
         self.check_key(key)?;
-        readable!(self, table => table.excerpt(key, range, may_block, f));
+        if self.store.is_unreadable(&self.shared) {
+            return self.forward(move |table| table.excerpt(key, range, may_block, f));
+        }
         self.glance(self.route(key), key, (&range, may_block), |_, found| f(found))
     }
 

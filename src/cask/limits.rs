@@ -32,6 +32,9 @@ impl CaskTable {
     /// # Ok::<(), slotcask::Error>(())
     /// ```
     pub fn set_limits(&self, limits: CacheLimits) {
+        if let Some(table) = self.behind(Entry::New).filter(|_| self.is_promoted()) {
+            table.set_limits(limits);
+        }
         if matches!(self.bar(), Bar::Indexed(_)) {
             return tracing::warn!(
                 table = self.name(),
@@ -66,6 +69,9 @@ impl CaskTable {
     /// only rows with a time to live. Puts evict rows by themselves; this is for callers that refuse writes to a full
     /// table.
     pub fn make_room(&self) -> bool {
+        if let Some(table) = self.behind(Entry::New).filter(|_| self.is_promoted()) {
+            return table.make_room();
+        }
         let keydirs = self.store.shards.iter().zip(&self.shared.keydirs);
         let over =
             keydirs.filter(|(_, keydir)| keydir.as_ref().is_some_and(|keydir| keydir.is_over()));

@@ -4,6 +4,7 @@
 
 use crate::cask::CaskTable;
 use crate::options::{Durability, WriteOptions};
+use crate::store::writable;
 use crate::write::{self, WriteTable};
 use slotcask_cask::KeyHash;
 use slotcask_format::record::record_size;
@@ -178,6 +179,7 @@ impl CaskTable {
         &self,
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<u64> {
+        writable!(self, table => table.load(pairs));
         self.store.check_writable("load")?;
         self.check_readable()?;
         let (mut loader, mut count) = (Loader::new(self), 0);

@@ -2,7 +2,7 @@
 
 use crate::cask::CaskTable;
 use crate::options::check_name;
-use crate::store::Store;
+use crate::store::{Store, promoted};
 use slotcask_cask::CacheLimits;
 use slotcask_format::record::{KEY_LEN_MAX, VALUE_LEN_MAX};
 use slotcask_format::schema::{
@@ -203,6 +203,7 @@ impl Store {
     /// [`Error::TableExists`], [`Error::Schema`], [`Error::ReadOnly`], [`Error::Compression`], and I/O errors. After
     /// [`Error::NotEnoughReplicas`], the table exists.
     pub fn create_cask(&self, name: &str, options: &CaskOptions) -> Result<CaskTable> {
+        promoted!(self.inner, store => store.create_cask(name, options));
         self.inner.check_writable("create a table")?;
         let created = self.inner.create(options.schema(name)?);
         let created = created.map_err(|error| error.refusing("a new table"))?;
@@ -216,6 +217,7 @@ impl Store {
     /// [`Error::NoSuchTable`], [`Error::TableKind`] when it is a fixed table, [`Error::Compression`] when this build
     /// cannot read its values, [`Error::Closed`], [`Error::Reentered`].
     pub fn open_cask(&self, name: &str) -> Result<CaskTable> {
+        promoted!(self.inner, store => store.open_cask(name));
         let shared = self.named(name)?.into_cask()?;
         check_compression(&shared.schema)?;
         Ok(CaskTable::new(self.inner.clone(), shared))
@@ -239,6 +241,7 @@ impl Store {
         name: &str,
         options: impl Borrow<CaskOptions>,
     ) -> Result<CaskTable> {
+        promoted!(self.inner, store => store.cask_or_create(name, options));
         self.await_table(name)?;
         let table = match self.open_cask(name) {
             Err(Error::NoSuchTable { .. }) => {

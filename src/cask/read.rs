@@ -380,7 +380,7 @@ impl CaskTable {
     #[cold]
     #[inline(never)]
     fn lend_forwarded(&self, key: &[u8], value: &mut Vec<u8>) -> Result<Option<Lent>> {
-        self.forward(|table| table.lend(table.route(key), key, value))
+        self.reread(|table| table.lend(table.route(key), key, value))
     }
 
     /// Copies the value of `key`, whose record is or was at `at`. Returns `None` if the record is not in memory, and

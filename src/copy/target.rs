@@ -200,6 +200,10 @@ impl ReplicaWriter {
     fn goes_on(&self, shard: u8) {
         if let Ok(store) = self.store() {
             store.inner.shards[usize::from(shard)].role.join_leader();
+            if store.inner.shards.iter().all(|shard| !shard.role.awaits_leader()) {
+                // The next heartbeat retries, and the first change reports the error.
+                _ = store.inner.mark_as_copy();
+            }
         }
         let mut beside = self.beside.lock();
         let Some((_, shards)) = &mut *beside else { return };
@@ -210,6 +214,13 @@ impl ReplicaWriter {
         {
             tracing::warn!(%error, "could not delete the files of an unfinished copy; delete them by hand");
         }
+    }
+
+    /// Returns the store for a change by the leader. A former leader's store becomes a copy before its first change, or
+    /// when all its shards are accepted.
+    fn accepted(&self) -> Result<Store> {
+        let store = self.store()?;
+        failed(store.inner.mark_as_copy()).map(|()| store)
     }
 
     pub(super) fn store(&self) -> Result<Store> {
@@ -395,7 +406,7 @@ impl FollowerStore for ReplicaWriter {
     }
 
     fn apply(&self, shard: u8, run: Run) -> Result<()> {
-        let store = self.store()?;
+        let store = self.accepted()?;
         self.goes_on(shard);
         if self.is_new {
             failed(store.inner.know_epoch(run.epoch))?;
@@ -420,6 +431,7 @@ impl FollowerStore for ReplicaWriter {
         parted: Option<&Epoch>,
         leader: Option<[u8; 16]>,
     ) -> Result<Option<ImageMark>> {
+        self.accepted()?;
         // Only an empty shard of a new copy, which has no readers yet, can take live records.
         if self.is_new && self.part(shard) == ShardProgress::Nothing {
             self.set(shard, ShardProgress::Live);
@@ -478,7 +490,7 @@ impl FollowerStore for ReplicaWriter {
 
     fn begin_epoch(&self, epoch: &Epoch) -> Result<()> {
         if !self.is_new {
-            failed(self.store()?.inner.begin_epoch_of_leader(epoch))?;
+            failed(self.accepted()?.inner.begin_epoch_of_leader(epoch))?;
         }
         self.state.lock().begun.epochs.push(epoch.clone());
         Ok(())

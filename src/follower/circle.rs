@@ -49,21 +49,34 @@ impl Follower {
         let Found::Store(superblock, _) = look(&env, path.as_ref())? else {
             return Ok(LeaderAnswer::Free);
         };
-        Ok(answer(&env, &superblock, &options.client(leader.into())))
+        Ok(answer(&env, &superblock, &options.client(leader.into())).0)
     }
 }
 
 /// Returns an error if `path` holds a leader's store and the server at `client.leader` follows that store.
-pub(super) fn refuse(env: &Env, path: &Path, client: &ClientOptions) -> Result<()> {
+/// With `refuses_foreign`, also if that server has another store.
+pub(super) fn refuse(
+    env: &Env,
+    path: &Path,
+    client: &ClientOptions,
+    refuses_foreign: bool,
+) -> Result<()> {
     // Other faults of the directory are reported when it is opened.
     let Ok(Found::Store(superblock, _)) = look(env, path) else { return Ok(()) };
-    if is_copy(&superblock) || answer(env, &superblock, client) != LeaderAnswer::Circle {
+    if is_copy(&superblock) {
         return Ok(());
     }
-    let reason = format!(
-        "{0} follows this store, and none of them would lead: start this server without --leader-addr, so that it leads on. Only `slotcask switchover` can make {0} the leader",
-        client.leader
-    );
+    let leader = &client.leader;
+    let reason = match answer(env, &superblock, client) {
+        (LeaderAnswer::Circle, _) => format!(
+            "{leader} follows this store, and none of them would lead: start this server without --leader-addr, so that it leads on. Only `slotcask switchover` can make {leader} the leader"
+        ),
+        (_, Some(ErrorCode::OtherStore)) if refuses_foreign => format!(
+            "the leader at {leader} has another store than {}, which is unchanged: correct `leader_addr`, or follow with an empty directory",
+            path.display()
+        ),
+        _ => return Ok(()),
+    };
     Err(Error::Replication { reason })
 }
 
@@ -71,7 +84,12 @@ pub(super) fn is_copy(superblock: &Superblock) -> bool {
     superblock.features_required.get() & FEATURE_COPY != 0
 }
 
-fn answer(env: &Env, superblock: &Superblock, client: &ClientOptions) -> LeaderAnswer {
+/// Returns the answer, with the code of a refusal that is no cycle.
+fn answer(
+    env: &Env,
+    superblock: &Superblock,
+    client: &ClientOptions,
+) -> (LeaderAnswer, Option<ErrorCode>) {
     // The leader compares identities first, so the position does not matter.
     let request = SyncRequest {
         protocol_min: 1,
@@ -86,16 +104,18 @@ fn answer(env: &Env, superblock: &Superblock, client: &ClientOptions) -> LeaderA
     loop {
         match ask(env, client, request) {
             Err(SessionEnd::Told(error)) => match error.code {
-                ErrorCode::FollowsItself => return LeaderAnswer::Circle,
+                ErrorCode::FollowsItself => return (LeaderAnswer::Circle, None),
                 ErrorCode::FollowEachOther => {}
-                _ => return LeaderAnswer::Free,
+                code => return (LeaderAnswer::Free, Some(code)),
             },
-            Err(SessionEnd::WrongPort { is: FOR_CLIENTS, .. }) => return LeaderAnswer::ForClients,
-            Err(end) if end.is_away() => return LeaderAnswer::Away,
-            _ => return LeaderAnswer::Free,
+            Err(SessionEnd::WrongPort { is: FOR_CLIENTS, .. }) => {
+                return (LeaderAnswer::ForClients, None);
+            }
+            Err(end) if end.is_away() => return (LeaderAnswer::Away, None),
+            _ => return (LeaderAnswer::Free, None),
         }
         if env.clock.monotonic().saturating_sub(began) >= PROMOTED_WITHIN {
-            return LeaderAnswer::Circle;
+            return (LeaderAnswer::Circle, None);
         }
         std::thread::sleep(LOOK_EVERY);
     }

@@ -233,7 +233,7 @@ impl CopyDir {
 
     fn open_store(&self, held: Option<Box<dyn FileLock>>, options: Options) -> Result<Store> {
         // The copy may have a larger log than the option asked for, to hold the leader's segments.
-        let options = Options { log_size: None, ..options };
+        let options = Options { log_size: None, awaits_acceptance: true, ..options };
         let store = match held {
             Some(held) => Store::open_locked(self.env.clone(), &self.root, options, Some(held))?,
             None => options.open_in(self.env.clone(), &self.root)?,
@@ -262,6 +262,7 @@ impl CopyDir {
         }
         let mut options = self.options.clone();
         (options.follow, options.promote, options.log_size) = (false, true, None);
+        options.awaits_acceptance = true;
         let store = options.open_in(self.env.clone(), &self.root)?;
         if let Err(error) = self.env.disk.remove_dir_all(&self.root.join(NEXT)) {
             tracing::warn!(%error, "could not delete the files of an unfinished copy; delete them by hand");

@@ -3,6 +3,7 @@
 use super::{Follower, FollowerShard, FollowerState, FollowerStatus};
 use crate::health::Health;
 use crate::health::Verdict::{Degraded, Failing};
+use crate::store::judge_aside;
 use std::time::Duration;
 
 /// A copy that has reported no newer state for this time has lost its own leader.
@@ -21,6 +22,9 @@ impl Follower {
         // The copy is closed while a new one replaces it.
         let mut health = copy.as_ref().and_then(|copy| copy.examine().ok()).unwrap_or_default();
         judge(&status, copy.is_some(), &mut health);
+        if copy.is_none() {
+            judge_aside(&self.shared.dir.env, &self.shared.dir.root, &mut health);
+        }
         if status.state == FollowerState::Following {
             let (leader_ms, error) = self.shared.meter.leader_time();
             let offset_ms =
@@ -64,10 +68,18 @@ fn judge(status: &FollowerStatus, has_copy: bool, health: &mut Health) {
         health.add(Failing, "disk_full", what, "enlarge the disk, or delete other files");
     } else if status.is_stuck || matches!(state, FollowerState::Failed | FollowerState::Stopped) {
         let what = format!("the copy no longer follows {leader}{cause}");
-        health.add(Failing, "not_following", what, "remove the cause, and restart the follower");
+        health.add(
+            Failing,
+            "not_following",
+            what,
+            remedy(status.is_stuck || *state == FollowerState::Stopped),
+        );
     } else if status.is_leaderless || is_orphan {
         let what = format!("{leader}, which this copy follows, has no leader itself");
         health.add(Failing, "no_leader", what, "check the health of that server");
+    } else if *state == FollowerState::Connecting && status.is_starting {
+        let what = format!("the follower has just started, and connects to {leader}");
+        health.add(Degraded, "connecting", what, "wait for the connection");
     } else if *state == FollowerState::Connecting || !is_connected && status.last_error.is_some() {
         let what = format!("the follower has no connection to its leader{cause}");
         let next = "start the leader, or check the network. If it is lost, promote a follower (docs/operating/FAILOVER.md)";
@@ -80,13 +92,12 @@ fn judge(status: &FollowerStatus, has_copy: bool, health: &mut Health) {
         let what = format!("the copy is {} s behind its leader", lag.as_secs());
         health.add(Degraded, "lag", what, "check the network, and the follower's disk and load");
     }
-    if let Some(dir) = &status.aside {
-        let what = format!("{} has records that the leader lacks", dir.display());
-        health.add(
-            Degraded,
-            "aside",
-            what,
-            "save what you need with `slotcask aside`, then remove that directory",
-        );
+}
+
+/// The next step for a follower that does not follow.
+pub(super) const fn remedy(needs_restart: bool) -> &'static str {
+    match needs_restart {
+        true => "remove the cause, and restart the follower",
+        false => "remove the cause; the follower keeps asking its leader",
     }
 }

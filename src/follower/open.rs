@@ -1,5 +1,6 @@
 //! Opens a follower as a store, whose handles outlive its copies.
 
+use super::health::remedy;
 use super::{Follower, FollowerOptions, FollowerState, FollowerStatus};
 use crate::options::Options;
 use crate::store::{Entry, Gate, Proxy, Stop, Store};
@@ -19,8 +20,8 @@ impl Options {
     /// page [`followers`](crate::followers) has examples.
     ///
     /// `open` waits for the first copy. A directory that has a copy opens without the leader. Tables and maps can be
-    /// read and watched, also after the follower has made a new copy; writes return [`Error::NotLeader`]. The leader
-    /// determines the shards and the segment size.
+    /// read and watched, also after the follower has made a new copy, or the leader has replaced them. Writes return
+    /// [`Error::NotLeader`] until [`Store::promote`]. The leader determines the shards and the segment size.
     #[must_use]
     pub fn leader_addr(mut self, address: impl ToString) -> Self {
         self.leader.address = Some(address.to_string());
@@ -63,7 +64,7 @@ impl Options {
             slotcask_directory::look(&env, path)?.store(path)?;
         }
         let timeout = self.leader.timeout.unwrap_or(Duration::from_secs(10));
-        let gate = Arc::new(Gate::new(timeout, |store, name| store.map_types(name).ok()?));
+        let gate = Arc::new(Gate::new(timeout));
         let secret = self.leader.secret.take();
         let options = FollowerOptions { secret, store: self, ..FollowerOptions::new() };
         let follower = Follower::start_in(env, path, leader, options, Some(Arc::clone(&gate)))?;
@@ -110,12 +111,13 @@ impl Stop for Follower {
     }
 
     fn check_running(&self) -> Result<()> {
-        let FollowerStatus { state: FollowerState::Failed, last_error, .. } = self.status() else {
+        let FollowerStatus { state: FollowerState::Failed, last_error, is_stuck, .. } =
+            self.status()
+        else {
             return Ok(());
         };
         let cause = last_error.unwrap_or_default();
-        let reason =
-            format!("the follower has failed: {cause}. Remove the cause, and open the store again");
+        let reason = format!("the follower has failed: {cause}. Next: {}", remedy(is_stuck));
         Err(Error::Replication { reason })
     }
 }
@@ -128,7 +130,7 @@ impl Store {
     }
 
     /// Stops following, and returns the store as a leader's, which accepts writes. Stop the former leader first.
-    /// Earlier handles go on to read and watch the promoted store, and refuse writes.
+    /// This handle and its tables and maps now read, watch and write the promoted store too.
     ///
     /// Open the directory without `leader_addr` from now on.
     ///

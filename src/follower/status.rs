@@ -70,6 +70,8 @@ impl Shared {
         };
         let ends = shards.iter().filter(|shard| !shard.following || shard.is_stuck);
         let ends: Vec<&SessionEnd> = ends.filter_map(|shard| shard.last_end.as_ref()).collect();
+        let refusal = shards.iter().find(|shard| shard.stopped).and_then(|it| it.last_end.as_ref());
+        let cause = refusal.or(ends.first().copied()).map(ToString::to_string);
         let is_circle = |end: &&SessionEnd| matches!(end, SessionEnd::Told(error) if error.code == ErrorCode::FollowEachOther);
         let is_circle = ends.iter().any(is_circle);
         let is_stuck = ends.iter().any(|end| matches!(end, SessionEnd::Store(_)));
@@ -94,7 +96,8 @@ impl Shared {
             state: now,
             epoch: store.map_or(0, |store| store.inner.epoch.lock().history.last()),
             copy,
-            last_error: state.trouble.clone().or_else(|| ends.first().map(ToString::to_string)),
+            last_error: state.trouble.clone().or(cause),
+            is_starting: shards.iter().all(|at| is_linked(at) || !at.following && at.ended == 0),
             is_stuck: is_stuck || state.trouble.is_some(),
             is_full,
             follows_copy: self.meter.read(0, shards.first()).upstream.is_some(),

@@ -3,19 +3,22 @@
 use super::declared::Index;
 use super::stored::{State, Stored};
 use super::table::{IndexedTable, Known};
-use crate::backing::{Backing, Outcome, after};
+use crate::backing::{Backing, Outcome, Placed, after};
+use crate::store::Store;
 use slotcask_shard::Error;
 use slotcask_typed::{
     AsKey, Key, KeyPrefix, KeyRange, Malformed, Map, Pairs, Place, ReadRows, Span, TransactIndex,
     Transaction, Value, offload, span_of_prefix,
 };
+use std::collections::{BTreeMap, btree_map};
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
+use std::ops::RangeBounds;
 
 /// The lookups of an index with keys `I`, in a map from `K` to `V`; see [`IndexedMap::by`](crate::IndexedMap::by). Each
 /// lookup reads one snapshot, and returns the keys and values of rows. They fail with `Error::IndexBuilding` until the
-/// index is built.
+/// index is built. A follower whose leader has another version of the index, or builds it, reads all rows instead.
 pub struct By<K, V: Value, I, R: Backing> {
     table: IndexedTable<R>,
     index: Index<V::Item, I>,
@@ -43,9 +46,14 @@ pub struct Found<K, V: Value, I, R: Backing> {
 
 struct Open<R: Backing> {
     index: Stored,
-    entries: Pairs<Vec<u8>, Vec<u8>, R::View>,
+    /// `None` if the entries are `computed`.
+    entries: Option<Pairs<Vec<u8>, Vec<u8>, R::View>>,
+    computed: btree_map::IntoIter<Vec<u8>, Vec<u8>>,
     rows: R::View,
 }
+
+/// Maximum bytes of the entries that a lookup computes from the rows.
+const COMPUTED_MAX: usize = 64 << 20;
 
 type Row<K, V> = (K, <V as Value>::Item);
 
@@ -123,6 +131,45 @@ impl<K: Key, V: Value, I: Key, R: Backing> By<K, V, I, R> {
             Some(reason) => Err(self.table.changed(name, reason)),
             None => Ok((guard, index)),
         }
+    }
+
+    /// Returns a stored index of this name, if the lookup failed with `error` only because a follower's leader has another
+    /// version, or is building it. A follower cannot build its own.
+    fn other_version<'a>(&self, known: &'a Known<R>, error: Error) -> Result<&'a Stored, Error> {
+        let is_copy = |it: Placed| Store { inner: it.store().clone() }.is_copy();
+        let is_due = matches!(error, Error::IndexBuilding { .. } | Error::IndexNotDeclared { .. })
+            && self.table.rows().placed().is_some_and(is_copy);
+        known.list.iter().find(|it| is_due && it.name == self.index.name).ok_or(error)
+    }
+
+    /// Computes the entries in `span` from all rows.
+    fn compute(
+        &self,
+        rows: &R::View,
+        index: &Stored,
+        span: &Span,
+    ) -> Outcome<BTreeMap<Vec<u8>, Vec<u8>>, R> {
+        let (mut entries, mut bytes) = (BTreeMap::new(), 0);
+        for pair in rows.scan((Unbounded, Unbounded), false)? {
+            let (row, value) = pair?;
+            for key in (self.index.keys)(&self.typed(V::of_value(&value))?) {
+                let mut entry = vec![index.number];
+                key.write(&mut entry, Place::Inner);
+                entry.extend(&row);
+                if span.contains(&entry) {
+                    bytes += entry.len() + row.len() + size_of::<[Vec<u8>; 4]>();
+                    entries.insert(entry, row.clone());
+                }
+            }
+            if bytes > COMPUTED_MAX {
+                let (table, index) = (self.table.rows().name(), self.index.name);
+                let reason = format!(
+                    "the leader lacks this version of the index {index:?} of {table:?}, and the lookup matches too many rows to do without it; narrow it, or build the same version on the leader"
+                );
+                return Err(Error::Limit { reason }.into());
+            }
+        }
+        Ok(entries)
     }
 
     fn typed<T>(&self, decoded: Result<T, Malformed>) -> Outcome<T, R> {
@@ -243,14 +290,27 @@ impl<K: Key, V: Value, I: Key, R: Backing> Found<K, V, I, R> {
                 Some(snapshot) => by.table.known_at(&snapshot).map(|known| (snapshot, known))?,
                 None => by.table.snapshot()?,
             };
-            let (guard, index) = by.stored(&known)?;
-            let entries = Map::new(guard.view(&snapshot)).range(by.entries(index, &wanted)?);
-            let rows = by.table.rows().view(&snapshot);
-            self.open = Some(Open { index: index.clone(), entries, rows });
+            let (guard, index) = match by.stored(&known) {
+                Ok((guard, index)) => (Some(guard), index),
+                Err(error) => (None, by.other_version(&known, error)?),
+            };
+            let (span, rows) = (by.entries(index, &wanted)?, by.table.rows().view(&snapshot));
+            let (entries, computed) = match guard {
+                Some(guard) => (Some(Map::new(guard.view(&snapshot)).range(span)), BTreeMap::new()),
+                None => (None, by.compute(&rows, index, &span)?),
+            };
+            let (index, computed) = (index.clone(), computed.into_iter());
+            self.open = Some(Open { index, entries, computed, rows });
         }
-        let Some(Open { index, entries, rows }) = &mut self.open else { return Ok(None) };
+        let Some(Open { index, entries, computed, rows }) = &mut self.open else { return Ok(None) };
         let is_back = is_back != self.is_descending;
-        while let Some(entry) = if is_back { entries.next_back() } else { entries.next() } {
+        let mut next = || match entries {
+            Some(entries) if is_back => entries.next_back(),
+            Some(entries) => entries.next(),
+            None if is_back => computed.next_back().map(Ok),
+            None => computed.next().map(Ok),
+        };
+        while let Some(entry) = next() {
             let (entry, row) = entry?;
             let found = rows.get_with(&row, |value| by.row(index, &entry, &row, value))?;
             if let Some(found) = found.transpose()?.flatten() {

@@ -3,7 +3,7 @@
 
 use super::{LargeOptions, LargeTable};
 use crate::options::WriteOptions;
-use crate::store::Store;
+use crate::store::{Store, promoted};
 use crate::write::WriteTable;
 use slotcask_format::guards::LOADING;
 use slotcask_shard::{Change, Error, HashedKey, LargeLoad, Result, WaitPolicy};
@@ -48,6 +48,7 @@ impl Store {
     /// # Errors
     /// As [`Store::create_large`].
     pub fn loader(&self, name: &str, options: &LargeOptions) -> Result<Loader> {
+        promoted!(self.inner, store => store.loader(name, options));
         self.inner.check_writable("load a table")?;
         let mut schema = options.schema(name)?;
         self.inner.check_free(name)?;

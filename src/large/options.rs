@@ -2,7 +2,7 @@
 
 use super::LargeTable;
 use crate::cask::{CaskOptions, Compression, check_compression};
-use crate::store::Store;
+use crate::store::{Store, promoted};
 use slotcask_format::guards::LOADING;
 use slotcask_format::layer::LARGE_KEY_LEN_MAX;
 use slotcask_format::schema::{Placement, TableKind, TableSchema};
@@ -60,6 +60,7 @@ impl Store {
     /// # Errors
     /// As [`Store::create_cask`].
     pub fn create_large(&self, name: &str, options: &LargeOptions) -> Result<LargeTable> {
+        promoted!(self.inner, store => store.create_large(name, options));
         self.inner.check_writable("create a table")?;
         let created = self.inner.create(options.schema(name)?);
         let created = created.map_err(|error| error.refusing("a new table"))?;
@@ -72,6 +73,7 @@ impl Store {
     /// # Errors
     /// As [`Store::open_cask`]; [`Error::TableKind`] when the table is of another kind.
     pub fn open_large(&self, name: &str) -> Result<LargeTable> {
+        promoted!(self.inner, store => store.open_large(name));
         let shared = self.named(name)?.into_large()?;
         check_compression(&shared.schema)?;
         Ok(LargeTable::new(self.inner.clone(), shared))
@@ -95,6 +97,7 @@ impl Store {
         name: &str,
         options: impl Borrow<LargeOptions>,
     ) -> Result<LargeTable> {
+        promoted!(self.inner, store => store.large_or_create(name, options));
         self.await_table(name)?;
         match self.open_large(name) {
             Err(Error::NoSuchTable { .. }) => {

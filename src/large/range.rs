@@ -200,7 +200,7 @@ impl LargeTable {
     }
 
     pub(super) fn range_of(&self, span: KeySpan) -> Result<LargeRange> {
-        readable!(self, table => table.range_of(span));
+        readable!(self, table => table.range_of(span.clone()));
         Ok(LargeRange::new(self, self.views()?, span))
     }
 

@@ -5,7 +5,7 @@ use super::range::Count;
 use crate::expiry::Expiry;
 use crate::reads::Seen;
 use crate::reentry::refuse_in_update;
-use crate::store::{StoreInner, readable};
+use crate::store::StoreInner;
 use slotcask_format::layer::filter::filter_hash;
 use slotcask_large::{Part, Row};
 use slotcask_shard::{Error, KeySpan, ReadSet, Result};
@@ -69,7 +69,19 @@ impl LargeTable {
         f: impl FnOnce(Option<(&[u8], Option<u64>)>, u64) -> T,
     ) -> Result<T> {
         self.check_key(key)?;
-        readable!(self, table => table.look(key, f));
+        match self.store.is_unreadable(&self.shared) {
+            true => self.forward(move |table| table.look_checked(key, f)),
+            false => self.look_checked(key, f),
+        }
+    }
+
+    /// As [`LargeTable::look`], without the checks of the key and the table.
+    #[inline]
+    fn look_checked<T>(
+        &self,
+        key: &[u8],
+        f: impl FnOnce(Option<(&[u8], Option<u64>)>, u64) -> T,
+    ) -> Result<T> {
         refuse_in_update()?;
         let part = self.part(self.shard_of(key));
         let found = part.get(key, |row, sequence| {
@@ -140,7 +152,7 @@ impl LargeTable {
     /// As [`LargeTable::get`].
     pub fn expiry(&self, key: impl AsRef<[u8]>) -> Result<Option<Expiry>> {
         if self.store.gate().is_some() {
-            return self.forward(|table| table.expiry(key));
+            return self.reread(|table| table.expiry(key.as_ref()));
         }
         self.look(key.as_ref(), |found, _| {
             found.map(|(_, at)| Expiry::of(at, || self.store.now_ms()))

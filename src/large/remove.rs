@@ -5,6 +5,7 @@ use super::range::{LargeRange, span_of, span_of_prefix};
 use crate::conditional::Swapped;
 use crate::options::WriteOptions;
 use crate::reentry::{Closure, ReentryGuard};
+use crate::store::writable;
 use crate::write::{Decided, WriteTable};
 use slotcask_format::record::RecordKind;
 use slotcask_format::span::successor;
@@ -30,6 +31,7 @@ impl LargeTable {
     /// # Errors
     /// As [`LargeTable::put_with`].
     pub fn erase_with(&self, key: impl AsRef<[u8]>, options: &WriteOptions) -> Result<()> {
+        writable!(self, table => table.erase_with(key, options));
         let key = key.as_ref();
         self.check_key(key)?;
         self.store.check_writable("delete")?;
@@ -64,6 +66,7 @@ impl LargeTable {
 
     /// Removes the rows of a range, and returns them.
     pub(crate) fn clear_span(&self, span: KeySpan, options: &WriteOptions) -> Result<LargeRange> {
+        writable!(self, table => table.clear_span(span, options));
         self.store.check_writable("delete a range")?;
         let (store, deadline) = (&self.store, self.store.deadline(options));
         let (mut views, mut last) = (Vec::new(), vec![None; store.shards.len()]);
@@ -80,6 +83,7 @@ impl LargeTable {
 
     /// Counts first: the count may meet damage, and a full disk takes the files of removed rows.
     fn delete_span(&self, span: &KeySpan) -> Result<u64> {
+        writable!(self, table => table.delete_span(span));
         self.store.check_writable("delete a range")?;
         let count = self.count(span)?;
         let removed = self.clear_span(span.clone(), &WriteOptions::default())?;
@@ -135,6 +139,7 @@ impl LargeTable {
         last: bool,
         mut read: impl FnMut(&[u8], &[u8]) -> Result<T>,
     ) -> Result<Option<T>> {
+        writable!(self, table => table.pop_with(last, read));
         self.store.check_writable("pop")?;
         loop {
             let ((views, now_ms), mut ends) = (self.views()?, Vec::new());

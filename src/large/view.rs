@@ -4,7 +4,6 @@ use super::LargeTable;
 use super::range::{LargeRange, span_of, span_of_prefix};
 use crate::reentry::refuse_in_update;
 use crate::snapshot::Snapshot;
-use crate::store::Entry;
 use slotcask_large::View;
 #[cfg(doc)]
 use slotcask_shard::Error;
@@ -22,7 +21,7 @@ impl LargeTable {
     /// Returns a view of the table at a snapshot.
     #[must_use]
     pub fn at(&self, snapshot: &Snapshot) -> LargeView {
-        LargeView { table: self.resolved(Entry::Admitted), snapshot: snapshot.clone() }
+        LargeView { table: self.resolved_at(snapshot), snapshot: snapshot.clone() }
     }
 }
 

@@ -4,6 +4,7 @@ use crate::either::{MapTable, either};
 use crate::expiry::Expiry;
 use crate::options::WriteOptions;
 use crate::reads::Read;
+use crate::store::writable;
 use crate::transact::TransactionBackend;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{BackendTable, Malformed, Span, Writes};
@@ -18,10 +19,16 @@ impl BackendTable<TransactionBackend> for MapTable {
     }
 
     fn staged(&self, backend: &TransactionBackend, key: &[u8]) -> Option<Option<Vec<u8>>> {
+        if self.is_promoted() {
+            return self.forward(|table| Ok(table.staged(backend, key))).ok()?;
+        }
         either!(self, table => table.staged(backend, key))
     }
 
     fn writes(&self, backend: &TransactionBackend) -> Writes {
+        if self.is_promoted() {
+            return self.forward(|table| Ok(table.writes(backend))).unwrap_or_default();
+        }
         either!(self, table => table.writes(backend))
     }
 
@@ -32,6 +39,11 @@ impl BackendTable<TransactionBackend> for MapTable {
         descending: bool,
         limit: usize,
     ) -> Writes {
+        if self.is_promoted() {
+            let writes =
+                self.forward(|table| Ok(table.writes_in(backend, span, descending, limit)));
+            return writes.unwrap_or_default();
+        }
         either!(self, table => table.writes_in(backend, span, descending, limit))
     }
 
@@ -40,6 +52,7 @@ impl BackendTable<TransactionBackend> for MapTable {
         backend: &mut TransactionBackend,
         key: &[u8],
     ) -> Result<(Option<Vec<u8>>, Read)> {
+        writable!(self, table => table.look(backend, key));
         either!(self, table => table.look(backend, key))
     }
 
@@ -48,6 +61,7 @@ impl BackendTable<TransactionBackend> for MapTable {
         backend: &mut TransactionBackend,
         key: &[u8],
     ) -> Result<(Option<Expiry>, Option<Read>)> {
+        writable!(self, table => BackendTable::expiry(table, backend, key));
         either!(self, table => BackendTable::expiry(table, backend, key))
     }
 
@@ -58,6 +72,7 @@ impl BackendTable<TransactionBackend> for MapTable {
         descending: bool,
         f: &mut dyn FnMut(&mut TransactionBackend, &[u8]) -> Result<bool>,
     ) -> Result<Read> {
+        writable!(self, table => BackendTable::keys(table, backend, span, descending, f));
         either!(self, table => BackendTable::keys(table, backend, span, descending, f))
     }
 
@@ -68,6 +83,7 @@ impl BackendTable<TransactionBackend> for MapTable {
         value: Option<&[u8]>,
         options: Option<&WriteOptions>,
     ) -> Result<()> {
+        writable!(self, table => BackendTable::stage(table, backend, key, value, options));
         either!(self, table => BackendTable::stage(table, backend, key, value, options))
     }
 }

@@ -11,7 +11,7 @@ use crate::options::{Durability, WriteOptions};
 use crate::ordered::{OrderedTable, Range, pop};
 use crate::reentry::refuse_in_update;
 use crate::snapshot::Snapshot;
-use crate::store::Entry;
+use crate::store::writable;
 use crate::table::Table;
 use crate::ticket::Ticket;
 use slotcask_ordered::Direction;
@@ -21,6 +21,27 @@ use slotcask_typed::{
     Span, Update, Work, put_in_groups,
 };
 use std::time::Duration;
+
+/// If `$table` is a proxy, returns the result of `$call` on its current table.
+macro_rules! proxied {
+    ($table:expr, $current:ident => $call:expr) => {
+        if $table.inner().gate().is_some() {
+            return $table.reread(|$current| $call);
+        }
+    };
+}
+
+impl MapTable {
+    /// Repeats a get that has failed with `error`, if this is a proxy whose table has changed its kind.
+    #[cold]
+    #[inline(never)]
+    fn get_of_other_kind(&self, key: &[u8], error: Error) -> Result<Option<Vec<u8>>> {
+        match error {
+            Error::TableKind { .. } => self.reread(|it| either!(it, table => table.get(key))),
+            error => Err(error),
+        }
+    }
+}
 
 impl ReadRows for MapTable {
     type Error = Error;
@@ -47,29 +68,36 @@ impl ReadRows for MapTable {
     fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
         // Keys of 8 bytes are common. With a length that is known at compile time, they are hashed and compared in half
         // the time.
-        match (self, <&[u8; 8]>::try_from(key)) {
+        let mut f = Some(f);
+        let mut f = |value: &[u8]| f.take().expect("a get that fails calls nothing")(value);
+        let found = match (self, <&[u8; 8]>::try_from(key)) {
             (Self::Fixed(table), Ok(key)) if table.shared.layout.value_len == 8 => {
-                Ok(number_of(table, key)?.map(|value| f(&value)))
+                number_of(table, key).map(|value| value.map(|value| f(&value)))
             }
-            (Self::Fixed(table), _) => lend(table, key, f),
-            (Self::Cask(table), Ok(key)) => table.get_with(key, f),
-            (Self::Cask(table), Err(_)) => table.get_with(key, f),
-        }
+            (Self::Fixed(table), _) => lend(table, key, &mut f),
+            (Self::Cask(table), Ok(key)) => table.get_with(key, &mut f),
+            (Self::Cask(table), Err(_)) => table.get_with(key, &mut f),
+        };
+        found.or_else(|error| Ok(self.get_of_other_kind(key, error)?.map(|value| f(&value))))
     }
 
     #[inline]
     fn has(&self, key: &[u8]) -> Result<bool> {
         match self {
             Self::Fixed(_) => Ok(self.get_with(key, |_| ())?.is_some()),
-            Self::Cask(table) => table.contains(key),
+            Self::Cask(table) => table
+                .contains(key)
+                .or_else(|error| Ok(self.get_of_other_kind(key, error)?.is_some())),
         }
     }
 
     fn get_many(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Vec<u8>>>> {
+        proxied!(self, table => ReadRows::get_many(table, keys));
         either!(self, table => table.get_many(keys))
     }
 
     fn scan(&self, span: Span, descending: bool) -> Result<Scan> {
+        proxied!(self, table => ReadRows::scan(table, span.clone(), descending));
         either!(self, table => Ok(Scan::of_range(range(table, span, descending)?)))
     }
 
@@ -79,10 +107,9 @@ impl ReadRows for MapTable {
     }
 
     fn scan_all(&self, descending: bool) -> Result<Scan> {
+        proxied!(self, table => table.scan_all(descending));
         either!(self, table => {
             let snapshot = Snapshot::open(&table.store, Reads::Keys(table.shared.id));
-            let current = snapshot.as_ref().ok().and_then(|_| table.behind(Entry::Admitted));
-            let table = current.as_ref().unwrap_or(table);
             whole(table, snapshot, descending)
         })
     }
@@ -92,6 +119,7 @@ impl ReadRows for MapTable {
     }
 
     fn scan_keys(&self, span: Option<Span>, descending: bool) -> Result<Scan> {
+        proxied!(self, table => table.scan_keys(span.clone(), descending));
         let Some(span) = span else {
             return match Snapshot::open(self.inner(), Reads::Keys(self.id())) {
                 Err(Error::Reentered) => self.scan_all(descending),
@@ -104,11 +132,13 @@ impl ReadRows for MapTable {
 
 impl BulkRows for MapTable {
     fn clear(&self) -> Result<()> {
+        writable!(self, table => BulkRows::clear(table));
         self.check_readable()?;
         self.store().clear_if(self.name(), Some(self.id()))
     }
 
     fn retain(&self, keep: Keep<'_, Error>) -> Result<u64> {
+        writable!(self, table => BulkRows::retain(table, keep));
         let mut first = Ok(());
         let stays = |key: &[u8], value: &[u8]| {
             first.is_err() || keep(key, value).map_err(|error| first = Err(error)).unwrap_or(true)
@@ -122,12 +152,14 @@ impl ClearRows for MapTable {}
 
 impl ExpireRows for MapTable {
     fn expire_at(&self, key: &[u8], deadline_ms: u64) -> Result<Option<Expiry>> {
+        writable!(self, table => ExpireRows::expire_at(table, key, deadline_ms));
         either!(self, table => table.expire_at(key, deadline_ms))
     }
 }
 
 impl LoadRows for MapTable {
     fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<u64> {
+        writable!(self, table => LoadRows::load(table, rows));
         match self {
             Self::Fixed(_) => {
                 let options = WriteOptions::new().durability(Durability::Sync);
@@ -171,18 +203,22 @@ impl Rows for MapTable {
     }
 
     fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {
+        writable!(self, table => Rows::put(table, key, value, options));
         either!(self, table => table.put_with(key, value, options))
     }
 
     fn write(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<Ticket> {
+        writable!(self, table => Rows::write(table, key, value, options));
         either!(self, table => table.write_with(key, value, options))
     }
 
     fn put_many(&self, rows: &[(Vec<u8>, Vec<u8>)], options: &WriteOptions) -> Result<()> {
+        writable!(self, table => Rows::put_many(table, rows, options));
         either!(self, table => table.put_many_with(rows, options))
     }
 
     fn put_if_absent(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<bool> {
+        writable!(self, table => Rows::put_if_absent(table, key, value, options));
         either!(self, table => table.put_if_absent_with(key, value, options))
     }
 
@@ -192,6 +228,7 @@ impl Rows for MapTable {
         options: &WriteOptions,
         read: impl FnMut(&[u8]) -> Result<T>,
     ) -> Result<Option<T>> {
+        writable!(self, table => Rows::take(table, key, options, read));
         either!(self, table => {
             let deadline = table.store.deadline(options);
             conditional::take(table, key, deadline, read)?.finish(&table.store, options, deadline)
@@ -199,6 +236,7 @@ impl Rows for MapTable {
     }
 
     fn pop<T>(&self, last: bool, read: impl FnMut(&[u8], &[u8]) -> Result<T>) -> Result<Option<T>> {
+        writable!(self, table => Rows::pop(table, last, read));
         refuse_in_update()?;
         let direction = if last { Direction::Descending } else { Direction::Ascending };
         either!(self, table => pop(table, direction, &WriteOptions::default(), read))
@@ -210,12 +248,14 @@ impl Rows for MapTable {
         options: Option<&WriteOptions>,
         f: Update<'_, Error>,
     ) -> Result<()> {
+        writable!(self, table => Rows::update(table, key, options, f));
         let keeping = WriteOptions::new().keep_ttl();
         let options = options.unwrap_or(&keeping);
         either!(self, table => conditional::update(table, key, options, f).map(drop))
     }
 
     fn delete_range(&self, span: Span) -> Result<u64> {
+        writable!(self, table => Rows::delete_range(table, span));
         either!(self, table => table.delete_range(span))
     }
 
@@ -226,14 +266,17 @@ impl Rows for MapTable {
         value: Option<&[u8]>,
         options: Option<&WriteOptions>,
     ) -> Result<()> {
+        writable!(self, table => Rows::stage(table, batch, key, value, options));
         either!(self, table => BatchTable::stage(table, batch, key, value, options))
     }
 
     fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>> {
+        proxied!(self, table => Rows::expiry(table, key));
         either!(self, table => table.expiry(key))
     }
 
     fn expire(&self, key: &[u8], ttl: Option<Duration>) -> Result<Option<Expiry>> {
+        writable!(self, table => Rows::expire(table, key, ttl));
         either!(self, table => match ttl {
             Some(ttl) => table.expire_in(key, ttl),
             None => table.persist(key),

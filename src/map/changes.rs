@@ -6,6 +6,7 @@ use slotcask_io::{Clock, SystemClock};
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{RowChange, RowWatcher, Started, WatchRequest, WatchRows, Watched};
 use slotcask_watch::{CancelReason, Event, EventKind, Position, Watcher};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -19,9 +20,9 @@ type Request = WatchRequest<Position>;
 pub struct MapWatcher {
     watcher: Watcher,
     table: String,
-    /// If the table is a proxy: the watch to start on the follower's next copy.
+    /// If the table is a proxy: the watch to start on the follower's next copy, or on the next table of its name.
     again: Option<Box<(AnyTable, Request)>>,
-    /// `watcher` has ended with its copy, and `again` is due.
+    /// `watcher` has ended with its copy or table, and `again` is due.
     is_between_copies: bool,
 }
 
@@ -55,15 +56,27 @@ fn begin(table: &AnyTable, request: &Request) -> Result<Started<Watcher>> {
     Ok((Vec::from_iter(rows), watcher))
 }
 
+/// Starts a watch of the table that a proxy stands for.
+fn begin_behind(proxy: &AnyTable, request: &Request) -> Result<Started<Watcher>> {
+    let gate = store_of(proxy).gate().ok_or(Error::Closed)?;
+    loop {
+        let (store, table) = gate.table_of(Entry::New, proxy.head())?;
+        let table = AnyTable::new(&store, table);
+        match begin(&table, request) {
+            Err(Error::TableDropped { .. }) if table.head().is_retired(Ordering::Acquire) => {}
+            begun => return begun,
+        }
+    }
+}
+
 impl MapWatcher {
     pub(crate) fn start(table: AnyTable, request: Request) -> Result<Started<Self>> {
-        let gate = store_of(&table).gate();
-        let current =
-            gate.map(|gate| gate.pass(Entry::New, |copy| table.within(&copy))).transpose()?;
-        let (rows, watcher) = begin(current.as_ref().unwrap_or(&table), &request)?;
+        let is_proxy = store_of(&table).gate().is_some();
+        let (rows, watcher) =
+            if is_proxy { begin_behind(&table, &request) } else { begin(&table, &request) }?;
         let name = table.name().to_owned();
         let again =
-            current.map(|_| Box::new((table, Request { from: None, scans: false, ..request })));
+            is_proxy.then(|| Box::new((table, Request { from: None, scans: false, ..request })));
         Ok((rows, Self { watcher, table: name, again, is_between_copies: false }))
     }
 
@@ -71,9 +84,9 @@ impl MapWatcher {
     fn poll_next_copy(&mut self, waker: Option<&Waker>) -> Poll<Result<RowChange>> {
         let (proxy, request) = self.again.as_deref().ok_or(Error::Closed)?;
         let gate = store_of(proxy).gate().ok_or(Error::Closed)?;
-        let table = ready!(gate.poll_pass(waker, |copy| proxy.within(&copy)));
+        let copy = ready!(gate.poll_pass(waker, |copy| Ok(copy.store.local())));
         self.is_between_copies = false;
-        self.watcher = begin(&table?, request)?.1;
+        self.watcher = copy.and_then(|_held| begin_behind(proxy, request))?.1;
         Poll::Ready(Ok(RowChange::Reread))
     }
 
@@ -94,9 +107,11 @@ impl MapWatcher {
 
     /// Returns `None` for an event that is neither a change nor the end.
     fn change_of(&mut self, event: Event) -> Option<Result<RowChange>> {
-        let is_closed =
-            matches!(event.kind, EventKind::Canceled { reason: CancelReason::StoreClosed });
-        self.is_between_copies = is_closed && self.again.is_some();
+        let is_gone = matches!(
+            event.kind,
+            EventKind::Canceled { reason: CancelReason::StoreClosed | CancelReason::TableDropped }
+        );
+        self.is_between_copies = is_gone && self.again.is_some();
         Some(match event.kind {
             EventKind::Put { key, value, .. } => Ok(RowChange::Put { key, value }),
             EventKind::Delete { key, .. } => Ok(RowChange::Delete { key }),

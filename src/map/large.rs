@@ -7,7 +7,7 @@ use crate::large::{LargeOptions, LargeRange, LargeTable, LargeView, span_of};
 use crate::map::MapWatcher;
 use crate::options::{Durability, WriteOptions};
 use crate::snapshot::Snapshot;
-use crate::store::Store;
+use crate::store::{Store, promoted, writable};
 use crate::ticket::Ticket;
 use crate::watch::Position;
 use crate::write::Decided;
@@ -62,6 +62,7 @@ impl Store {
         name: &str,
         options: impl Borrow<LargeOptions>,
     ) -> Result<LargeMap<K, V>> {
+        promoted!(self.inner, store => store.large_map_with(name, options));
         self.await_table(name)?;
         let options = options.borrow();
         let open = || self.open_large(name).map(Into::into);
@@ -176,6 +177,7 @@ impl Rows for LargeTable {
         options: &WriteOptions,
         read: impl FnMut(&[u8]) -> Result<T>,
     ) -> Result<Option<T>> {
+        writable!(self, table => Rows::take(table, key, options, read));
         let deadline = self.store.deadline(options);
         conditional::take(self, key, deadline, read)?.finish(&self.store, options, deadline)
     }
@@ -190,6 +192,7 @@ impl Rows for LargeTable {
         options: Option<&WriteOptions>,
         f: Update<'_, Error>,
     ) -> Result<()> {
+        writable!(self, table => Rows::update(table, key, options, f));
         conditional::update(self, key, options.unwrap_or(&WriteOptions::new().keep_ttl()), f)
             .map(drop)
     }
@@ -231,11 +234,13 @@ impl ClearRows for LargeTable {
 
 impl BulkRows for LargeTable {
     fn clear(&self) -> Result<()> {
+        writable!(self, table => BulkRows::clear(table));
         self.check_readable()?;
         Store { inner: self.store.clone() }.clear_if(self.name(), Some(self.shared.id))
     }
 
     fn retain(&self, keep: Keep<'_, Error>) -> Result<u64> {
+        writable!(self, table => BulkRows::retain(table, keep));
         let (mut rows, mut removed) = (self.scan()?, 0);
         let (store, mut last) = (&self.store, vec![None; self.store.shards.len()]);
         while let Some((key, value)) = rows.next_ref()? {

@@ -1,7 +1,7 @@
 //! Typed maps at a snapshot.
 
 use crate::cask::CaskTable;
-use crate::either::{MapTable, either};
+use crate::either::{AnyTable, MapTable, either};
 use crate::map::{Scan, range};
 use crate::snapshot::Snapshot;
 use crate::table::Table;
@@ -28,7 +28,10 @@ impl RowsAt<Snapshot> for MapTable {
     type Rows = MapTableView;
 
     fn at(&self, snapshot: &Snapshot) -> MapTableView {
-        match self {
+        let current = snapshot.table_of(self.inner(), self.head());
+        let current =
+            current.and_then(|(store, table)| AnyTable::new(&store, table).into_map().ok());
+        match current.as_ref().unwrap_or(self) {
             Self::Fixed(table) => MapTableView::Fixed(table.at(snapshot)),
             Self::Cask(table) => MapTableView::Cask(table.at(snapshot)),
         }

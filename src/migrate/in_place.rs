@@ -10,7 +10,7 @@ use crate::backing::{Backing, GuardKind, ROWS_MAX, SOON};
 use crate::either::{AnyTable, MapTable};
 use crate::map::Map;
 use crate::reentry::{Closure, ReentryGuard};
-use crate::store::{MERGED, Store};
+use crate::store::{MERGED, Store, promoted};
 use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX, TableKind};
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{AsKey, AsValue, Key, ReadRows, Value};
@@ -71,6 +71,7 @@ impl Store {
         open_new: impl FnOnce(&str) -> Result<N>,
         mut f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
     ) -> std::result::Result<bool, E> {
+        promoted!(self.inner, store => store.try_migrate_in_place(name, map, open_old, open_new, f));
         let (interim, turn) = ([INTERIM, name].concat(), self.turn_of(name));
         let _turn = self.take_turn(&turn)?;
         if self.is_listed(name)? {

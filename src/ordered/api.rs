@@ -6,6 +6,7 @@ use crate::ordered::delete::delete_range;
 use crate::ordered::range::{Pair, Range};
 use crate::ordered::remove;
 use crate::ordered::tables::OrderedTable;
+use crate::store::writable;
 use crate::table::Table;
 use crate::view::TableView;
 use slotcask_ordered::Direction;
@@ -95,6 +96,7 @@ macro_rules! ordered {
             /// # Errors
             /// As `pop_first`, and [`crate::Error::TimedOut`].
             pub fn pop_first_with(&self, options: &WriteOptions) -> Result<Option<Pair>> {
+                writable!(self, table => table.pop_first_with(options));
                 self.store.check_writable("delete")?;
                 remove::pop(self, Direction::Ascending, options, remove::pair)
             }
@@ -112,6 +114,7 @@ macro_rules! ordered {
             /// # Errors
             /// As `pop_first_with`.
             pub fn pop_last_with(&self, options: &WriteOptions) -> Result<Option<Pair>> {
+                writable!(self, table => table.pop_last_with(options));
                 self.store.check_writable("delete")?;
                 remove::pop(self, Direction::Descending, options, remove::pair)
             }
@@ -142,6 +145,7 @@ macro_rules! ordered {
                 options: &WriteOptions,
                 keep: impl FnMut(&[u8], &[u8]) -> bool,
             ) -> Result<u64> {
+                writable!(self, table => table.retain_with(bounds, options, keep));
                 remove::retain(self, self.range(bounds)?, options, keep)
             }
 
@@ -166,7 +170,8 @@ macro_rules! ordered {
                 R: RangeBounds<K>,
                 F: FnMut(&[u8], &[u8]) -> bool,
             {
-                remove::extract_if(self, self.range(bounds)?, options, take)
+                let table = self.target()?;
+                remove::extract_if(&*table, table.range(bounds)?, options, take)
             }
 
             /// Removes all keys within `bounds`, and returns their number, not counting expired keys.
@@ -193,6 +198,7 @@ macro_rules! ordered {
                 bounds: impl RangeBounds<K>,
                 options: &WriteOptions,
             ) -> Result<u64> {
+                writable!(self, table => table.delete_range_with(bounds, options));
                 let range = KeyRange::new(self.name(), self.store.batch_len_max, bounds)?;
                 delete_range(self, $table_ref(&self.shared), &range, options)
             }
@@ -202,6 +208,7 @@ macro_rules! ordered {
             /// # Errors
             /// As `delete_range`.
             pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<u64> {
+                writable!(self, table => table.delete_prefix(prefix));
                 let prefix = prefix.as_ref();
                 let range = KeyRange::prefix(self.name(), self.store.batch_len_max, prefix)?;
                 delete_range(self, $table_ref(&self.shared), &range, &WriteOptions::default())

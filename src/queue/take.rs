@@ -63,6 +63,7 @@ impl Pause {
             Some(Ok(RowChange::Put { key, .. })) => {
                 self.end_by(split_due(&key).map_or(0, |it| it.0))
             }
+            Some(Ok(RowChange::Reread)) => self.end_by(0),
             Some(Ok(_)) => {}
             // The watch learns of a drop before reads do.
             Some(Err(error)) if matches!(error.of_store(), Some(Error::TableDropped { .. })) => {

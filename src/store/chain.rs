@@ -1,6 +1,7 @@
 //! The place of a store in a chain of leaders and followers.
 
 use crate::store::StoreInner;
+use crate::store::restored::set_restored;
 use crate::store::role::Role;
 use parking_lot::Mutex;
 use slotcask_directory::{look, write_superblock};
@@ -9,6 +10,7 @@ use slotcask_replication::position::FollowerId;
 use slotcask_replication::wire::Upstream;
 use slotcask_shard::Result;
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 
 /// A shard that has reached `sequence` contains all writes that the leader made up to `time_ms`.
 #[derive(Debug, Clone, Copy)]
@@ -71,14 +73,21 @@ impl StoreInner {
         (self.epoch.lock().history.last() == epoch).then_some(heir)
     }
 
-    /// Marks the directory as a copy, for the next opening.
+    /// Marks the directory as a copy, for the next opening. No-op if it is one.
     pub(crate) fn mark_as_copy(&self) -> Result<()> {
+        if self.role.has(FEATURE_COPY) {
+            return Ok(());
+        }
         // The beginning of an epoch may also replace the superblock.
         let _epoch = self.epoch.lock();
         let (mut superblock, _) = look(&self.env, &self.root)?.store(&self.root)?;
         superblock.features_required = (superblock.features_required.get() | FEATURE_COPY).into();
+        // A copy gets its epochs from its leader.
+        set_restored(&mut superblock, false);
         superblock.seal();
-        write_superblock(&self.env, &self.root, &superblock)
+        write_superblock(&self.env, &self.root, &superblock)?;
+        self.role.features.fetch_or(FEATURE_COPY, Ordering::AcqRel);
+        Ok(())
     }
 
     /// Checks that the store can serve followers. A follower's copy can serve followers too.

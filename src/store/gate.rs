@@ -2,21 +2,28 @@
 //!
 //! Every handle that passes the gate is [local](Handle::local), and so are the iterators and snapshots made from it.
 //! The follower can therefore wait for the readers of a copy before it closes that copy.
+//!
+//! The proxy of a table stands for a name. When its table is gone, the next call binds it to the table that has the name
+//! now, if that has rows of the same types.
 
 use super::{NamedTable, Store, StoreHandle};
+use slotcask_format::schema::TableKind;
 use slotcask_io::{BiasedLock, Clock, Handle, Process, SystemClock};
-use slotcask_shard::{Error, Result, TableHead};
+use slotcask_shard::{Bar, Error, Result, TableHead};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 /// Interval at which a waiting thread looks again. Copies are seldom replaced.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// The names of a map's key and value types.
-type Types = Option<(String, String)>;
+/// Refuses a table whose types differ from those of a proxy. Returns false if the table's types are not recorded.
+pub(crate) type Check = fn(&Store, NamedTable) -> Result<bool>;
+
+/// The tables that have proxies, by the id that the proxy began with, and its address.
+type Tables = BTreeMap<(u32, usize), Bound>;
 
 pub(crate) struct Gate {
     state: BiasedLock<State>,
@@ -24,7 +31,8 @@ pub(crate) struct Gate {
     clock: SystemClock,
     /// Limit of a wait for the next copy.
     pub timeout: Duration,
-    types_of: fn(&Store, &str) -> Types,
+    /// The store after a promotion. It takes the writes of all proxies.
+    pub promoted: OnceLock<StoreHandle>,
 }
 
 #[derive(Default)]
@@ -36,8 +44,7 @@ struct State {
     is_stopped: bool,
     /// Number of promotions in progress.
     promotions: u32,
-    /// The tables that have proxies, by id.
-    tables: BTreeMap<u32, Bound>,
+    tables: Tables,
     /// Futures that wait for the next copy.
     wakers: Vec<Waker>,
 }
@@ -46,9 +53,15 @@ struct Bound {
     proxy: NamedTable,
     /// The table in the current copy.
     table: Option<NamedTable>,
-    /// Its number of rows and its types when the last copy was withdrawn.
+    /// The id of the table that was bound last.
+    id: u32,
+    /// The copy's count of drops and renames when that table took the place of another. Earlier snapshots do not know it
+    /// under this name.
+    since: u64,
+    /// Its number of rows when the last copy was withdrawn.
     len: u64,
-    types: Types,
+    /// `None` for a table of bytes.
+    check: Option<Check>,
 }
 
 /// Whether a caller may use a copy that is draining.
@@ -63,23 +76,22 @@ pub(crate) enum Entry {
 /// The current copy. It cannot be withdrawn while this exists.
 pub(crate) struct Passage<'a> {
     pub store: &'a StoreHandle,
-    tables: &'a BTreeMap<u32, Bound>,
+    tables: &'a Tables,
 }
 
 impl Passage<'_> {
     /// The table for which a proxy stands.
     #[inline]
     pub(crate) fn table(&self, proxy: &TableHead) -> Result<&NamedTable> {
-        let table = bound(self.tables, proxy).and_then(|bound| bound.table.as_ref());
+        let table = self.tables.get(&key(proxy)).and_then(|bound| bound.table.as_ref());
         let table = table.ok_or_else(|| proxy.gone())?;
         self.store.check_readable(table).map(|()| table)
     }
 }
 
 #[inline]
-fn bound<'a>(tables: &'a BTreeMap<u32, Bound>, proxy: &TableHead) -> Option<&'a Bound> {
-    // A renamed table keeps its id, and gets another proxy.
-    tables.get(&proxy.id).filter(|bound| std::ptr::eq(&*bound.proxy, proxy))
+fn key(proxy: &TableHead) -> (u32, usize) {
+    (proxy.id, std::ptr::from_ref(proxy).addr())
 }
 
 fn is_live(table: &NamedTable) -> bool {
@@ -88,7 +100,10 @@ fn is_live(table: &NamedTable) -> bool {
 
 impl State {
     fn forget_dropped(&mut self) {
-        self.tables.retain(|_, bound| bound.table.as_ref().is_none_or(is_live));
+        self.tables.retain(|_, bound| {
+            bound.table.take_if(|table| !is_live(table));
+            bound.table.is_some() || bound.proxy.is_shared()
+        });
     }
 
     const fn is_closed(&self) -> bool {
@@ -133,6 +148,77 @@ impl Gate {
         }
     }
 
+    /// As [`Gate::pass`], for a closure that needs the table of `proxy`.
+    #[inline]
+    pub(crate) fn pass_to<T>(
+        &self,
+        entry: Entry,
+        proxy: &TableHead,
+        mut f: impl FnMut(Passage<'_>) -> Result<T>,
+    ) -> Result<T> {
+        loop {
+            match self.pass(entry, &mut f) {
+                Err(Error::TableDropped { .. }) => self.bind(proxy)?,
+                result => return result,
+            }
+        }
+    }
+
+    /// The current copy, and its table for a proxy.
+    pub(crate) fn table_of(
+        &self,
+        entry: Entry,
+        proxy: &TableHead,
+    ) -> Result<(StoreHandle, NamedTable)> {
+        self.pass_to(entry, proxy, |copy| Ok((copy.store.local(), copy.table(proxy)?.local())))
+    }
+
+    /// Binds a proxy to the table that has its name. The caller passes the gate again, because that table may be gone too.
+    #[cold]
+    fn bind(&self, proxy: &TableHead) -> Result<()> {
+        let (store, id, check) = self.pass(Entry::Admitted, |copy| {
+            let bound = copy.tables.get(&key(proxy)).ok_or_else(|| proxy.gone())?;
+            Ok((Store { inner: copy.store.local() }, bound.id, bound.check))
+        })?;
+        let named = || store.named(&proxy.schema.name);
+        let found = named().and_then(|table| {
+            // The types of a new map arrive after its table.
+            let is_known = check.map_or(Ok(true), |check| check(&store, table.clone()))?;
+            check_lengths(proxy, &table)?;
+            let is_usable = is_live(&table) || named().is_ok_and(|now| !now.is(&table));
+            if is_usable && (is_known || table.id == id) { Ok(table) } else { Err(proxy.gone()) }
+        });
+        let mut state = self.state.write();
+        if !state.copy.as_ref().is_some_and(|copy| copy.is(&store.inner)) {
+            return Ok(());
+        }
+        let table = match found {
+            Err(Error::NoSuchTable { .. }) => Err(proxy.gone()),
+            found => found,
+        }?;
+        if let Some(bound) = state.tables.get_mut(&key(proxy)).filter(|_| is_live(&table)) {
+            if std::mem::replace(&mut bound.id, table.id) != table.id {
+                bound.since = store.inner.names_taken.load(Ordering::Acquire);
+            }
+            bound.table = Some(table);
+        }
+        Ok(())
+    }
+
+    /// Sets the check for the tables that will take the place of a proxy's first one.
+    pub(crate) fn expect(&self, proxy: &TableHead, check: Check) {
+        let is_new = self.state.read().tables.get(&key(proxy)).is_some_and(|it| it.check.is_none());
+        if is_new && let Some(bound) = self.state.write().tables.get_mut(&key(proxy)) {
+            bound.table.take_if(|table| table.id != proxy.id);
+            bound.check = Some(check);
+        }
+    }
+
+    /// Returns whether the table of a proxy got its name after a snapshot with this count of drops and renames.
+    pub(crate) fn is_newer(&self, proxy: &TableHead, names_taken: u64) -> bool {
+        self.state.read().tables.get(&key(proxy)).is_some_and(|bound| bound.since > names_taken)
+    }
+
     #[cold]
     fn pause(&self, since: &mut Option<Duration>) -> Result<()> {
         let now = self.clock.monotonic();
@@ -166,8 +252,12 @@ impl Gate {
             return 0;
         }
         let state = self.state.read();
-        let len = |bound: &Bound| bound.table.as_ref().map_or(bound.len, NamedTable::len);
-        bound(&state.tables, proxy).map_or(0, len)
+        let Some(bound) = state.tables.get(&key(proxy)) else { return 0 };
+        match (&bound.table, &state.copy) {
+            (Some(table), _) if is_live(table) => table.len(),
+            (_, Some(copy)) => copy.names.read().get(&proxy.schema.name).map_or(0, NamedTable::len),
+            (_, None) => bound.len,
+        }
     }
 
     /// Frees the memory of tables that were dropped or renamed.
@@ -182,7 +272,8 @@ impl Gate {
                 let store = Store { inner: copy.store.local() };
                 let table = store.named(name)?;
                 let is_it = |it: &&Bound| it.table.as_ref().is_some_and(|it| it.is(&table));
-                let known = copy.tables.get(&table.id).filter(is_it);
+                let ids = (table.id, 0)..=(table.id, usize::MAX);
+                let known = copy.tables.range(ids).map(|(_, bound)| bound).find(is_it);
                 Ok((store, table.clone(), known.map(|it| it.proxy.clone())))
             })?;
             if let Some(proxy) = known {
@@ -193,12 +284,11 @@ impl Gate {
                 continue;
             }
             let proxy = table.hollow();
-            if !is_live(&table) {
-                return Ok(proxy);
-            }
             state.forget_dropped();
-            let (id, new) = (table.id, Bound { proxy, table: Some(table), len: 0, types: None });
-            return Ok(state.tables.entry(id).or_insert(new).proxy.clone());
+            let (id, table) = (table.id, Some(table));
+            let bound = Bound { proxy: proxy.clone(), table, id, since: 0, len: 0, check: None };
+            state.tables.insert(key(&proxy), bound);
+            return Ok(proxy);
         }
     }
 }
@@ -206,32 +296,27 @@ impl Gate {
 /// The side of the follower.
 #[cfg_attr(not(feature = "replication"), expect(dead_code, reason = "followers alone use it"))]
 impl Gate {
-    pub(crate) fn new(timeout: Duration, types_of: fn(&Store, &str) -> Types) -> Self {
+    pub(crate) fn new(timeout: Duration) -> Self {
         let state = BiasedLock::new(State::default());
-        Self { state, process: Process::this(), clock: SystemClock::new(), timeout, types_of }
+        Self {
+            state,
+            process: Process::this(),
+            clock: SystemClock::new(),
+            timeout,
+            promoted: OnceLock::new(),
+        }
     }
 
-    /// Makes `store` the current copy. A proxy whose table it lacks counts as dropped.
+    /// Makes `store` the current copy.
     pub(crate) fn publish(self: &Arc<Self>, store: &Store) {
         store.inner.role.gate.get_or_init(|| Arc::downgrade(self));
-        let types = self.types_in(store);
-        self.change(|state| {
-            state.tables.retain(|id, bound| {
-                // Histories that have diverged may use one id for different tables.
-                let types = bound.types.as_ref().zip(types.get(id));
-                let is_same = |it: &NamedTable| it.id == *id && it.schema == bound.proxy.schema;
-                bound.table = store.named(&bound.proxy.schema.name).ok().filter(is_same);
-                bound.table.is_some() && types.is_none_or(|(old, new)| old == new)
-            });
-            (state.copy, state.is_draining) = (Some(store.inner.clone()), false);
-        });
+        self.change(|state| (state.copy, state.is_draining) = (Some(store.inner.clone()), false));
     }
 
     /// Lets go of the current copy at a moment without readers, or after half of the timeout.
     pub(crate) fn withdraw(&self) {
         let Some(inner) = self.state.read().copy.clone() else { return };
         let store = Store { inner };
-        let mut types = self.types_in(&store);
         let since = self.clock.monotonic();
         let waited = || self.clock.monotonic() - since;
         let mut state = self.state.write();
@@ -246,9 +331,10 @@ impl Gate {
             store.inner.role.is_replaced.store(true, Ordering::Release);
         }
         state.copy = None;
-        for (id, bound) in &mut state.tables {
-            bound.len = bound.table.take().map_or(0, |table| table.len());
-            bound.types = types.remove(id);
+        for bound in state.tables.values_mut() {
+            let len = |table: &NamedTable| table.len();
+            bound.len = store.inner.names.read().get(&bound.proxy.schema.name).map_or(0, len);
+            (bound.table, bound.since) = (None, 0);
         }
     }
 
@@ -265,7 +351,15 @@ impl Gate {
         promote: impl FnOnce() -> Result<Store>,
     ) -> Result<Store> {
         self.state.write().promotions += 1;
-        let promoted = promote().inspect(|store| self.publish(store));
+        let promoted = promote().inspect(|store| {
+            self.state
+                .read()
+                .tables
+                .values()
+                .for_each(|bound| _ = pass_limits(&bound.proxy, store));
+            self.promoted.get_or_init(|| store.inner.clone());
+            self.publish(store);
+        });
         self.change(|state| state.promotions -= 1);
         promoted
     }
@@ -277,13 +371,27 @@ impl Gate {
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
     }
+}
 
-    /// The recorded types of the tables that have proxies. This may read the disk.
-    fn types_in(&self, store: &Store) -> BTreeMap<u32, (String, String)> {
-        let proxies = Vec::from_iter(self.state.read().tables.values().map(|it| it.proxy.clone()));
-        let types = |it: &NamedTable| Some((it.id, (self.types_of)(store, &it.schema.name)?));
-        proxies.iter().filter_map(types).collect()
+/// Refuses a fixed table with other lengths than those of a fixed proxy, whose callers bring the buffers.
+fn check_lengths(proxy: &TableHead, table: &TableHead) -> Result<()> {
+    let [old, new] = [proxy, table].map(|it| (it.schema.key_len, it.schema.value_len));
+    if old == new || [proxy, table].iter().any(|it| it.schema.kind != TableKind::Fixed) {
+        return Ok(());
     }
+    let [expected, found] = [old, new].map(|(key, value)| format!("{key} and {value} bytes"));
+    let (table, what) = (table.schema.name.clone(), "keys and values of");
+    Err(Error::SchemaMismatch { table, what, expected, found })
+}
+
+/// Gives a promoted table the cache limits that were set through its proxy.
+fn pass_limits(proxy: &NamedTable, store: &Store) -> Result<()> {
+    let limits = proxy.clone().into_cask()?.limits();
+    let table = store.named(&proxy.schema.name)?.into_cask()?;
+    if limits != proxy.hollow().into_cask()?.limits() && !matches!(table.bar(), Bar::Indexed(_)) {
+        table.set_limits(limits);
+    }
+    Ok(())
 }
 
 pub(super) fn between_copies() -> Error {

@@ -3,8 +3,11 @@
 use super::{Entry, MERGED, Store, StoreInner};
 use crate::health::Health;
 use crate::health::Verdict::{Degraded, Failing};
+use slotcask_directory::swap::ASIDE;
 use slotcask_format::guards::GuardKind;
+use slotcask_io::Env;
 use slotcask_shard::{Error, ShardStats};
+use std::path::Path;
 
 /// Any store needs this much free space, for its log and a merge.
 const FREE_MIN: u64 = 512 << 20;
@@ -15,8 +18,9 @@ const MAKE_ROOM: &str = "enlarge the disk, or delete rows or other files";
 
 impl Store {
     /// Returns a verdict, and each problem with its next step: a failed, full or low disk, damage that the store has
-    /// met, failing checkpoints or merges, rows that a migration has merged, and a clock that was set. A store with
-    /// [`leader_addr`](crate::Options) also reports its lag and a lost leader.
+    /// met, failing checkpoints or merges, rows that a migration has merged, a clock that was set, too few followers,
+    /// records that were set aside, and a copy without a leader. A store with [`leader_addr`](crate::Options) also
+    /// reports its lag, and why it waits for its leader.
     ///
     /// Reads no file, and takes the lock of each shard briefly. A closed store is failing.
     ///
@@ -56,6 +60,8 @@ impl Store {
             }
             store.judge_space(&mut health);
         }
+        store.judge_replication(&mut health);
+        judge_aside(&store.env, &store.root, &mut health);
         self.judge_migrations(&mut health);
         self.judge_clock(&mut health);
         Ok(health)
@@ -82,6 +88,17 @@ impl Store {
                 "check the new map, recover the rows that you need, then drop the named tables",
             );
         }
+    }
+}
+
+/// Reports the records that a follower has set aside in `root`. They outlast its promotion.
+pub(crate) fn judge_aside(env: &Env, root: &Path, health: &mut Health) {
+    let names = env.disk.list(root).into_iter().flatten().map(|entry| entry.name);
+    let time = |name: &str| name.strip_prefix(ASIDE)?.parse::<u64>().ok();
+    if let Some((_, name)) = names.filter_map(|name| Some((time(&name)?, name))).max() {
+        let what = format!("{} has records that the leader lacks", root.join(name).display());
+        let next = "save what you need with `slotcask aside`, then remove that directory";
+        health.add(Degraded, "aside", what, next);
     }
 }
 
@@ -142,6 +159,19 @@ fn judge_shards(shards: &[ShardStats], is_copy: bool, health: &mut Health) {
 }
 
 impl StoreInner {
+    fn judge_replication(&self, health: &mut Health) {
+        if self.role.follows() && !self.options.follow && !self.read_only {
+            let what = "the store is a copy that follows no leader, and takes no writes".to_owned();
+            let next = "open it with `leader_addr`. Only if no other store leads, use `promote_copy(true)`";
+            health.add(Failing, "not_following", what, next);
+        }
+        if let Some((have, wanted)) = self.missing_followers() {
+            let what = format!("too few followers can confirm writes: {have} of {wanted}");
+            let next = "start the missing followers, or lower `sync_replicas`";
+            health.add(Failing, "too_few_followers", what, next);
+        }
+    }
+
     fn judge_space(&self, health: &mut Health) {
         let disk = &self.env.disk;
         // A shard may be a link to another disk.

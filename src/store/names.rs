@@ -72,8 +72,26 @@ impl NamedTable {
         std::ptr::eq::<TableHead>(&**self, &**other)
     }
 
+    /// See [`TableHandle::local`].
+    pub(crate) fn local(&self) -> Self {
+        match self {
+            Self::Fixed(shared) => Self::Fixed(shared.local()),
+            Self::Cask(shared) => Self::Cask(shared.local()),
+            Self::Large(shared) => Self::Large(shared.local()),
+        }
+    }
+
+    /// See [`TableHandle::is_shared`].
+    pub(super) fn is_shared(&self) -> bool {
+        match self {
+            Self::Fixed(shared) => TableHandle::is_shared(shared),
+            Self::Cask(shared) => TableHandle::is_shared(shared),
+            Self::Large(shared) => TableHandle::is_shared(shared),
+        }
+    }
+
     /// Returns a table with the same id and schema, and no parts.
-    pub(super) fn hollow(&self) -> Self {
+    pub(crate) fn hollow(&self) -> Self {
         TableParts::default().finish(self.id, self.schema.clone(), SlotBudget::new(&self.schema))
     }
 

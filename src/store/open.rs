@@ -135,7 +135,8 @@ impl Store {
         options.creation().compare(&superblock)?;
         // Reading works without a lock file and with a changed inode number. Copies may lie on read-only media, and
         // some file systems renumber files at each mount.
-        options.promote &= superblock.features_required.get() & FEATURE_COPY != 0;
+        options.promote &=
+            superblock.features_required.get() & FEATURE_COPY != 0 || options.awaits_acceptance;
         let adopted = !options.read_only && {
             let features = options.features(superblock.features_required.get());
             let node = superblock.node;
@@ -227,7 +228,7 @@ impl Store {
             tracing::warn!("{warning}");
             report.warnings.push(warning);
         }
-        let follows = superblock.features_required.get() & FEATURE_COPY != 0;
+        let follows = superblock.features_required.get() & FEATURE_COPY != 0 || options.follow;
         let kind = if options.promote {
             EpochKind::Promoted
         } else if is_restored(superblock) && options.notes_restore {
@@ -300,7 +301,7 @@ impl Store {
                 inherited: 0,
                 inherited_ms: 0,
             }),
-            role: Role::new(superblock.features_required.get()).demanding(&options),
+            role: Role::new(superblock.features_required.get(), follows).demanding(&options),
             recovery: report,
             workers: Mutex::new(Vec::new()),
             watches,
@@ -420,7 +421,7 @@ impl Options {
         let features = features | FEATURES_NEW;
         match (self.promote, self.follow) {
             (true, _) => features & !FEATURE_COPY,
-            (_, true) => features | FEATURE_COPY,
+            (_, true) if !self.awaits_acceptance => features | FEATURE_COPY,
             _ => features,
         }
     }

@@ -3,7 +3,7 @@
 //! A follower replaces its copy by another store, so these handles must not hold that copy. The proxy of a store has
 //! no shards, and counts as closed. The proxy of a table has no rows. A read notices this in the check that every read
 //! makes, and goes through the [`Gate`] to the current copy. Other stores pay nothing for that, and a call that is not
-//! forwarded returns an error instead of an empty answer.
+//! forwarded returns an error instead of an empty answer. After a promotion, writes are forwarded too.
 
 use super::gate::{Entry, Gate, between_copies};
 use super::{Store, StoreHandle, StoreInner};
@@ -49,11 +49,31 @@ pub(crate) use forward;
 macro_rules! readable {
     ($table:expr, $current:ident => $call:expr) => {
         if $table.store.is_unreadable(&$table.shared) {
-            return $table.forward(move |$current| $call);
+            return $table.reread(move |$current| $call);
         }
     };
 }
 pub(crate) use readable;
+
+/// If `$store` is a proxy that was promoted, returns the result of `$call` on the promoted store.
+macro_rules! promoted {
+    ($store:expr, $promoted:ident => $call:expr) => {
+        if let Some($promoted) = $store.promoted() {
+            return $call;
+        }
+    };
+}
+pub(crate) use promoted;
+
+/// If `$table` is a proxy whose store was promoted, returns the result of `$call` on the promoted table.
+macro_rules! writable {
+    ($table:expr, $current:ident => $call:expr) => {
+        if $table.is_promoted() {
+            return $table.forward(move |$current| $call);
+        }
+    };
+}
+pub(crate) use writable;
 
 impl Proxy {
     /// Stops the follower, and closes its copy or the promoted store.
@@ -85,6 +105,17 @@ impl StoreInner {
         self.proxy.as_ref().map(|proxy| &*proxy.gate)
     }
 
+    /// The promoted store, if this is its proxy.
+    #[inline]
+    pub(crate) fn promoted(&self) -> Option<Store> {
+        self.gate()?.promoted.get().map(|inner| Store { inner: inner.clone() })
+    }
+
+    #[inline(always)]
+    pub(crate) fn is_promoted(&self) -> bool {
+        self.gate().is_some_and(|gate| gate.promoted.get().is_some())
+    }
+
     /// The current copy, if this is a proxy.
     #[inline]
     pub(crate) fn current(&self) -> Result<Option<Store>> {
@@ -96,22 +127,19 @@ impl StoreInner {
     #[inline]
     pub(crate) fn check_exists(&self, table: &TableHead) -> Result<()> {
         self.check_readable(table).or_else(|error| {
-            self.gate().ok_or(error)?.pass(Entry::Admitted, |copy| copy.table(table).map(drop))
+            self.gate()
+                .ok_or(error)?
+                .pass_to(Entry::Admitted, table, |copy| copy.table(table).map(drop))
         })
     }
 
     /// The error of a call that a proxy does not forward.
     pub(super) fn refusal_of(&self, gate: &Gate, table: Option<&TableHead>) -> Error {
-        let follows = gate.try_pass(Entry::Admitted, |copy| {
-            table.map_or_else(|| copy.store.check_open(), |table| copy.table(table).map(drop))?;
-            Ok(copy.store.role.follows())
-        });
-        match follows {
+        let is_open = gate.try_pass(Entry::Admitted, |copy| copy.store.check_open());
+        let check =
+            |()| table.map_or(Ok(()), |table| gate.table_of(Entry::Admitted, table).map(drop));
+        match is_open.map(|is_open| is_open.and_then(check)) {
             Some(Err(error)) => error,
-            Some(Ok(false)) => Error::Replication {
-                reason: "handles from before a promotion only read; write to the store that `promote` returned"
-                    .to_owned(),
-            },
             None if table.is_some() => between_copies(),
             _ => self.role.refusal(),
         }

@@ -125,6 +125,15 @@ impl Replicas {
 }
 
 impl StoreInner {
+    /// Returns the numbers of connected and of required followers, if writes wait for more than there are. A follower
+    /// that makes a new copy has nothing durable, and does not count.
+    pub(crate) fn missing_followers(&self) -> Option<(usize, usize)> {
+        let demand = self.role.replicas.demand()?;
+        let firsts = self.shards.iter().map(|shard| (shard.number, shard.log.durable().min(1)));
+        let have = demand.progress.count(&Vec::from_iter(firsts));
+        (have < demand.count).then_some((have, demand.count))
+    }
+
     /// Waits until `sequence` of `shard` is durable, and enough followers have it.
     #[inline]
     pub(crate) fn await_write(

@@ -34,7 +34,7 @@ pub(super) fn note_restore(
     set_restored(superblock, restored)
 }
 
-fn set_restored(superblock: &mut Superblock, restored: bool) -> bool {
+pub(super) fn set_restored(superblock: &mut Superblock, restored: bool) -> bool {
     let changes = is_restored(superblock) != restored;
     if changes {
         superblock.features_optional =

@@ -39,9 +39,8 @@ pub(crate) struct Role {
 
 impl Role {
     /// The role of a store with these required features.
-    pub(crate) fn new(features: u64) -> Self {
-        let follows = AtomicBool::new(features & FEATURE_COPY != 0);
-        Self { follows, features: AtomicU64::new(features), ..Self::default() }
+    pub(crate) fn new(features: u64, follows: bool) -> Self {
+        Self { follows: follows.into(), features: AtomicU64::new(features), ..Self::default() }
     }
 
     /// Returns the error for an iterator or snapshot that has outlived the copy of a proxy.
@@ -59,7 +58,7 @@ impl Role {
 
     /// The role of a proxy of this copy.
     pub(super) fn of_proxy(&self) -> Self {
-        Self { leader: self.leader.read().clone().into(), ..Self::new(FEATURE_COPY) }
+        Self { leader: self.leader.read().clone().into(), ..Self::new(FEATURE_COPY, true) }
     }
 
     /// Returns whether the store has a required feature.

@@ -10,6 +10,7 @@ use crate::options::WriteOptions;
 use crate::ordered::sources;
 use crate::reads::{Read, Seen};
 use crate::snapshot::Snapshot;
+use crate::store::writable;
 use crate::table::Table;
 use crate::transact::backend::{Living, Running};
 use crate::write::WriteTable;
@@ -176,6 +177,7 @@ macro_rules! transacted {
                 (backend, reads): Running<'_, TransactionBackend>,
                 key: &[u8],
             ) -> Result<Option<Living>> {
+                writable!(self, table => table.living((backend, reads), key));
                 backend.batch.check_store(&self.store)?;
                 if let Some(staged) = backend.batch.staged_with_options(self.shared.id, key) {
                     return Ok(
@@ -208,12 +210,13 @@ macro_rules! transacted {
             }
 
             fn staged(&self, backend: &TransactionBackend, key: &[u8]) -> Option<Option<Vec<u8>>> {
-                let staged = backend.batch.staged(&self.store, self.shared.id, key);
+                let table = self.target().ok()?;
+                let staged = backend.batch.staged(&table.store, table.shared.id, key);
                 staged.map(|value| value.map(<[u8]>::to_vec))
             }
 
             fn writes(&self, backend: &TransactionBackend) -> Writes {
-                backend.batch.writes(self.shared.id)
+                backend.batch.writes(self.current_id())
             }
 
             fn writes_in(
@@ -223,7 +226,7 @@ macro_rules! transacted {
                 descending: bool,
                 limit: usize,
             ) -> Writes {
-                backend.batch.puts_in(self.shared.id, span, descending, limit)
+                backend.batch.puts_in(self.current_id(), span, descending, limit)
             }
 
             fn look(
@@ -231,6 +234,7 @@ macro_rules! transacted {
                 backend: &mut TransactionBackend,
                 key: &[u8],
             ) -> Result<(Option<Vec<u8>>, Read)> {
+                writable!(self, table => BackendTable::look(table, backend, key));
                 let seen = self.look_in(backend, key)?;
                 Ok((seen.value, seen.read))
             }
@@ -240,6 +244,7 @@ macro_rules! transacted {
                 backend: &mut TransactionBackend,
                 key: &[u8],
             ) -> Result<(Option<Expiry>, Option<Read>)> {
+                writable!(self, table => BackendTable::expiry(table, backend, key));
                 self.check_key(key)?;
                 backend.enter(|batch| batch.join(&self.store, self.locate(key).0))?;
                 let (id, mut read) = (self.shared.id, None);
@@ -267,6 +272,7 @@ macro_rules! transacted {
                 descending: bool,
                 f: &mut dyn FnMut(&mut TransactionBackend, &[u8]) -> Result<bool>,
             ) -> Result<Read> {
+                writable!(self, table => BackendTable::keys(table, backend, span, descending, f));
                 self.keys_in(backend, (span, descending), f)
             }
 
@@ -277,6 +283,7 @@ macro_rules! transacted {
                 value: Option<&[u8]>,
                 options: Option<&WriteOptions>,
             ) -> Result<()> {
+                writable!(self, table => BackendTable::stage(table, backend, key, value, options));
                 if let Some(passes) = &backend.passes {
                     passes.refuse(&self.shared)?;
                 }

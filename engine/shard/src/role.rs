@@ -39,8 +39,9 @@ impl ShardRole {
         self.follows.load(Relaxed)
     }
 
+    /// Returns whether the leader has yet to accept the shard.
     #[inline]
-    pub(crate) fn awaits_leader(&self) -> bool {
+    pub fn awaits_leader(&self) -> bool {
         self.awaits_leader.load(Acquire)
     }
 

@@ -26,8 +26,8 @@ its end (shutdown in the last 10 s, switchover) or confirms it now. A leader tha
 takes the records that other followers have, --accept-loss gives up those that only the leader has.
 
 --dry-run changes nothing. It prints the position of each shard and, with --compare, the records that another follower \
-or the former leader has in addition. The exit code is 0 if no record is missing, and 1 if some are or this is \
-unknown.
+or the former leader has in addition. The exit code is 1 if records are missing, or if the promotion would be \
+refused.
 
 Examples:
   slotcask promote copy --dry-run --compare db
@@ -61,7 +61,7 @@ pub struct PromoteArgs {
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "dry_run")]
     from: Vec<String>,
     /// Promote even if the leader has, or may have, records that this copy lacks
-    #[arg(long, conflicts_with = "dry_run")]
+    #[arg(long)]
     accept_loss: bool,
     /// Authentication at the servers
     #[command(flatten)]
@@ -74,13 +74,15 @@ pub fn run(args: &PromoteArgs, output: &mut Output) -> Result<Exit, Failure> {
     refuse_a_member(&place, &args.secret)?;
     if args.dry_run {
         let here = of_place(&place, &args.secret, output)?;
-        return match &args.compare {
+        let is_complete = match &args.compare {
             Some(other) => {
                 let there = of_place(&Place::of(other), &args.secret, output)?;
-                compare(&here, &there, other, output)
+                compare(&here, &there, other, output)?
             }
-            None => tell(&here, output),
+            None => tell(&here, output)?,
         };
+        let is_allowed = here.store.is_some() && (here.loss.is_none() || args.accept_loss);
+        return Ok(if is_complete && is_allowed { Exit::Done } else { Exit::No });
     }
     match place {
         Place::Dir(dir) => promote_closed(&dir, args, output),
@@ -222,8 +224,8 @@ pub fn refuse_unfinished(name: &str, status: &Status) -> Result<(), Failure> {
     ))
 }
 
-/// Reports the state of the copy without comparing it to another server.
-fn tell(here: &Status, output: &mut Output) -> Result<Exit, Failure> {
+/// Reports the state of the copy without comparing it to another server. Returns whether it has all records.
+fn tell(here: &Status, output: &mut Output) -> Result<bool, Failure> {
     refuse_a_leader(here)?;
     // The end of the leader's log is known while the leader answers, or if it reported its last position when it
     // stopped.
@@ -264,19 +266,20 @@ fn tell(here: &Status, output: &mut Output) -> Result<Exit, Failure> {
         &json!({ "missing": left, "loss": here.loss, "shards": shards }),
         &lines.join("\n"),
     )?;
-    Ok(if left == Some(0) && here.loss.is_none() { Exit::Done } else { Exit::No })
+    Ok(left == Some(0))
 }
 
 fn needed(loss: &str) -> String {
     format!("promote needs --accept-loss, or --from: {loss}")
 }
 
+/// Reports the differences of two copies. Returns whether `here` has all records of `there`.
 fn compare(
     here: &Status,
     there: &Status,
     other: &OsStr,
     output: &mut Output,
-) -> Result<Exit, Failure> {
+) -> Result<bool, Failure> {
     refuse_a_leader(here)?;
     let name = printable(&other.to_string_lossy());
     if here.store != there.store || here.shards.len() != there.shards.len() {
@@ -310,7 +313,7 @@ fn compare(
         .collect();
     let object = json!({ "missing": missing, "own": own, "loss": here.loss, "shards": shards });
     output.result(&object, &lines.join("\n"))?;
-    Ok(if missing == 0 { Exit::Done } else { Exit::No })
+    Ok(missing == 0)
 }
 
 fn line(found: &Difference) -> String {

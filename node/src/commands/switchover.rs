@@ -13,8 +13,8 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 const EXAMPLES: &str = "\
-The old leader closes its connections, waits until the follower has all records, and tells it to lead. The old leader \
-and the other followers then follow the new one. Meanwhile, clients get errors that they can retry (LOADING, READONLY). \
+The old leader pauses writes and serves reads until the follower has all records. It then closes its connections, and \
+tells the follower to lead. The old leader and the other followers follow the new one. For a moment, clients get errors that they can retry (LOADING, READONLY). \
 If the follower does not receive all records in time, the old leader takes writes again.
 
 If this command is interrupted, the servers finish the change by themselves. Running it again resumes the remaining \
@@ -54,6 +54,9 @@ pub struct SwitchoverArgs {
     /// accepts writes again
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     timeout: Duration,
+    /// Switch even if the follower has a lower --sync-replicas, so that writes wait for fewer followers from now on
+    #[arg(long)]
+    lower_sync_replicas: bool,
     /// Authentication at the servers
     #[command(flatten)]
     secret: SecretArgs,
@@ -265,6 +268,7 @@ fn go_on(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
     let mut lost = Vec::new();
     let others = match old.role {
         Role::Leader => {
+            check_sync_replicas(args, &leader, &old, &new)?;
             lost = args.lost(&leader, &old);
             hand_over(args, &leader, &old, &new, listens, &lost)?;
             old.followers
@@ -291,6 +295,34 @@ fn go_on(args: &SwitchoverArgs, output: &mut Output) -> Result<Exit, Failure> {
     // The former leader still lists the new leader under its follower id.
     let promoted = Status { id: new.id, ..promoted };
     finish(args, &promoted, Some(&leader), others.as_deref(), lost, output)
+}
+
+/// Refuses a new leader whose writes would wait for fewer followers than those of the old one.
+fn check_sync_replicas(
+    args: &SwitchoverArgs,
+    leader: &str,
+    old: &Status,
+    new: &Status,
+) -> Result<(), Failure> {
+    // A leader of 0.3.0 names the number only in its report, and a follower not at all.
+    let reported = || Some(health::ask(leader, &args.secret, false).ok()?.facts.sync_replicas);
+    let (wanted, to) = (old.sync_replicas.or_else(reported).unwrap_or(0), &args.to);
+    match new.sync_replicas {
+        Some(own) if own < wanted && !args.lower_sync_replicas => Err(Failure::new(
+            Exit::No,
+            format!(
+                "{leader} has --sync-replicas {wanted} and {to} has {own}, so its writes would be less safe"
+            ),
+            format!("restart {to} with --sync-replicas {wanted}, or give --lower-sync-replicas"),
+        )),
+        None if wanted > 0 => {
+            tracing::warn!(
+                "check that {to} has --sync-replicas {wanted}: its release does not report that"
+            );
+            Ok(())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// True if `address`, as configured on a follower, refers to `listens`. The hosts are compared only if `listens` is not

@@ -1,12 +1,15 @@
-//! Before a leader stops or hands over, it waits until its followers have all records. Client connections are closed by
-//! then, so there are no new writes.
+//! Before a leader stops or hands over, it waits until its followers have all records. Before a hand-over, it first waits with
+//! its writes paused and its reads going on. For the last wait, client connections are closed, so there are no new writes.
 
 use crate::errors::Failure;
 use crate::serve::role::{NextRole, Role};
+use crate::serve::serving::Serving;
 use crate::serve::startup::Startup;
 use crate::status::{NOT_HANDED_OVER, Replica};
 use crate::text::count;
 use slotcask::{Follower, FollowerId, FollowerOptions, LeaderAnswer};
+use slotcask_redis::Server;
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -16,6 +19,63 @@ const LEADS_WITHIN: Duration = Duration::from_secs(5);
 
 /// Interval between two checks of the followers.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
+
+/// Writes are paused for this time at once. The pause thus ends by itself if the waiting thread hangs on the disk.
+const PAUSE_FOR: Duration = Duration::from_millis(500);
+
+/// Minimum time for the records that are written while the connections close.
+const LAST_WAIT_MIN: Duration = Duration::from_secs(1);
+
+/// A request to hand over.
+#[derive(Debug, Clone)]
+pub struct Heir {
+    /// Id of the follower.
+    pub follower: String,
+    /// Its address for followers.
+    pub to: String,
+    /// Timeout for it to receive all records.
+    pub within: Duration,
+    /// End of the pause that began with the request.
+    pub paused_until: tokio::time::Instant,
+}
+
+/// Pauses writes for `PAUSE_FOR`, and returns the end.
+pub fn pause_writes(server: &Server) -> tokio::time::Instant {
+    let end = tokio::time::Instant::now() + PAUSE_FOR;
+    server.clients.pause.begin(end, true);
+    end
+}
+
+impl Serving {
+    /// Pauses writes until a requested heir has all records, and then ends the role. Gives up when `is_over`.
+    pub(super) fn await_heir(&self, server: &Server, is_over: impl Fn() -> bool) {
+        let Some(Heir { follower, to, within, paused_until }) = self.heir.lock().clone() else {
+            return;
+        };
+        let (pause, start, own_end) =
+            (&server.clients.pause, Instant::now(), Cell::new(paused_until));
+        let caught_up = self.role.await_followers(Some(&follower), within, || {
+            let now = tokio::time::Instant::now();
+            if pause.current().is_none_or(|pause| pause.end < now + PAUSE_FOR / 2) {
+                own_end.set(pause_writes(server));
+            }
+            is_over()
+        });
+        match caught_up {
+            Ok(()) if !is_over() && *self.next_role.lock() == NextRole::End => {
+                let within = within.saturating_sub(start.elapsed()).max(LAST_WAIT_MIN);
+                self.end_with(NextRole::HandOver { follower, to, within });
+            }
+            Ok(()) => {}
+            Err(why) => self.role.stay(&why),
+        }
+        *self.heir.lock() = None;
+        // A longer pause is that of an operator.
+        if pause.current().is_some_and(|pause| pause.end == own_end.get()) {
+            pause.end();
+        }
+    }
+}
 
 impl Role {
     /// Returns whether the server waits for followers before it stops.
@@ -72,12 +132,11 @@ impl Role {
     }
 
     /// Records a failed hand-over for `slotcask switchover`. The server remains the leader.
-    pub(super) fn stay(self, why: &str) -> Self {
+    pub(super) fn stay(&self, why: &str) {
         tracing::warn!("{NOT_HANDED_OVER}: {why}; the server remains the leader");
-        if let Self::Leads { trouble, .. } = &self {
+        if let Self::Leads { trouble, .. } = self {
             *trouble.lock() = Some(format!("{NOT_HANDED_OVER}: {why}"));
         }
-        self
     }
 }
 

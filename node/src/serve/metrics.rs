@@ -185,7 +185,11 @@ const METRICS: &[(&str, Kind, &str)] = &[
     ),
     ("slotcask_replication_copying", Gauge, "1 while the whole store is copied from the leader."),
     ("slotcask_replication_copied_bytes", Gauge, "Copied bytes of the whole store, by shard."),
-    ("slotcask_replication_failed", Gauge, "1 when replication stopped and needs an operator."),
+    (
+        "slotcask_replication_failed",
+        Gauge,
+        "1 while the leader refuses the follower, or its copy has failed.",
+    ),
 ];
 
 /// Returns the lines with help and type that precede the samples of a histogram.

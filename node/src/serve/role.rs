@@ -179,7 +179,10 @@ impl Role {
                         await_leader(&args.dir, to, &following)?;
                         means.follow(to, following, Some(left))
                     }
-                    Err(why) => Ok(self.stay(&why)),
+                    Err(why) => {
+                        self.stay(&why);
+                        Ok(self)
+                    }
                 }
             }
             NextRole::Follow(address) => {

@@ -207,6 +207,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                     value_cache: args.value_cache,
                     announced: args.redis_cluster_announce.clone(),
                     was_full: false.into(),
+                    heir: Mutex::default(),
                     next_role: Mutex::new(NextRole::End),
                     ending: tokio::sync::Notify::new(),
                 });

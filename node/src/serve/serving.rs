@@ -4,6 +4,7 @@ use crate::opening::AnyTable;
 use crate::serve::admin::{groups, info, replication, role_info};
 use crate::serve::archiving::Archiving;
 use crate::serve::backups::Backups;
+use crate::serve::hand_over::Heir;
 use crate::serve::member::Member;
 use crate::serve::monitor::Monitor;
 use crate::serve::reserved;
@@ -16,7 +17,7 @@ use slotcask_redis::{
 };
 use slotcask_resp::Arguments;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -45,6 +46,8 @@ pub struct Serving {
     pub announced: Option<String>,
     /// The disk was full at the last look of [`Serving::watch_disk`].
     pub was_full: AtomicBool,
+    /// The follower that must catch up before this server hands over to it.
+    pub heir: Mutex<Option<Heir>>,
     pub next_role: Mutex<NextRole>,
     /// Wakes the server when it should stop or change its role.
     pub ending: Notify,
@@ -172,7 +175,8 @@ impl Serving {
         }
     }
 
-    /// Checks the disk until the sender of `stop` is dropped. It needs its own thread, because it hangs with the disk.
+    /// Checks the disk, and prepares a hand-over, until the sender of `stop` is dropped. It needs its own thread, because
+    /// it hangs with the disk.
     pub fn watch_disk(&self, server: &Server, stop: &Receiver<()>) {
         let mut full = None;
         loop {
@@ -186,6 +190,7 @@ impl Serving {
                 (Err(Error::Closed), Role::Follows { .. }) => self.end_with(NextRole::Renew),
                 (Err(_), _) => {}
             }
+            self.await_heir(server, || stop.try_recv() == Err(TryRecvError::Disconnected));
             if stop.recv_timeout(LOOK_EVERY) != Err(RecvTimeoutError::Timeout) {
                 return;
             }

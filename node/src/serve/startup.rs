@@ -95,7 +95,10 @@ impl Startup<'_> {
                 }
                 if let Role::Follows { follower, .. } = role {
                     let status = follower.status();
-                    if status.state == FollowerState::Failed {
+                    // A refusal after the leader has once answered may pass, so the follower waits.
+                    let is_final =
+                        status.is_stuck || !status.shards.iter().any(|it| it.is_end_known);
+                    if status.state == FollowerState::Failed && is_final {
                         let why = status.last_error.unwrap_or_default();
                         return Err(Failure::new(
                             Exit::Io,

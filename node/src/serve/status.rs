@@ -47,7 +47,7 @@ impl role::Role {
         }
     }
 
-    /// Returns the reason why the server can neither lead nor follow, if there is one.
+    /// Returns the reason why the server can neither lead nor keep up with its leader, if there is one.
     pub fn failure(&self) -> Option<String> {
         let status = match self {
             Self::Leads { .. } => return None,
@@ -57,7 +57,9 @@ impl role::Role {
         if status.state == FollowerState::Failed || status.is_stuck {
             return Some(status.last_error.unwrap_or_else(|| "the follower failed".to_owned()));
         }
-        leaderless(&status)
+        let lag = status.shards.iter().map(|shard| shard.behind).max();
+        let lag = lag.filter(|lag| *lag > Follower::LAG_MAX).map(|lag| lag.as_secs());
+        leaderless(&status).or(lag.map(|lag| format!("the copy is {lag} s behind its leader")))
     }
 
     /// Describes the progress of a follower's first copy; `None` once it is complete.
@@ -161,6 +163,7 @@ fn of_follower(follower: &Follower) -> Result<Status, Error> {
     let bytes = records
         .and_then(|records| size(records, now.shards.iter().map(|shard| shard.lag_bytes).sum()));
     Ok(Status {
+        sync_replicas: None,
         encrypted: crate::keys::given().is_some(),
         role: Role::Follower,
         state: state(now.state),

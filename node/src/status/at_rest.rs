@@ -19,6 +19,7 @@ pub fn of_store(store: &Store, state: State) -> Result<Status, Error> {
     });
     let history = store.history();
     Ok(Status {
+        sync_replicas: None,
         encrypted: store.is_encrypted(),
         role: if store.is_copy() { Role::Follower } else { Role::Leader },
         state,

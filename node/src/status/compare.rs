@@ -52,6 +52,7 @@ mod tests {
             cuts: vec![*cut],
         });
         Status {
+            sync_replicas: None,
             encrypted: false,
             role: Role::Follower,
             state: State::Closed,

@@ -114,6 +114,9 @@ pub struct Status {
     /// reported.
     #[serde(default)]
     pub loss: Option<String>,
+    /// The server's `--sync-replicas`, which applies while it leads; `None` for a directory, and in 0.3.0.
+    #[serde(default)]
+    pub sync_replicas: Option<usize>,
     /// Whether the files, and so the backups, are encrypted.
     #[serde(default)]
     pub encrypted: bool,

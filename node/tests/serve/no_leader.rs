@@ -36,7 +36,9 @@ fn servers_that_wait_for_each_other_are_not_ready_and_can_be_mended() {
 
     // Follow the steps that the error messages suggest.
     let other = former.address.to_string();
-    let dry = json(&["promote", &address, "--dry-run", "--compare", &other], 0);
+    let dry = json(&["promote", &address, "--dry-run", "--compare", &other], 1);
+    run(&["promote", &address], 1);
+    run(&["promote", &address, "--dry-run", "--compare", &other, "--accept-loss"], 0);
     assert_eq!(dry["missing"], 0, "{dry}");
     assert!(dry["loss"].is_string(), "{dry}");
     run(&["promote", &address, "--accept-loss"], 0);

@@ -104,7 +104,7 @@ fn a_promotion_beside_a_running_leader_names_it() {
 
 /// The former leader follows a copy that lacks its last write, before that copy is promoted.
 #[test]
-fn replicaof_lets_a_failed_follower_try_again() {
+fn a_refused_follower_goes_on_once_its_leader_is_promoted() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let (leader, follower, _) = leader_and_follower(dir.path());
@@ -118,9 +118,11 @@ fn replicaof_lets_a_failed_follower_try_again() {
     let former = Server::start(&path("first"), &["--leader-addr", &replicate]);
     await_answer(former.address, "GET a", "'2'");
     wait_for("the former leader to fail", || (status(&former)["state"] == "failed").then_some(()));
-    run(&["promote", &copy.address.to_string(), "--accept-loss"], 0);
     let replicaof = format!("REPLICAOF {}", replicate.replace(':', " "));
     assert_eq!(former.client().ask(&replicaof), "OK");
+    await_answer(former.address, "GET a", "'2'");
+    wait_for("the second refusal", || (status(&former)["state"] == "failed").then_some(()));
+    run(&["promote", &copy.address.to_string(), "--accept-loss"], 0);
     await_answer(former.address, "GET a", "'1'");
 }
 

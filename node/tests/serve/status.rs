@@ -110,7 +110,7 @@ fn a_follower_without_a_copy_says_what_it_waits_for() {
     assert_eq!(client.ask("GET a"), "-NOAUTH Authentication required.");
     assert_eq!(client.ask("AUTH a~secret~of~sixteen~bytes~and~more"), "OK");
     assert!(client.ask("GET a").starts_with("-LOADING "));
-    assert!(client.ask("INFO replication").contains("master_sync_in_progress:1\r\n"));
+    assert!(client.ask("INFO replication").contains("master_sync_in_progress:0\r\n"));
 }
 
 #[test]

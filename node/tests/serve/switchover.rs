@@ -251,6 +251,48 @@ fn a_leader_leads_on_when_the_follower_does_not_keep_up() {
 }
 
 #[test]
+fn reads_go_on_and_writes_wait_until_the_follower_has_caught_up() {
+    let three = three();
+    let (new, mut reader) = (status(&three.new), three.old.client());
+    let (id, to) = (new["id"].as_str().unwrap(), new["replicate"].as_str().unwrap());
+    three.new.signal("STOP");
+    assert_eq!(reader.ask("SET a 2"), "OK");
+    assert_eq!(three.old.client().ask(&format!("SLOTCASK HANDOVER {id} {to} 600000")), "OK");
+    wait_for("the pause of writes", || {
+        assert_eq!([reader.ask("GET a"), three.old.client().ask("GET a")], ["'2'"; 2]);
+        reader.ask("SLOTCASK HEALTH").contains(r#""code":"paused""#).then_some(())
+    });
+    let other = status(&three.other)["id"].as_str().unwrap().to_owned();
+    let refused = reader.ask(&format!("SLOTCASK HANDOVER {other} 127.0.0.1:1 100"));
+    assert!(refused.contains("another follower"), "{refused}");
+    let mut writer = three.old.client();
+    let write = std::thread::spawn(move || writer.ask_or_end("INCR n"));
+    three.new.signal("CONT");
+    await_answer(three.new.address, "SET b 1", "OK");
+    // The write that waited is either on the new leader, or was not confirmed.
+    let written = if write.join().unwrap() == ":1" { "'1'" } else { "nil" };
+    assert_eq!(three.new.client().ask("GET n"), written);
+    await_answer(three.old.address, "GET b", "'1'");
+}
+
+#[test]
+fn a_switchover_does_not_drop_sync_replicas_in_silence() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let (old, replicate) = lead(&path("old"), "127.0.0.1:0", &["--sync-replicas", "1"]);
+    let new = Server::start(&path("new"), &[&["--leader-addr", &replicate][..], &OPEN].concat());
+    await_answer(old.address, "SET a 1", "OK");
+    await_answer(new.address, "GET a", "'1'");
+    let to = new.address.to_string();
+    let error = json(&["switchover", &to], 1)["error"].clone();
+    assert!(error["help"].as_str().unwrap().contains("with --sync-replicas 1"), "{error}");
+    assert_eq!(old.client().ask("SET a 2"), "OK");
+    run(&["switchover", &to, "--lower-sync-replicas"], 0);
+    await_answer(old.address, "GET a", "'2'");
+    run(&["switchover", &old.address.to_string()], 0);
+}
+
+#[test]
 fn a_follower_of_a_follower_first_follows_the_leader() {
     let three = three();
     let middle = status(&three.new)["replicate"].as_str().unwrap().to_owned();

@@ -52,6 +52,44 @@ fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
     assert_eq!(follower.client().ask("SET a 3"), "OK");
 }
 
+/// The follower starts while its leader is away.
+#[test]
+fn a_follower_without_news_is_no_master_and_becomes_unready() {
+    let dir = tempfile::tempdir().unwrap();
+    let (leader, follower, replicate) = leader_and_follower(dir.path());
+    drop((follower, leader));
+    let options = ["--leader-addr", &replicate, "--metrics", "127.0.0.1:0", "--redis-cluster"];
+    let mut follower = Server::start(dir.path().join("second").to_str().unwrap(), &options);
+    await_answer(follower.address, "DBSIZE", ":1");
+    let nodes = follower.client().ask("CLUSTER NODES");
+    assert!(nodes.contains("myself,slave") && nodes.contains("master,fail"), "{nodes}");
+    assert!(follower.client().ask("SET a 2").starts_with("-READONLY "));
+    let pages = pages_of(&mut follower);
+    wait_for("the lag to count", || {
+        let ready = get(&pages, "/readyz");
+        (ready.starts_with("HTTP/1.1 503 ") && ready.contains("s behind its leader")).then_some(())
+    });
+}
+
+#[test]
+fn a_copy_is_not_in_progress_without_a_leader() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    assert_eq!(leader.client().ask("SETRANGE a 4000000 x"), ":4000001");
+    pipeline(&leader, 2000);
+    let relay = Relay::to(&replicate);
+    relay.pace.store(200, Ordering::Release);
+    let follower = follow(&path("second"), &relay.address);
+    let says =
+        |field: &str| follower.client().ask("INFO replication").contains(field).then_some(());
+    wait_for("the copy", || says("master_sync_in_progress:1"));
+    relay.cut();
+    wait_for("its interruption", || says("master_sync_in_progress:0"));
+    assert!(says("slotcask_state:copying").is_some());
+    assert!(follower.client().ask("ROLE").ends_with(" 'connecting' :-1]"));
+}
+
 fn metrics(server: &mut Server) -> String {
     get(&pages_of(server), "/metrics")
 }

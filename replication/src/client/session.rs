@@ -1,6 +1,6 @@
 //! Runs a follower's session: connects, and executes its effects.
 
-use super::{ClientOptions, Shared};
+use super::{ClientOptions, Shared, lookup};
 use crate::channel::Channel;
 use crate::end::{FOR_CLIENTS, SessionEnd, out_of_turn};
 use crate::follower::{FollowerEffect, FollowerEvent, FollowerSession};
@@ -11,7 +11,7 @@ use crate::wire::{
     UpstreamHeader,
 };
 use slotcask_io::Env;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
 /// Maximum payload of an answer without records.
@@ -66,7 +66,7 @@ fn follow(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
     // The leader answers an introduction at once, so the follower learns the leader's state without waiting for a
     // heartbeat.
     session.introduce(shared.options.client_port.unwrap_or(0));
-    let keep = |socket| shared.keep(shard, Some(socket));
+    let keep = |socket| shared.keep(shard, socket);
     let mut channel = match connect(&shared.env, &shared.options, keep) {
         Ok(channel) => channel,
         Err(end) => return (false, end),
@@ -130,11 +130,11 @@ fn follow(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
     }
 }
 
-/// Connects to the leader. `keep` receives the socket, and returns false to abort.
+/// Connects to the leader. `keep` receives the socket, or `None` until there is one, and returns false to abort.
 fn connect(
     env: &Env,
     options: &ClientOptions,
-    keep: impl Fn(TcpStream) -> bool,
+    keep: impl Fn(Option<TcpStream>) -> bool,
 ) -> std::result::Result<Channel, SessionEnd> {
     let mut secrets = options.secret.as_ref().map(Secret::offered).unwrap_or_default().into_iter();
     loop {
@@ -150,16 +150,14 @@ fn connect_with(
     env: &Env,
     options: &ClientOptions,
     secret: Option<&Secret>,
-    keep: impl Fn(TcpStream) -> bool,
+    keep: impl Fn(Option<TcpStream>) -> bool,
 ) -> std::result::Result<Channel, SessionEnd> {
     let unreachable =
         |reason: String| SessionEnd::Unreachable { address: options.leader.clone(), reason };
-    let addresses = options
-        .leader
-        .to_socket_addrs()
+    let addresses = lookup::addresses(&options.leader, || keep(None))
         .map_err(|error| unreachable(format!("{error}; the leader is given as name:port")))?;
     let mut failure = unreachable("the name has no address".to_owned());
-    for address in addresses {
+    for address in addresses.into_iter().take_while(|_| keep(None)) {
         if let Err(end) = may_connect(address, secret.is_some()) {
             failure = end;
             continue;
@@ -172,7 +170,7 @@ fn connect_with(
             }
         };
         let socket = stream.try_clone().map_err(|error| unreachable(error.to_string()))?;
-        if !keep(socket) {
+        if !keep(Some(socket)) {
             return Err(SessionEnd::Stopping);
         }
         let mut channel = Channel::new(stream, Arc::clone(&env.clock), options.limits.stall)?;

@@ -12,7 +12,7 @@ layout! {
     /// Front of the payload of an Error; a text in UTF-8 follows, up to 1024 bytes.
     ErrorHeader = 24 {
         code: U16 = "which error; 0 is reserved",
-        retry: u8 = "1 to try again later, 0 to stop",
+        retry: u8 = "1 if the error passes by itself; 0 makes the follower report `failed`, and ends the attempts of 0.3.0",
         reserved: u8 = "zero",
         reserved2: U32 = "zero",
         expected: U64 = "number that the sender has, where the error is about one; Stopping and HandedOver: the last sequence of the leader; FollowEachOther: the first half of its node id, or zero; FollowerAhead: the last sequence of the leader",
@@ -103,7 +103,7 @@ impl ErrorCode {
 pub struct ErrorFrame {
     /// The kind of the error.
     pub code: ErrorCode,
-    /// Whether to retry later.
+    /// Whether a retry may succeed without intervention.
     pub retry: bool,
     /// The sender's value, for errors about a number.
     pub expected: u64,

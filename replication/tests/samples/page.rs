@@ -57,7 +57,7 @@ fn errors() -> String {
         let retry = if code.passes() { "yes" } else { "no" };
         format!("{} | {code:?} | {retry} |{about}", *code as u16)
     };
-    let head = "| code | name | follower tries again | meaning |\n| ---: | --- | --- | --- |\n";
+    let head = "| code | name | `retry` | meaning |\n| ---: | --- | --- | --- |\n";
     table(head, ErrorCode::ALL.iter().map(row))
 }
 

@@ -13,6 +13,7 @@
 use crate::store::StoreInner;
 use crate::store::catalogue::Catalogue;
 use crate::store::names::{NamedTable, Names, TableParts};
+use slotcask_format::guards::is_discarded;
 use slotcask_format::mutants;
 use slotcask_format::record::Record;
 use slotcask_format::schema::{Ddl, DdlAction, TableSchema};
@@ -140,6 +141,7 @@ impl StoreInner {
         let mut current = self.names.write();
         for (name, old) in std::mem::replace(&mut *current, names) {
             if !current.get(&name).is_some_and(|new| std::ptr::eq::<TableHead>(&**new, &*old)) {
+                self.names_taken.fetch_add(1, Ordering::Release);
                 old.retire();
             }
         }
@@ -194,6 +196,8 @@ impl StoreInner {
         let mut names = self.names.write();
         if names.get(&table.schema.name).is_some_and(|named| named.id == id) {
             names.remove(&table.schema.name);
+            let is_visible = !is_discarded(&table.schema.name);
+            self.names_taken.fetch_add(is_visible.into(), Ordering::Release);
         }
     }
 

@@ -1,5 +1,9 @@
 //! Stores that are opened with `leader_addr`: their handles outlive new copies and a promotion.
 
+mod promoted;
+mod refusals;
+mod renames;
+
 use crate::common::assert_says;
 use crate::layers::{run, until};
 use parking_lot::Mutex;
@@ -92,6 +96,31 @@ fn assert_refused<T>(result: Result<T>, words: &str) {
     assert_says(&result.map(drop).unwrap_err(), &[words]);
 }
 
+/// Tries each write of a map from `u32` to `u64`, and leaves only the row `(9, 9)`.
+macro_rules! writes {
+    ($map:expr, $store:expr) => {{
+        let map = &$map;
+        map.clear().unwrap();
+        run(map.put_async(&1, &1)).unwrap();
+        map.put_many(&[(2, 2), (3, 3), (4, 4), (5, 5), (6, 6)]).unwrap();
+        assert!(map.put_if_absent(&7, &7).unwrap() && !map.put_if_absent(&7, &0).unwrap());
+        assert_eq!(map.remove(&2).unwrap(), Some(2));
+        assert_eq!(map.update(&3, |old| old.map(|it| it + 1)).unwrap(), Some(4));
+        assert!(map.expire_in(&3, PATIENCE).and(map.persist(&3)).unwrap().is_some());
+        assert_eq!(map.pop_first().unwrap(), Some((1, 1)));
+        assert_eq!(map.delete_range(3..5).unwrap(), 2);
+        assert_eq!(map.retain(|key, _| *key != 5).unwrap(), 1);
+        assert_eq!(all(map.iter()), [(6, 6), (7, 7)]);
+        map.clear().unwrap();
+        let staged = $store.transact(|tx| {
+            tx.put(map, &9, &tx.get(map, &9)?.unwrap_or(9))?;
+            tx.get(map, &9)
+        });
+        assert_eq!((staged.unwrap(), all(map.iter())), (Some(9), vec![(9, 9)]));
+    }};
+}
+use writes;
+
 /// Tests one kind of map from `u32` to `u64`.
 macro_rules! kind {
     ($name:ident, $open:expr) => {
@@ -144,9 +173,12 @@ macro_rules! kind {
             *pair.leader.lock() = None;
             let promoted = pair.copy.promote().unwrap();
             open(&promoted).unwrap().put(&1, &4).unwrap();
-            refuses("the store that `promote` returned");
             reads(4);
             assert_eq!((next().as_str(), pair.copy.is_copy()), ("Reread", false));
+            map.put(&3, &5).unwrap();
+            assert_eq!(next(), "Put { key: 3, value: 5 }");
+            writes!(map, pair.copy);
+            assert_eq!(open(&promoted).unwrap().get(&9).unwrap(), Some(9));
 
             promoted.drop_table("map").unwrap();
             assert_refused(map.get(&1), "dropped");
@@ -270,7 +302,7 @@ fn a_snapshot_that_stays_open_does_not_stop_the_follower() {
 }
 
 #[test]
-fn a_handle_never_reads_another_table_of_its_name() {
+fn a_handle_never_reads_other_types() {
     let pair = Pair::new();
     let prices = pair.copy.map::<u32, u64>("prices").unwrap();
     pair.copy_anew(|| {
@@ -278,7 +310,7 @@ fn a_handle_never_reads_another_table_of_its_name() {
         pair.store.rename_table("next", "prices").unwrap();
     });
     assert_eq!(pair.copy.map::<u32, f64>("prices").unwrap().get(&1).unwrap(), Some(0.5));
-    assert_refused(prices.get(&1), "dropped");
+    assert_refused(prices.get(&1), "u32 to f64, not u32 to u64");
     assert_refused(pair.copy.map::<u32, u64>("prices"), "f64");
 }
 

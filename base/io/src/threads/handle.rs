@@ -99,6 +99,14 @@ impl<T, L> Handle<T, L> {
         &this.count.own
     }
 
+    /// Returns whether the value has another handle than this one, which must not be local.
+    pub fn is_shared(this: &Self) -> bool
+    where
+        L: Default,
+    {
+        Arc::strong_count(&this.count) > 1 || Self::has_locals(this)
+    }
+
     /// Returns whether two handles point to the same value.
     #[inline]
     pub fn ptr_eq(this: &Self, other: &Self) -> bool {

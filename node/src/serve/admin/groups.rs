@@ -29,16 +29,25 @@ pub fn nodes(serving: &Serving) -> (Vec<Node>, usize) {
     if let Some(status) = serving.member.as_ref().and_then(|member| member.status()) {
         return of_members(&status);
     }
-    let leader = match &serving.role {
-        Role::Follows { follower, .. } => clients_of_leader(&follower.status()),
-        _ => None,
-    };
-    let node = |address: Option<&str>| {
+    let node = |address: Option<&str>, is_up| {
         let (host, port) = address.and_then(split).unwrap_or_default();
-        Node { host, port, is_up: true, ..Node::default() }
+        Node { host, port, is_up, ..Node::default() }
     };
-    let addresses = leader.as_deref().map(Some).into_iter().chain([serving.announced.as_deref()]);
-    (addresses.map(node).collect(), usize::from(leader.is_some()))
+    let mut nodes = Vec::new();
+    if let Role::Follows { follower, address, .. } = &serving.role {
+        let status = follower.status();
+        match clients_of_leader(&status) {
+            Some(clients) => nodes.push(node(Some(&clients), true)),
+            // A leader that has not named its port for clients yet is listed as failed, so that this server is no master.
+            None if status.shards.iter().all(|it| !it.connected) => {
+                nodes.push(node(Some(address), false))
+            }
+            None => {}
+        }
+    }
+    let own = nodes.len();
+    nodes.push(node(serving.announced.as_deref(), true));
+    (nodes, own)
 }
 
 /// Answers [`Host::offset`](slotcask_redis::Host::offset). That of another member is as old as its last vitals.

@@ -1,5 +1,6 @@
 //! Commands for followers, leaders and backups, and `SHUTDOWN`.
 
+use crate::serve::hand_over::{Heir, pause_writes};
 use crate::serve::leader_address;
 use crate::serve::role::{NextRole, Role};
 use crate::serve::serving::Serving;
@@ -50,7 +51,7 @@ pub fn replicaof(host: &Serving, context: &mut Context<'_>, arguments: Arguments
     let mut new = leader_address::of_replicaof(arguments, host.has_etcd)?;
     let (dir, secret) =
         (context.server.keyspace.store().path(), context.server.clients.secret.as_deref());
-    // Naming the current leader again makes a failed follower retry.
+    // Naming the current leader again makes a failed follower retry at once.
     let is_followed = |new: &str| {
         matches!(role, Role::Follows { address, follower, .. }
             if address == new && follower.status().state != FollowerState::Failed)
@@ -124,8 +125,8 @@ pub fn bgsave(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_
     Ok(())
 }
 
-/// `SLOTCASK HANDOVER id address ms`: hands over to the follower `id` at `address` once it has all records. If the
-/// follower has not caught up after `ms` milliseconds, the server remains the leader.
+/// `SLOTCASK HANDOVER id address ms`: hands over to the follower `id` at `address` once it has all records. Until then,
+/// reads go on and writes wait. If the follower has not caught up after `ms` milliseconds, the server remains the leader.
 fn hand_over(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (follower, to) = (text(arguments.get(2)), text(arguments.get(3)));
     let within = Duration::from_millis(u64::try_from(integer(arguments.get(4))?).unwrap_or(0));
@@ -137,9 +138,12 @@ fn hand_over(host: &Serving, context: &mut Context<'_>, arguments: Arguments<'_>
     }
     leader_address::check(&to, host.role.replicate(), Some(context.server.settings.address))
         .map_err(|why| CommandError::text(format!("ERR {why}")))?;
-    *trouble.lock() = None;
-    context.session.closing = true;
-    host.end_with(NextRole::HandOver { follower, to, within });
+    let mut heir = host.heir.lock();
+    if heir.as_ref().is_some_and(|heir| heir.follower != follower) {
+        return Err(CommandError::text("ERR the server is handing over to another follower"));
+    }
+    let paused_until = pause_writes(context.server);
+    (*heir, *trouble.lock()) = (Some(Heir { follower, to, within, paused_until }), None);
     context.replies.simple("OK");
     Ok(())
 }
@@ -152,6 +156,7 @@ pub fn slotcask(host: &Serving, context: &mut Context<'_>, arguments: Arguments<
         2 if is(word, "STATUS") => {
             let mut status = host.role.status()?;
             status.disk_full |= host.was_full.load(std::sync::atomic::Ordering::Relaxed);
+            status.sync_replicas = host.monitor.upgrade().map(|it| it.args.sync_replicas);
             status.backup = host.backups.status();
             status.archive = host.archiving.status().map(Into::into);
             context.replies.bulk(json!(status).to_string().as_bytes());

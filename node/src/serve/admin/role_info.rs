@@ -77,8 +77,8 @@ pub fn of_role(role: &Role) -> Position {
     };
     let state = match status.state {
         FollowerState::Following => "connected",
-        FollowerState::Copying => "sync",
-        FollowerState::Connecting => "connecting",
+        FollowerState::Copying if status.shards.iter().any(|shard| shard.connected) => "sync",
+        FollowerState::Copying | FollowerState::Connecting => "connecting",
         _ => "connect",
     };
     let (host, port) = host_and_port(&status.leader);
@@ -124,6 +124,8 @@ fn follower(status: &Status, text: &mut String) {
     let address = status.leader_clients.as_deref().or(status.leader.as_deref()).unwrap_or_default();
     let (host, port) = host_and_port(address);
     let up = status.state == State::Following;
+    let is_linked =
+        status.shards.iter().any(|shard| shard.link.as_ref().is_some_and(|it| it.connected));
     let heard = status.shards.iter().filter_map(|shard| shard.link.as_ref()?.heard_seconds);
     // The shard with the oldest message from the leader.
     let heard = heard
@@ -136,7 +138,7 @@ fn follower(status: &Status, text: &mut String) {
     position.head(text);
     fields!(text,
         "master_last_io_seconds_ago": if up { heard } else { -1 },
-        "master_sync_in_progress": u8::from(status.state == State::Copying),
+        "master_sync_in_progress": u8::from(status.state == State::Copying && is_linked),
         "slave_read_repl_offset": applied,
         "slave_repl_offset": applied,
     );

@@ -165,11 +165,15 @@ impl Sample {
 
 fn measure(monitor: &Monitor, scene: &Scene) -> Vitals {
     let (args, now_s) = (&monitor.args, crate::archive::now().ms() / 1000);
-    let health = match (&scene.role, &scene.running) {
+    let mut health = match (&scene.role, &scene.running) {
         (Some(Role::Follows { follower, .. }), _) => follower.health(),
         (_, Some((_, host))) => host.store.health(),
         _ => slotcask::Health::default(),
     };
+    if let Some(Role::Rests { .. } | Role::Leads { .. }) = scene.role {
+        // The verdict finds these itself, and names the server's options.
+        health.problems.retain(|it| !["not_following", "too_few_followers"].contains(&it.code));
+    }
     let mut vitals = Vitals {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         uptime_seconds: monitor.began.elapsed().as_secs(),

@@ -32,6 +32,7 @@ fn the_upkeep_and_the_status_wait_for_no_disk() {
         value_cache: None,
         announced: None,
         was_full: AtomicBool::new(false),
+        heir: Mutex::default(),
         next_role: Mutex::new(NextRole::End),
         ending: Notify::new(),
     });

@@ -173,7 +173,8 @@ fn admit_hash_slot(context: &mut Context<'_>, hash_slot: u16, wanted: Use) -> Do
 /// leader, the store refuses the write.
 fn to_leader(context: &Context<'_>, hash_slot: u16) -> Done {
     let (nodes, own) = context.server.host.nodes();
-    let Some(leader) = nodes[..own].first().and_then(endpoint) else { return Ok(()) };
+    let leader = nodes[..own].first().filter(|it| it.is_up || context.server.cluster.is_some());
+    let Some(leader) = leader.and_then(endpoint) else { return Ok(()) };
     // The client gets the error in place of the whole script's answer.
     let error =
         if context.session.is_in_script { CommandError::ScriptEnded } else { CommandError::Text };
