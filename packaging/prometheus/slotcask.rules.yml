@@ -52,7 +52,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }}: followers do not confirm writes in time"
-          description: Clients get NOREPLICAS. See which followers are connected with slotcask status.
+          description: Clients get UNKNOWN or NOREPLICAS. See which followers are connected with slotcask status.
 
       - alert: SlotcaskNoLeader
         expr: max by (job) (slotcask_replication_leading) == 0
