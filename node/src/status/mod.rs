@@ -273,6 +273,13 @@ pub struct Replica {
     pub durable: Vec<u64>,
 }
 
+impl Replica {
+    /// A connected follower acknowledges at least once a second, unless a large frame takes longer.
+    pub fn is_silent(&self) -> bool {
+        self.heard_seconds > 15.0 && !self.copying
+    }
+}
+
 /// An epoch: the period from one opening or promotion of the leader to the next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Epoch {

@@ -92,6 +92,23 @@ fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
 }
 
 #[test]
+fn a_restarted_leader_misses_its_follower() {
+    let place = Place::new();
+    let replicate = crate::addresses::free_address().to_string();
+    let lead = || Server::start(&place.db(), &["--replicate", &replicate]);
+    let leader = lead();
+    let follower = crate::replicated::follow(place.path("copy").to_str().unwrap(), &replicate);
+    let roster = place.path("db").join("was-followed-by");
+    let is_listed = || std::fs::read_to_string(&roster).is_ok_and(|text| !text.is_empty());
+    wait_for("the list of followers", || is_listed().then_some(()));
+    drop((leader, follower));
+    let leader = lead();
+    await_verdict(&leader, "degraded unreachable");
+    run(&["health", &leader.address.to_string(), "--forget-lost"], 0);
+    wait_for("an empty list", || (!is_listed()).then_some(()));
+}
+
+#[test]
 fn a_new_leader_misses_the_follower_that_its_predecessor_has_lost() {
     let place = Place::new();
     let (old, new, replicate) = leader_and_follower(&place.path(""));

@@ -102,7 +102,7 @@ fn followers(replicas: &[Replica]) -> Vec<Follower> {
         let (ip, port) = from.map(|it| (it.ip().to_string(), it.port())).unwrap_or_default();
         (ip, port, replica.durable.iter().sum(), replica.copying, replica.heard_seconds as u64)
     };
-    replicas.iter().map(follower).collect()
+    replicas.iter().filter(|replica| !replica.is_silent()).map(follower).collect()
 }
 
 /// Writes the section of `INFO`.

@@ -7,6 +7,7 @@ mod groups;
 mod marks;
 mod members;
 mod neighbours;
+mod roster;
 mod sample;
 
 use crate::errors::Failure;

@@ -11,9 +11,6 @@ use slotcask_redis::Host;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// A connected follower acknowledges at least once a second, unless a large frame takes longer.
-const SILENT_SECONDS: f64 = 15.0;
-
 /// Maximum number of followers that a leader remembers.
 pub const KNOWN_MAX: usize = 256;
 
@@ -39,6 +36,7 @@ pub struct Sampler {
     proposals: Marks,
     /// Whether the last role was that of a leader.
     has_led: bool,
+    roster: super::roster::Roster,
     /// The cluster has had three voters, although `--cluster` may list fewer.
     was_redundant: bool,
 }
@@ -108,7 +106,9 @@ impl Sampler {
         (now, ends): (Instant, &[u64]),
     ) -> Vec<Server> {
         let (replicas, leads) = (role.replicas(), matches!(role, Role::Leads { .. }));
+        let earlier = self.roster.read_once(&monitor.args.dir);
         let mut known = monitor.followers.lock();
+        known.extend(earlier.into_iter().filter(|_| leads));
         // A switchover moves the followers to the next leader, and tells it of the lost ones.
         if std::mem::replace(&mut self.has_led, leads) && !leads {
             known.clear();
@@ -124,7 +124,6 @@ impl Sampler {
             if known.len() < KNOWN_MAX {
                 known.extend(clients.clone().map(|address| (address, replica.id.clone())));
             }
-            let is_silent = replica.heard_seconds > SILENT_SECONDS && !replica.copying;
             let records =
                 ends.iter().zip(&replica.durable).map(|(end, has)| end.saturating_sub(*has));
             let seconds = self.sequences.age(now, &replica.durable).as_secs_f64();
@@ -132,12 +131,20 @@ impl Sampler {
                 address: clients
                     .or_else(|| Some(replica.address?.to_string()))
                     .unwrap_or_else(|| replica.id.clone()),
-                role: if is_silent { report::Role::Unreachable } else { report::Role::Follower },
+                role: if replica.is_silent() {
+                    report::Role::Unreachable
+                } else {
+                    report::Role::Follower
+                },
                 follows: Some(own.to_owned()),
                 lag: Some(Lag { records: records.collect(), seconds, copying: replica.copying }),
                 ..Server::default()
             }
         }));
+        // Reports take this lock, and must not wait for the disk.
+        let listed = if leads { known.clone() } else { Default::default() };
+        drop(known);
+        self.roster.write(&monitor.args.dir, listed);
         followers.sort_by(|one, other| one.address.cmp(&other.address));
         followers
     }
