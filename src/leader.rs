@@ -24,7 +24,7 @@ impl Options {
     /// wait too; `Buffered` writes do not. A follower's store has the demand once it is promoted.
     ///
     /// After `timeout` a call returns [`Error::NotEnoughReplicas`], and its write stays. Followers need a [`Leader`], so
-    /// start that before the first write, which includes the creation of a map.
+    /// start that before the first write.
     ///
     /// ```no_run
     /// use slotcask::{Leader, LeaderOptions, Options};

@@ -72,7 +72,8 @@ pub struct Options {
     /// False for a store that releases without sorted files must be able to open.
     pub(crate) sorts: bool,
     pub(crate) scrub_rate: u64,
-    pub(crate) history_size: u64,
+    pub(crate) history_size: Option<u64>,
+    pub(crate) history_limit: Option<Option<u64>>,
     pub(crate) history_time: Duration,
     pub(crate) watchers_max: usize,
     /// Number of followers that writes wait for, and for how long.
@@ -159,7 +160,8 @@ impl Default for Options {
             map_data: false,
             sorts: true,
             scrub_rate: SCRUB_RATE_DEFAULT,
-            history_size: 0,
+            history_size: None,
+            history_limit: None,
             history_time: Duration::ZERO,
             watchers_max: 100_000,
             sync_replicas: (0, Duration::ZERO),
@@ -446,13 +448,21 @@ impl Options {
         self
     }
 
-    /// Bytes of old log to keep for followers and watches that read past changes, over all shards; 0 for none. Whole
-    /// segments are kept. The oldest segment is deleted at the limit, or earlier if the disk is full. Until the limit
-    /// is reached, the log creates new files instead of reusing old ones. The limit is not stored: an opening with a
-    /// lower limit deletes the excess. Default: 0.
+    /// Bytes of old log to keep even if no known follower or watcher lacks them, over all shards. Whole segments are
+    /// kept. The oldest segment is deleted at this size, or earlier if the disk is full. Until then, the log creates new
+    /// files instead of reusing old ones. The store remembers the size; a lower one deletes the excess. Default: 0.
     #[must_use]
     pub fn history_size(mut self, bytes: u64) -> Self {
-        self.history_size = bytes;
+        self.history_size = Some(bytes);
+        self
+    }
+
+    /// Maximum bytes of old log that a store which has led keeps for followers and watchers that lack them; 0 for none.
+    /// The store remembers the limit. Default, and `None`: the size of its rows, but at least four times
+    /// [`Options::log_size`]. This history never takes more of the disk than it leaves free.
+    #[must_use]
+    pub fn history_limit(mut self, bytes: impl Into<Option<u64>>) -> Self {
+        self.history_limit = Some(bytes.into().map(|bytes| bytes.min(u64::MAX - 1)));
         self
     }
 

@@ -34,9 +34,8 @@ fn serve(path: &Path, rows: &Rows) -> Result<()> {
     let mut lines = io::stdin().lines();
     let address = lines.next().ok_or("no address")??.parse()?;
 
-    // Opening also recovers from a crash. The history keeps old log for a follower that lags.
-    let store =
-        Options::new().shards(SHARDS).log_size(64 << 20).history_size(1 << 30).open(path)?;
+    // Opening also recovers from a crash.
+    let store = Options::new().shards(SHARDS).log_size(64 << 20).open(path)?;
     let table =
         store.table_or_create("rows", TableOptions::fixed(rows.key_len(), rows.value_len()))?;
     let services = store.cask("services")?;

@@ -26,7 +26,7 @@ const OPTIONS: &Groups = &[
     ("Archive and backups", "archive* restore-* backups"),
     (
         "Leader and followers",
-        "replicate leader-addr replace-copy sync-replicas sync-level replica-timeout",
+        "replicate leader-addr replace-copy sync-replicas sync-level replica-timeout history-*",
     ),
     ("Cluster", "cluster advertise cluster-* sentinel* redis-cluster*"),
     ("Memory and threads", "maxmemory* value-cache threads no-io-uring"),

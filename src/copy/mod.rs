@@ -28,6 +28,8 @@ mod steps;
 #[cfg(feature = "replication")]
 mod target;
 #[cfg(feature = "replication")]
+mod time;
+#[cfg(feature = "replication")]
 mod unfinished;
 
 pub(crate) use apply::Sequences;

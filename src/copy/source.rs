@@ -151,6 +151,7 @@ impl LeaderStore for ReplicaReader {
     ) -> Result<OpenedImage> {
         let holds = &self.holds[usize::from(shard)];
         let shard = Arc::clone(&self.store.inner.shards[usize::from(shard)]);
+        shard.log.forget_follower((follower.node, follower.nonce));
         let from = mark.and_then(|mark| {
             // Retain the log before the check, so that its segments cannot be removed in between.
             holds.begin(follower, &shard, mark.sequence);
@@ -185,7 +186,11 @@ impl LeaderStore for ReplicaReader {
 
     fn note(&self, follower: FollowerId, shard: u8, ack: &Ack) {
         let at = usize::from(shard);
-        self.holds[at].note(follower, &self.store.inner.shards[at], ack);
+        let shard = &self.store.inner.shards[at];
+        if ack.durable > 0 {
+            shard.log.note_follower((follower.node, follower.nonce), ack.durable + 1);
+        }
+        self.holds[at].note(follower, shard, ack);
     }
 
     fn time_ms(&self) -> u64 {

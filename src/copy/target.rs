@@ -2,6 +2,7 @@
 
 use crate::copy::apply::Sequences;
 use crate::copy::source::of_store;
+use crate::copy::time::LeaderTime;
 use crate::copy::{give_away, marks};
 use crate::options::{Durability, Options};
 use crate::store::Store;
@@ -15,13 +16,14 @@ use slotcask_format::superblock::SEGMENT_COUNT_MIN;
 use slotcask_io::Env;
 use slotcask_replication::position::{FollowerId, StoreIdentity};
 use slotcask_replication::store::{
-    FollowerStore, Held, ImageEnd, ImagePart, Result, Run, StoreError,
+    FollowerStore, Held, ImageEnd, ImagePart, LeaderReport, Result, Run, StoreError,
 };
 use slotcask_replication::wire::ImageMark;
 use slotcask_shard::Error;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The follower's write access to its copy, which is either complete or still being made.
 pub struct ReplicaWriter {
@@ -36,6 +38,7 @@ pub struct ReplicaWriter {
     beside: Mutex<Option<(PathBuf, BTreeSet<u8>)>>,
     pub(super) state: Mutex<State>,
     turned: Condvar,
+    time: LeaderTime,
 }
 
 #[derive(Default)]
@@ -111,7 +114,8 @@ impl ReplicaWriter {
             FollowerId { node: [0; 16], nonce: saved.unwrap_or(u64::from_le_bytes(random)) }
         });
         let (state, beside, turned) = (Mutex::default(), Mutex::default(), Condvar::new());
-        Self { env, root, options, follower, is_new: true, beside, state, turned }
+        let time = LeaderTime::default();
+        Self { env, root, options, follower, is_new: true, beside, state, turned, time }
     }
 
     /// Creates the writer for an existing copy. `beside` is the directory of an unfinished newer copy, which is removed
@@ -196,13 +200,24 @@ impl ReplicaWriter {
         Ok(())
     }
 
-    /// Records that `shard` follows the leader with this copy.
-    fn goes_on(&self, shard: u8) {
+    /// Records that `shard` follows the leader with this copy, and that the leader's time has reached `time_ms`.
+    fn goes_on(&self, shard: u8, time_ms: u64) {
         if let Ok(store) = self.store() {
+            self.time.pass_on(&store.inner, time_ms);
             store.inner.shards[usize::from(shard)].role.join_leader();
             if store.inner.shards.iter().all(|shard| !shard.role.awaits_leader()) {
                 // The next heartbeat retries, and the first change reports the error.
                 _ = store.inner.mark_as_copy();
+                // Only now, because the copy has set aside the records that the leader lacks.
+                if !self.is_new
+                    && self.turned().is_none()
+                    && self.time.is_overtaken_by(&store.inner)
+                {
+                    tracing::warn!(
+                        "the time of this copy is ahead of its leader's, so a new copy is made"
+                    );
+                    self.turn(CopyOutcome::Anew);
+                }
             }
         }
         let mut beside = self.beside.lock();
@@ -251,7 +266,7 @@ impl ReplicaWriter {
             .log_size(log_size)
             // Live records are in no order, so no follower could use this log.
             .history_size(if mutants::active("copy_keeps_history") { 1 << 20 } else { 0 })
-            .history_time(std::time::Duration::ZERO)
+            .history_time(Duration::ZERO)
             .durability(Durability::Buffered);
         let (store, secret) = (leader.store.0, leader.secret.0);
         let (store, shards) = match self.reopen(leader, options.clone())? {
@@ -373,6 +388,8 @@ impl FollowerStore for ReplicaWriter {
     fn led_by(&self, leaders: &[[u8; 16]]) {
         if let Some((store, _)) = &self.state.lock().store {
             store.inner.role.set_leaders(leaders);
+            let leader = leaders.first().copied().unwrap_or_default();
+            store.inner.shards.iter().for_each(|shard| shard.log.note_leader(leader));
         }
     }
 
@@ -399,15 +416,18 @@ impl FollowerStore for ReplicaWriter {
         self.part(shard) == ShardProgress::Whole
     }
 
-    /// Ignores the leader's time. Reads hide expired values by this machine's clock, but the values are removed only
-    /// when the leader removes them.
-    fn heard(&self, shard: u8, _time_ms: u64) {
-        self.goes_on(shard);
+    fn reported(&self, _shard: u8, since: Duration, report: &LeaderReport) {
+        report.time_ms.into_iter().for_each(|time_ms| self.time.note(time_ms, since));
+    }
+
+    /// Reads hide expired values by the store's time, but the values are removed only when the leader removes them.
+    fn heard(&self, shard: u8, time_ms: u64) {
+        self.goes_on(shard, time_ms);
     }
 
     fn apply(&self, shard: u8, run: Run) -> Result<()> {
         let store = self.accepted()?;
-        self.goes_on(shard);
+        self.goes_on(shard, run.time_ms);
         if self.is_new {
             failed(store.inner.know_epoch(run.epoch))?;
         }

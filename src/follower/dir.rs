@@ -12,7 +12,7 @@ use slotcask_format::history::{Epoch, History};
 use slotcask_format::mutants;
 use slotcask_io::{Env, FileLock};
 use slotcask_replication::store::FollowerStore;
-use slotcask_shard::{Error, Result};
+use slotcask_shard::{ClockMarks, Error, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -178,6 +178,8 @@ impl CopyDir {
         for left in [INSTALL, OLD] {
             self.env.disk.remove_dir_all(&self.root.join(left))?;
         }
+        // The new copy has its own time.
+        ClockMarks::read(&self.env, &self.root)?.clear(&self.env)?;
         let keeps = has_more && !mutants::active("forget_aside");
         let kept = commit(&self.env, &self.root, keeps)?;
         if let Some(kept) = kept {

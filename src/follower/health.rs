@@ -25,26 +25,13 @@ impl Follower {
         if copy.is_none() {
             judge_aside(&self.shared.dir.env, &self.shared.dir.root, &mut health);
         }
-        if status.state == FollowerState::Following {
-            let (leader_ms, error) = self.shared.meter.leader_time();
-            let offset_ms =
-                self.shared.dir.env.clock.wall_ms().wrapping_sub(leader_ms).cast_signed();
-            // The estimate may be ahead by its error, which must not count as an offset.
-            let offset_ms =
-                0.clamp(offset_ms, offset_ms.saturating_add_unsigned(error.as_millis() as u64));
-            // A former leader keeps its lead, and hides values by that time.
-            let lead_ms = copy.as_ref().map_or(0, |copy| copy.clock_lead_ms());
-            let (offset_ms, next) = match offset_ms.saturating_add_unsigned(lead_ms) {
-                ahead_ms if ahead_ms > offset_ms.saturating_abs() => (
-                    ahead_ms,
-                    "its copy is ahead, and a promotion would end values early: set the clock. If it is right, start this follower on an empty directory",
-                ),
-                _ => (
-                    offset_ms,
-                    "synchronize the clocks of both machines. If they are right, restart the leader; if its store stays ahead, values expire late here",
-                ),
-            };
-            health.compare_clock(offset_ms, "the leader's time", next);
+        if status.state == FollowerState::Following
+            && let Some((copy, (leader_ms, _))) = copy.zip(self.shared.meter.leader_time())
+        {
+            // A copy that is behind takes the leader's time, of which this estimate is never behind.
+            let ahead_ms = copy.inner.now_ms().saturating_sub(leader_ms).cast_signed();
+            let next = "synchronize the clocks of both machines: values expire early here";
+            health.compare_clock(ahead_ms, "the leader's time", next);
         }
         health
     }

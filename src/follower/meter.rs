@@ -221,10 +221,10 @@ impl Meter {
     }
 
     /// Returns the estimated time of the leader in milliseconds since 1970, and by how much the estimate may be ahead.
-    pub(super) fn leader_time(&self) -> (u64, Duration) {
+    pub(super) fn leader_time(&self) -> Option<(u64, Duration)> {
         let clock = self.state.lock().leader_clock;
         let estimate = |clock: LeaderClock| (clock.at(self.clock.monotonic()), clock.error);
-        clock.map_or_else(|| (self.clock.wall_ms(), Duration::ZERO), estimate)
+        clock.map(estimate)
     }
 
     pub(super) fn begin_copy(&self) {
@@ -351,6 +351,7 @@ impl FollowerStore for Metered {
     }
 
     fn reported(&self, shard: u8, since: Duration, report: &LeaderReport) {
+        self.target.reported(shard, since, report);
         let complete = report.complete.filter(|_| !self.target.is_new());
         self.meter.reported(shard, since, &LeaderReport { complete, ..*report });
     }

@@ -23,7 +23,8 @@ impl Feed for Shared {
         let held = at.lock().last_sequence();
         let shards = state.session.as_ref().map(|(_, client)| client.status()).unwrap_or_default();
         // Read the time before the lag, so that the copy never looks newer than it is.
-        let (time_ms, ahead) = self.meter.leader_time();
+        let (time_ms, ahead) =
+            self.meter.leader_time().unwrap_or_else(|| (store.inner.now_ms(), Duration::ZERO));
         let status = self.shard_status(shard, shards.get(shard), Some(held));
         let upstream = Upstream {
             time_ms,

@@ -259,6 +259,10 @@ impl Store {
         let shelves = opened.iter().map(|shard| shard.shelf.clone()).collect();
         let found = opened.iter().filter_map(|shard| shard.found.clone()).collect();
         let (catalogue, names, shards) = assemble(&options, &context, opened, &timer);
+        slotcask_shard::share_history(&shards);
+        if options.promote {
+            shards.iter().for_each(|shard| shard.log.expect_former_leader());
+        }
         let leases = Leases::new(&shards, &env.clock, options.background);
         let routing = Routing {
             shard_count: shard_count as u8,
@@ -340,7 +344,8 @@ fn context(
 ) -> ShardContext {
     let shards = u64::from(superblock.shard_count.get().max(1));
     let mut context = ShardContext::to_read(env, root, superblock, history);
-    context.log.history_size = options.history_size / shards;
+    context.log.history_size = options.history_size.map(|size| size / shards);
+    context.log.history_limit = options.history_limit;
     context.log.history_time = options.history_time;
     if let Some(bytes) = options.flush_size {
         context.log.gather_size = context.log.gather_size.min(bytes);

@@ -10,6 +10,7 @@ use crate::manifest::{ManifestState, TableState};
 use crate::reason::Reason;
 use crate::schema::TableKind;
 use crate::slot::SlotLayout;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Tag of the kept history.
@@ -20,6 +21,8 @@ const TAG_SLOTS: u16 = 2;
 const TAG_LARGE: u16 = 3;
 /// Tag of [`ManifestState::unnamed`].
 const TAG_UNNAMED: u16 = 4;
+/// Tag of [`Retention`].
+const TAG_RETENTION: u16 = 5;
 
 /// A segment that has left the log and is kept for readers of its history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,9 +33,47 @@ pub struct KeptSegment {
     pub first_sequence: u64,
 }
 
+/// A reader of the log: the node id and nonce of a follower, or zeros and the id of a watched table.
+pub type ReaderId = ([u8; 16], u64);
+
+/// How much history a shard keeps, and for whom. Losing this loses no data: readers may then need a new copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Retention {
+    /// Bytes of history that the shard always keeps.
+    pub size: u64,
+    /// Maximum bytes of history that the whole store keeps for its readers; `None` for the default. Below `u64::MAX`.
+    pub limit: Option<u64>,
+    /// A follower has acknowledged records of this shard.
+    pub has_led: bool,
+    /// Node id of the leader that this shard follows, or zeros.
+    pub leader: [u8; 16],
+    /// The first sequence that each reader lacks.
+    pub readers: BTreeMap<ReaderId, u64>,
+}
+
+impl Retention {
+    fn encode(&self, out: &mut Writer) {
+        out.u64(self.size).u64(self.limit.unwrap_or(u64::MAX));
+        out.u8(self.has_led.into()).raw(&self.leader);
+        for ((node, nonce), from) in &self.readers {
+            out.raw(node).u64(*nonce).u64(*from);
+        }
+    }
+
+    fn decode(field: &mut Reader<'_>) -> Result<Self, Reason> {
+        let (size, limit) = (field.u64()?, Some(field.u64()?).filter(|limit| *limit < u64::MAX));
+        let (has_led, leader) = (field.u8()? != 0, field.array()?);
+        let mut readers = BTreeMap::new();
+        while field.remaining() > 0 {
+            readers.insert((field.array()?, field.u64()?), field.u64()?);
+        }
+        Ok(Self { size, limit, has_led, leader, readers })
+    }
+}
+
 /// Appends the optional fields that are not empty.
 pub(crate) fn encode(state: &ManifestState, out: &mut Writer) {
-    let ManifestState { history, tables, large, unnamed, .. } = state;
+    let ManifestState { history, tables, large, unnamed, retention, .. } = state;
     let mut field = Writer::new();
     for segment in history {
         field.u64(segment.generation).u64(segment.first_sequence);
@@ -49,6 +90,11 @@ pub(crate) fn encode(state: &ManifestState, out: &mut Writer) {
     let mut field = Writer::new();
     unnamed.iter().for_each(|table| _ = field.u32(*table));
     push(TAG_UNNAMED, field, out);
+    if *retention != Retention::default() {
+        let mut field = Writer::new();
+        retention.encode(&mut field);
+        push(TAG_RETENTION, field, out);
+    }
 }
 
 fn push(tag: u16, field: Writer, out: &mut Writer) {
@@ -85,6 +131,8 @@ pub(crate) fn decode(reader: &mut Reader<'_>, state: &mut ManifestState) -> Resu
             while field.remaining() > 0 {
                 state.unnamed.insert(field.u32()?);
             }
+        } else if tag == TAG_RETENTION {
+            state.retention = Retention::decode(&mut field)?;
         }
     }
     Ok(())

@@ -210,6 +210,8 @@ pub struct ManifestState {
     pub large: Arc<[LargeState]>,
     /// The tables that have lost expired rows without a record. The log will tell their watchers once it can.
     pub unnamed: BTreeSet<u32>,
+    /// The settings and the readers that decide how long `history` is.
+    pub retention: kept::Retention,
 }
 
 impl ManifestState {

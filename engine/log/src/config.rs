@@ -58,8 +58,10 @@ pub struct LogConfig {
     pub queue_size_max: usize,
     /// Maximum bytes of kept history: segments that have left the log but stay readable. Rounded down to whole
     /// segments; 0 keeps none. Segments that serve as data files are also readable. They count against this limit only
-    /// after a merge has replaced them.
-    pub history_size: u64,
+    /// after a merge has replaced them. `None` keeps the size that the manifest records.
+    pub history_size: Option<u64>,
+    /// Replaces the limit that the manifest records; see [`slotcask_format::kept::Retention::limit`].
+    pub history_limit: Option<Option<u64>>,
     /// Grace period after opening during which all existing history is kept, regardless of `history_size`. The grace
     /// period lets readers continue after a restart.
     pub history_time: Duration,
@@ -79,7 +81,8 @@ impl LogConfig {
             segment_count,
             gather_size,
             queue_size_max: 16 * gather_size,
-            history_size: 0,
+            history_size: None,
+            history_limit: None,
             history_time: Duration::ZERO,
         }
     }
@@ -113,9 +116,9 @@ impl LogConfig {
         whole_blocks(used / STEP_PART_OF_LOG).clamp(least, most)
     }
 
-    /// Number of segments to keep as history.
-    pub(crate) fn history_segments(&self) -> usize {
-        usize::try_from(self.history_size / self.segment_size).unwrap_or(usize::MAX)
+    /// Number of segments in a history of `size` bytes.
+    pub(crate) fn history_segments(&self, size: u64) -> usize {
+        usize::try_from(size / self.segment_size).unwrap_or(usize::MAX)
     }
 
     /// Bytes of log that ordinary writes may fill. Two segments are reserved: one for the next opening, and one for

@@ -163,9 +163,10 @@ impl<S> ShardLog<S> {
         loop {
             match self.set_step(maintenance, step) {
                 Err(error) if history::would_help(&error) => {
-                    if let Some(generation) = self.give_up_one(maintenance, true)? {
-                        self.recycle(maintenance, generation);
-                    } else if maintenance.spares.len() > SPARES_OF_OPENING {
+                    if self.give_up_one(maintenance, true, false)? {
+                        continue;
+                    }
+                    if maintenance.spares.len() > SPARES_OF_OPENING {
                         let spare = maintenance.spares.remove(0);
                         self.env.disk.remove(&spare.path(&self.ident))?;
                     } else {

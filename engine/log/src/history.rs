@@ -11,8 +11,8 @@
 //! | an input of a merge | yes, except on a full disk |
 //! | the output of a merge | no: it holds only some of the records |
 //!
-//! On a full disk, the oldest history is removed to make space for a new segment, the next
-//! opening's spare, the growth of a fixed table, or a merge. A `Hold` delays this.
+//! On a full disk, the oldest history of any shard is removed to make space for a new segment, the
+//! next opening's spare, the growth of a table, or a merge. A `Hold` delays this.
 
 use crate::error::{LogError, Result};
 use crate::keeping::Keeping;
@@ -39,10 +39,9 @@ pub(crate) fn own_count(state: &ManifestState) -> usize {
     state.history.iter().filter(|kept| !is_data(state, kept.generation)).count()
 }
 
-/// Moves the segments in `left` (generation and first sequence) from the log to the history, and
-/// trims the history to `limit`. `state.floor_sequence` must already be the first sequence that
-/// stays in the log.
-pub(crate) fn keep(state: &mut ManifestState, left: &[(u64, u64)], limit: Limit) {
+/// Moves the segments in `left` (generation and first sequence) from the log to the history.
+/// `state.floor_sequence` must already be the first sequence that stays in the log.
+pub(crate) fn append(state: &mut ManifestState, left: &[(u64, u64)]) {
     for (at, &(generation, first_sequence)) in left.iter().enumerate() {
         let next = left.get(at + 1).map_or(state.floor_sequence, |(_, first)| *first);
         // Skip a segment whose records were all rewritten in the next one. This happens when two
@@ -51,7 +50,6 @@ pub(crate) fn keep(state: &mut ManifestState, left: &[(u64, u64)], limit: Limit)
             state.history.push(KeptSegment { generation, first_sequence });
         }
     }
-    trim(state, limit);
 }
 
 /// The limit of the kept history.
@@ -132,40 +130,33 @@ impl<S> ShardLog<S> {
         self.keeps.keep_all_for(std::time::Duration::ZERO);
     }
 
-    /// The current limit of the history.
-    pub(crate) fn history_limit(&self) -> Limit {
-        Limit { segments: self.config.history_segments(), kept: self.keeps.oldest() }
-    }
-
     /// Frees the oldest segment of the history. Returns false if there is none, or if a reader holds it and `even_held`
     /// is false.
     ///
     /// # Errors
     /// Same as [`ShardLog::commit_state`].
     pub fn give_up_history(&self, even_held: bool) -> Result<bool> {
-        let mut maintenance = self.lock_maintenance();
-        let Some(generation) = self.give_up_one(&mut maintenance, even_held)? else {
-            return Ok(false);
-        };
         // Delete the file instead of turning it into a spare: the caller needs the space.
-        maintenance.shared.insert(generation);
-        self.recycle(&mut maintenance, generation);
-        Ok(true)
+        self.give_up_one(&mut self.lock_maintenance(), even_held, true)
     }
 
-    /// Removes the oldest segment from the history and returns its generation.
+    /// Removes the oldest segment from the history, or from that of another shard if this one has none. The file becomes
+    /// a spare unless it `deletes`. Returns false if there is no such segment.
     pub(crate) fn give_up_one(
         &self,
         maintenance: &mut Maintenance,
         even_held: bool,
-    ) -> Result<Option<u64>> {
+        deletes: bool,
+    ) -> Result<bool> {
         let held = if even_held { u64::MAX } else { self.holds.oldest() };
         let Some((state, generation)) = maintenance.without_oldest_history(held) else {
-            return Ok(None);
+            return Ok(self.take_history_of_peer());
         };
         self.finish_commit(maintenance, state)?;
+        maintenance.shared.extend(deletes.then_some(generation));
+        self.recycle(maintenance, generation);
         tracing::info!(shard = self.ident.shard, generation, "removed old history to free space");
-        Ok(Some(generation))
+        Ok(true)
     }
 
     /// Like [`ShardLog::commit_state`], for an `edit` that removes merged files from the list of data files. If
@@ -193,7 +184,7 @@ impl<S> ShardLog<S> {
         if !as_history && let Some(last) = state.history.iter().rposition(is_merged) {
             state.history.drain(..=last);
         }
-        trim(&mut state, self.history_limit());
+        self.trim(&mut maintenance, &mut state);
         let kept = state.history.iter().filter(|kept| is_merged(kept));
         let merging: Vec<u64> = kept.map(|kept| kept.generation).collect();
         let free = released(&maintenance.state, &[], &state);
@@ -264,6 +255,11 @@ mod tests {
 
     const fn limit(segments: usize) -> Limit {
         Limit { segments, kept: u64::MAX }
+    }
+
+    fn keep(state: &mut ManifestState, left: &[(u64, u64)], limit: Limit) {
+        append(state, left);
+        trim(state, limit);
     }
 
     fn generations(state: &ManifestState) -> Vec<u64> {

@@ -57,6 +57,8 @@ pub(crate) struct Maintenance {
     pub merging: BTreeSet<u64>,
     /// For each segment that has left the log and awaits recycling, the end of its last flush.
     pub left: BTreeMap<u64, u64>,
+    /// Lengths of the files of the kept history, by generation.
+    pub sizes: BTreeMap<u64, u64>,
 }
 
 /// Result of [`ShardLog::prepare`].
@@ -252,9 +254,8 @@ impl<S> ShardLog<S> {
                 return made;
             }
             // If removing history fails too, report the original error.
-            match self.give_up_one(maintenance, even_held) {
-                Ok(Some(generation)) => self.recycle(maintenance, generation),
-                _ => return made,
+            if !self.give_up_one(maintenance, even_held, false).unwrap_or(false) {
+                return made;
             }
         }
     }
@@ -330,7 +331,8 @@ impl<S> ShardLog<S> {
             state.segments.iter().copied().filter(|generation| *generation < floor).collect();
         state.segments.retain(|generation| *generation >= floor);
         state.floor_sequence = first;
-        history::keep(&mut state, &left, self.history_limit());
+        history::append(&mut state, &left);
+        self.trim(&mut maintenance, &mut state);
         let barred = self.trail.lock().barred;
         state.history.retain(|kept| kept.first_sequence > barred);
         if mutants::active("recycle_too_early") {
@@ -462,10 +464,12 @@ impl<S> ShardLog<S> {
     pub(crate) fn finish_commit(
         &self,
         maintenance: &mut Maintenance,
-        state: ManifestState,
+        mut state: ManifestState,
     ) -> Result<()> {
+        self.list_readers(&mut state);
         match maintenance.commit(&self.env, &self.ident, state) {
             Ok(()) => {
+                self.count_history(maintenance);
                 self.manifest_sequence.store(maintenance.manifest.sequence, Ordering::Release);
                 self.forget_gone(&maintenance.state);
                 Ok(())

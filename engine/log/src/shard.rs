@@ -78,6 +78,7 @@ pub struct ShardLog<S> {
     pub(crate) hooks: Hooks,
     /// The guards that keep segments beyond the history limit.
     pub(crate) keeps: Arc<Keeps>,
+    pub(crate) retained: crate::retention::Retained,
 }
 
 /// The data that the shard lock protects.

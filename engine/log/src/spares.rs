@@ -204,10 +204,9 @@ impl<S> ShardLog<S> {
             match maintenance.stock(&self.env, &self.ident, step, SPARES_OF_OPENING) {
                 Ok(()) => return Ok(true),
                 Err(error) if history::would_help(&error) => {
-                    let Some(generation) = self.give_up_one(&mut maintenance, true)? else {
+                    if !self.give_up_one(&mut maintenance, true, false)? {
                         return Ok(false);
-                    };
-                    self.recycle(&mut maintenance, generation);
+                    }
                 }
                 Err(error) if error.is_out_of_resources() => return Ok(false),
                 Err(error) => return Err(error),

@@ -132,6 +132,15 @@ impl ClockMarks {
         self.state.lock().marks.last().copied()
     }
 
+    /// Removes all marks.
+    ///
+    /// # Errors
+    /// Errors of the disk.
+    pub fn clear(&self, env: &Env) -> Result<()> {
+        let marks = &mut self.state.lock().marks;
+        if marks.is_empty() { Ok(()) } else { self.replace(env, marks, None) }
+    }
+
     /// Stores the mark that `now` returns, if it differs from the last one. `time` is the store's time since its opening.
     /// A failure is only logged.
     pub(crate) fn keep(

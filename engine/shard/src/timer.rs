@@ -19,6 +19,8 @@ pub struct Timer {
     /// The current time in milliseconds since 1970, if the store's owner sets the time explicitly.
     /// The clock is then ignored.
     pub(crate) driven: Option<AtomicU64>,
+    /// Milliseconds that a follower has skipped to reach the time of its leader.
+    skipped_ms: AtomicU64,
     /// Records how far this clock is ahead of the wall clock.
     pub marks: ClockMarks,
     /// The time for which the store was closed, if this clock omits it. The mark of the last opening then stays.
@@ -40,7 +42,7 @@ impl Timer {
         marks: ClockMarks,
         omitted: Option<Duration>,
     ) -> Self {
-        Self { base, opened, driven, marks, omitted }
+        Self { base, opened, driven, skipped_ms: AtomicU64::new(0), marks, omitted }
     }
 
     /// Sets a driven time. No-op for an earlier time, and for a timer that follows the clock.
@@ -77,8 +79,20 @@ impl Timer {
 
     #[inline]
     fn running_ms(&self, env: &Env) -> u64 {
+        self.unskipped_ms(env).saturating_add(self.skipped_ms.load(Ordering::Relaxed))
+    }
+
+    #[inline]
+    fn unskipped_ms(&self, env: &Env) -> u64 {
         let elapsed = env.clock.monotonic().saturating_sub(self.opened);
         u64::try_from(self.base.saturating_add(elapsed).as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Moves the time forward to `time_ms`, and records the new lead.
+    pub fn skip_to(&self, env: &Env, time_ms: u64) {
+        self.skipped_ms
+            .fetch_max(time_ms.saturating_sub(self.unskipped_ms(env)), Ordering::Relaxed);
+        self.keep_mark(env);
     }
 
     /// Returns how far this clock is ahead of the wall clock; 0 for a driven time, and up to a second.

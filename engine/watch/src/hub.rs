@@ -51,6 +51,8 @@ pub struct Hub<S: Source> {
     pub(crate) closed: Option<CancelReason>,
     pub(crate) bytes: Vec<u8>,
     pub(crate) items: Vec<Item>,
+    /// The front's lap at the last [`Hub::report_lacking`].
+    pub(crate) reported_lap: usize,
 }
 
 /// A watched table.
@@ -59,6 +61,8 @@ pub(crate) struct Watched {
     pub routes: Routes,
     pub count: usize,
     pub previous: usize,
+    /// For each shard, the lowest position of the watchers that have left since the last report.
+    pub left: Vec<u64>,
 }
 
 /// Position of the shared read of a shard.
@@ -91,6 +95,7 @@ impl<S: Source> Hub<S> {
             closed: None,
             bytes: Vec::new(),
             items: Vec::new(),
+            reported_lap: 0,
         }
     }
 
@@ -123,6 +128,7 @@ impl<S: Source> Hub<S> {
             done |= self.catch_up(id);
         }
         self.tell_progress();
+        self.report_lacking();
         done
     }
 
@@ -198,6 +204,10 @@ impl<S: Source> Hub<S> {
         table.count -= 1;
         table.previous -= usize::from(watching.previous);
         self.source.watched(watching.table, table.count, table.previous);
+        if self.source.keeps_for_watchers() {
+            crate::lacking::lower(&mut table.left, &watching);
+            self.source.watchers_lack(watching.table, &table.left, table.count == 0);
+        }
         if table.routes.is_empty() {
             self.tables.remove(&watching.table);
         }

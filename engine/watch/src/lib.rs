@@ -16,6 +16,7 @@ mod event_types;
 mod front;
 mod hub;
 mod intervals;
+mod lacking;
 mod position;
 mod prefixes;
 mod queue;

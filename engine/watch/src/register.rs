@@ -152,6 +152,11 @@ impl<S: Source> Hub<S> {
             remembered: Remembered::default(),
         };
         watching.publish_behind();
+        if self.source.keeps_for_watchers() {
+            let mut after = Vec::new();
+            crate::lacking::lower(&mut after, &watching);
+            self.source.watchers_lack(ask.table, &after, false);
+        }
         match self.watchers.get_mut(id as usize) {
             Some(place) => *place = Some(watching),
             None => self.watchers.push(Some(watching)),

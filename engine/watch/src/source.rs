@@ -96,6 +96,15 @@ pub trait Source {
     /// Tells the store how many watchers a table has, and how many of them request previous values.
     fn watched(&self, table: u32, watchers: usize, previous: usize);
 
+    /// True if the source keeps its log for watchers, and wants to hear of them by [`Source::watchers_lack`].
+    fn keeps_for_watchers(&self) -> bool {
+        false
+    }
+
+    /// Reports that watchers of `table` lack the records after these sequences, one for each shard. With `is_all`, no
+    /// watcher of the table lacks older ones.
+    fn watchers_lack(&self, _table: u32, _after: &[u64], _is_all: bool) {}
+
     /// Monotonic time.
     fn now(&self) -> Duration;
 }

@@ -105,6 +105,13 @@ pub struct ServeArgs {
     /// leader. Later writes get NOREPLICAS and do not run, until the followers have it
     #[arg(long, env = "SLOTCASK_REPLICA_TIMEOUT", value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub replica_timeout: Duration,
+    /// Old log to keep even if no known follower lacks it. The store remembers this [default: 0]
+    #[arg(long, env = "SLOTCASK_HISTORY_SIZE", value_name = "SIZE", value_parser = parse_size, conflicts_with = "cluster")]
+    pub history_size: Option<u64>,
+    /// Maximum old log to keep for followers that lack it. The store remembers this [default: auto, which is the size of
+    /// the data, and at least four logs]
+    #[arg(long, env = "SLOTCASK_HISTORY_LIMIT", value_name = "SIZE", value_parser = parse_history_limit, conflicts_with = "cluster")]
+    pub history_limit: Option<HistoryLimit>,
     /// Run as a member of a cluster with these founding members, given by their peer addresses. DIR holds the member's
     /// files. One founding member may start with an existing store, which becomes the cluster's initial data
     #[arg(long, env = "SLOTCASK_CLUSTER", value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = parse_host_port)]
@@ -355,6 +362,15 @@ fn parse_log_size(text: &str) -> Result<u64, String> {
 
 fn parse_events(text: &str) -> Result<String, &'static str> {
     Notifications::default().set(text.as_bytes()).map(|()| text.to_owned())
+}
+
+/// The value of `--history-limit`; `None` for `auto`.
+#[derive(Debug, Clone, Copy)]
+pub struct HistoryLimit(pub Option<u64>);
+
+fn parse_history_limit(text: &str) -> Result<HistoryLimit, String> {
+    let size = (text != "auto").then(|| parse_size(text)).transpose();
+    size.map(HistoryLimit).map_err(|error| format!("{error}; or give auto"))
 }
 
 fn parse_sync_level(text: &str) -> Result<slotcask::SyncLevel, &'static str> {

@@ -239,7 +239,13 @@ impl Means<'_> {
         let history = if has_readers { HISTORY_TIME } else { Duration::ZERO };
         // Keys can expire before the server listens for followers, whose subscribers need their names.
         let options = options.name_expired_keys(self.replicate.is_some());
-        let options = options.sync_level(self.args.sync_level);
+        let mut options = options.sync_level(self.args.sync_level);
+        if let Some(size) = self.args.history_size {
+            options = options.history_size(size);
+        }
+        if let Some(limit) = self.args.history_limit {
+            options = options.history_limit(limit.0);
+        }
         self.args.with_cache(options).history_time(history).converts_dates(true)
     }
 

@@ -119,17 +119,56 @@ fn a_single_server_keeps_the_dates_of_its_clients() {
 }
 
 #[test]
-fn a_former_leader_that_is_ahead_of_its_successor_is_degraded() {
+fn a_follower_takes_the_time_of_its_leader_and_keeps_it_when_it_leads() {
     let (place, replicate) = (ahead(), free_address().to_string());
     let leader = Server::start(&place.db(), &["--replicate", &replicate]);
     let other = free_address().to_string();
     let options = ["--leader-addr", &replicate, "--replicate", &other];
     let follower = Server::start(&path(&place, "follower"), &options);
     crate::replicated::await_answer(follower.address, "GET k", "'v'");
+    let date_ms = now_ms() + 600_000;
+    assert_eq!(leader.client().ask(&format!("SET k dated PXAT {date_ms}")), "OK");
+    crate::replicated::await_answer(follower.address, "GET k", "'dated'");
+    assert_near(&follower, date_ms);
     run(&["switchover", &follower.address.to_string()], 0);
-    crate::common::wait_for("the problem", || {
-        leader.client().ask("SLOTCASK HEALTH").contains("its copy is ahead").then_some(())
-    });
+    crate::replicated::await_answer(follower.address, "SET new v EX 600", "OK");
+    assert_near(&follower, date_ms);
+    crate::replicated::await_answer(leader.address, "GET new", "'v'");
+}
+
+/// Checks that `k` lives until about `date_ms`.
+#[track_caller]
+fn assert_near(server: &Server, date_ms: u64) {
+    let left: u64 = server.client().ask("PTTL k")[1..].parse().unwrap();
+    assert!((now_ms() + left).abs_diff(date_ms) < 60_000, "{left} ms are left");
+}
+
+#[test]
+fn a_former_leader_that_is_ahead_of_its_successor_keeps_its_values() {
+    let (place, replicate) = (Place::new(), free_address().to_string());
+    let leader = Server::start(&place.db(), &["--replicate", &replicate]);
+    assert_eq!(leader.client().ask("SET k v"), "OK");
+    let other = free_address().to_string();
+    let options = ["--leader-addr", &replicate, "--replicate", &other];
+    let successor = Server::start(&path(&place, "follower"), &options);
+    crate::replicated::await_answer(successor.address, "GET k", "'v'");
+    stop(leader);
+    assert_eq!(successor.client().ask("REPLICAOF NO ONE"), "OK");
+    // The former leader runs once under a clock that is ahead, and takes a write that its successor lacks.
+    let mark = slotcask_format::file_name::clock_mark(now_ms() + 3_600_000, now_ms());
+    place.file(&format!("db/{mark}"), "");
+    let alone = Server::start(&place.db(), &[]);
+    assert_eq!(alone.client().ask("SET lost v"), "OK");
+    stop(alone);
+
+    let date_ms = now_ms() + 600_000;
+    crate::replicated::await_answer(successor.address, &format!("SET k new PXAT {date_ms}"), "OK");
+    let former = Server::start(&place.db(), &["--leader-addr", &other]);
+    crate::replicated::await_answer(former.address, "GET k", "'new'");
+    assert_eq!(former.client().ask("REPLICAOF NO ONE"), "OK");
+    crate::replicated::await_answer(former.address, "SET more v", "OK");
+    assert_near(&former, date_ms);
+    assert!(former.client().ask("SLOTCASK HEALTH").contains("aside"));
 }
 
 #[test]

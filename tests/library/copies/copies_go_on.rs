@@ -27,6 +27,8 @@ fn options() -> Options {
     Options::new()
         .segment_size(32 << 10)
         .log_size(384 << 10)
+        // Only the holds of copies keep the log.
+        .history_limit(0)
         .background(false)
         .huge_pages(false)
         .durability(Durability::Buffered)

@@ -57,8 +57,11 @@ fn all_that_was_written_can_be_read_later() {
     let store = options.open_in(env_of(4, &disk), ROOT).unwrap();
     assert_eq!(puts(&store, 1), 1200);
     drop(store);
-    // An opening without the option frees the space.
     let store = tiny(1).open_in(env_of(5, &disk), ROOT).unwrap();
+    store.checkpoint().unwrap();
+    assert_eq!(puts(&store, 1), 1200, "the store remembers the size");
+    drop(store);
+    let store = tiny(1).history_size(0).open_in(env_of(6, &disk), ROOT).unwrap();
     assert_eq!(history_bytes(&store), 0);
     assert!(matches!(store.changes(0, 1).unwrap().read(), Ok(Next::Gone { .. })));
 }
@@ -82,4 +85,19 @@ fn a_disk_is_full_only_when_no_history_is_left() {
         }
     }
     panic!("the disk never became full");
+}
+
+#[test]
+fn the_history_of_one_shard_gives_way_to_the_writes_of_another() {
+    let options = SimOptions { capacity_bytes: Some(3 << 20), ..SimOptions::default() };
+    let (env, _disk) = sim_env(1, options);
+    let store = tiny(2).history_size(1 << 30).open_in(env, ROOT).unwrap();
+    let on = |shard| store.create_cask(&format!("t{shard}"), &CaskOptions::new().pinned(shard));
+    let (idle, busy) = (on(0).unwrap(), on(1).unwrap());
+    while history_bytes(&store) < 1 << 20 {
+        idle.put("key", [0; 1000]).unwrap();
+    }
+    let error = (0..100_000_u64).find_map(|n| busy.put(b(n), [0; 1000]).err()).unwrap();
+    assert!(matches!(error, Error::DiskFull { .. }), "{error}");
+    assert_eq!(history_bytes(&store), 0);
 }

@@ -29,7 +29,7 @@ struct Pair {
 }
 
 fn options() -> Options {
-    Options::new().log_size(16 << 20).leader_timeout(PATIENCE)
+    Options::new().log_size(16 << 20).history_limit(0).leader_timeout(PATIENCE)
 }
 
 fn any_port() -> LeaderOptions {

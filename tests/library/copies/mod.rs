@@ -1,5 +1,6 @@
 //! Copies of a store: backups, followers, promotions, reshards.
 
+mod absent_readers;
 mod backup;
 mod copies_go_on;
 mod copy_takes_place;

@@ -178,7 +178,7 @@ fn a_follower_of_a_follower_that_is_copied_anew_is_behind_and_not_leaderless() {
     assert!(first.wait_until_current(PATIENCE), "{:?}", first.status());
     drop((first, leader));
     store.close().expect("closed");
-    let store = small().open(dir.path().join("leader")).expect("a store");
+    let store = small().history_limit(0).open(dir.path().join("leader")).expect("a store");
     write(&store, 20..4000);
     store.checkpoint().expect("a checkpoint");
     let leader = lead(&store);

@@ -509,6 +509,7 @@ pub fn manifest_state() -> ManifestState {
         history: Vec::new(),
         large: Default::default(),
         unnamed: Default::default(),
+        retention: Default::default(),
     }
 }
 

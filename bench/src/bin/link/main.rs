@@ -127,7 +127,7 @@ fn first_copy(dir: &Path) -> Outcome<String> {
 
 /// The rate at which a follower catches up with a burst.
 fn stream(dir: &Path, link: Link, bytes: usize) -> Outcome<String> {
-    let store = Options::new().history_size(1 << 30).open(dir.join("leader"))?;
+    let store = Options::new().open(dir.join("leader"))?;
     store.cask("large")?;
     let leader = lead(&store, 0)?;
     let _follower = follow(dir, &leader, Some(link))?;

@@ -1,5 +1,7 @@
 //! A link with a delay and a limited rate, between two ports of this machine.
 
+#![forbid(unsafe_code)]
+
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc;

@@ -60,10 +60,10 @@ impl<S> ShardLog<S> {
         self.hooks.add(Box::new(hook));
     }
 
-    /// True while a cursor, a hold or a [`crate::Keeping`] exists.
+    /// True while a cursor, a hold or a [`crate::Keeping`] exists, or an absent reader needs the log.
     #[must_use]
     pub fn has_readers(&self) -> bool {
-        self.recent.is_wanted() || self.keeps.oldest() != u64::MAX
+        self.recent.is_wanted() || self.keeps.oldest() != u64::MAX || self.retained.has_readers()
     }
 
     /// Makes the records up to `sequence` unreadable, as if they had left the kept history. The history loses them when

@@ -61,6 +61,10 @@ impl Opening {
         // Removes unneeded files first: the disk may be full.
         self.complete_replacement()?;
         self.remove(&self.leftovers)?;
+        let retention = &mut self.manifest.state.retention;
+        retention.size = self.config.history_size.unwrap_or(retention.size);
+        retention.limit = self.config.history_limit.unwrap_or(retention.limit);
+        retention.readers.retain(|_, _| retention.limit != Some(0));
         if self.config.history_time.is_zero() {
             self.shorten_history();
         }
@@ -83,8 +87,9 @@ impl Opening {
     fn shorten_history(&mut self) {
         let state = &mut self.manifest.state;
         let before = state.clone();
-        let segments = self.config.history_segments();
-        history::trim(state, history::Limit { segments, kept: u64::MAX });
+        let segments = self.config.history_segments(state.retention.size);
+        let kept = crate::retention::oldest_reader(&state.retention, 0);
+        history::trim(state, history::Limit { segments, kept });
         self.stale.extend(
             history::released(&before, &[], state)
                 .iter()
@@ -214,6 +219,7 @@ impl Opening {
             shared: BTreeSet::new(),
             merging: BTreeSet::new(),
             left: BTreeMap::new(),
+            sizes: BTreeMap::new(),
         };
         self.spares.iter().for_each(|spare| maintenance.put_spare(*spare));
         Ok(maintenance)
@@ -348,6 +354,7 @@ impl Opening {
             }),
             written: Mutex::default(),
             manifest_sequence: AtomicU64::new(maintenance.manifest.sequence),
+            retained: crate::retention::Retained::new(maintenance.state.retention.clone()),
             maintenance: Mutex::new(maintenance),
             locked: Mutex::new(Locked { state, writer }),
             fill: AtomicU32::new(0),

@@ -135,7 +135,7 @@ fn a_merge_on_a_full_disk_leaves_nothing_to_history() {
 
 /// Returns a log whose history leaves less than a segment of free disk space.
 fn on_a_full_disk() -> (ShardLog<()>, LogConfig) {
-    let config = LogConfig { history_size: 1 << 30, ..LogConfig::new(SEGMENT, 8) };
+    let config = LogConfig { history_size: Some(1 << 30), ..LogConfig::new(SEGMENT, 8) };
     let options = SimOptions { capacity_bytes: Some(40 * SEGMENT), ..SimOptions::default() };
     let (_, _, log) = fresh(&config, options);
     for _ in 0..60 {

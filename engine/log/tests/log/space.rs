@@ -147,7 +147,7 @@ fn a_flush_that_grew_its_segment_survives_a_power_failure() {
 #[test]
 fn a_large_write_that_was_refused_costs_later_ones_no_history() {
     let oldest = |is_refused: bool| {
-        let config = LogConfig { history_size: 20 * SEGMENT, ..LogConfig::new(SEGMENT, 8) };
+        let config = LogConfig { history_size: Some(20 * SEGMENT), ..LogConfig::new(SEGMENT, 8) };
         let capacity = SimOptions { capacity_bytes: Some(40 << 20), ..SimOptions::default() };
         let (env, disk, log) = fresh(&config, capacity);
         let leave = || {

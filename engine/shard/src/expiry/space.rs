@@ -8,7 +8,7 @@
 //! later. Only closed segments leave the log, so the records of that minute stay.
 
 use crate::apply::ShardGuard;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::shard::{Shard, Upkeep};
 use crate::state::ShardState;
 use parking_lot::MutexGuard;
@@ -121,6 +121,7 @@ impl Shard {
         if now < upkeep.freeing.since + INTERVAL {
             return Ok(false);
         }
+        self.log.tend_history().map_err(|error| Error::of_log(error, self.id()))?;
         let (position, removed) = self.position_and_removed();
         let freeing = &mut upkeep.freeing;
         let seconds = (now - std::mem::replace(&mut freeing.since, now)).as_secs();

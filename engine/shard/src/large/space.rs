@@ -50,7 +50,9 @@ impl Host for Borrower<'_> {
     }
 
     fn make_room(&mut self, bytes: u64) -> bool {
-        self.shard.remove_retired(true) || self.shard.lend_large_reserve(bytes, self.leaves)
+        self.shard.remove_retired(true)
+            || self.shard.log.give_up_history(false).unwrap_or(false)
+            || self.shard.lend_large_reserve(bytes, self.leaves)
     }
 
     fn goes_on(&mut self) -> bool {
@@ -162,7 +164,13 @@ impl Shard {
             self.remove_retired(true);
             self.advance_large_merges();
         }
-        let hold = || self.hold_large_reserve();
+        let hold = || loop {
+            match self.hold_large_reserve() {
+                Err(error)
+                    if error.lacks_space() && self.log.give_up_history(false).unwrap_or(false) => {}
+                held => return held,
+            }
+        };
         hold().or_else(|error| self.merge_for_space(error, deadline, || hold().is_ok()))
     }
 

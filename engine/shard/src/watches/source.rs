@@ -189,6 +189,16 @@ impl Source for Shards {
         }
     }
 
+    fn keeps_for_watchers(&self) -> bool {
+        self.shards[0].log.has_led()
+    }
+
+    fn watchers_lack(&self, table: u32, after: &[u64], is_all: bool) {
+        for (shard, after) in self.shards.iter().zip(after) {
+            shard.log.note_watchers(table, after.saturating_add(1), is_all);
+        }
+    }
+
     fn now(&self) -> Duration {
         self.shards[0].env.clock.monotonic()
     }

@@ -32,7 +32,7 @@ enum Kind {
 
 impl Setting {
     fn kind(&self) -> Kind {
-        const OTHERS: &str = "ADDR ADDRESS CHARACTER CLASSES DIR FILTER FORMAT FROM FROM=TO GROUP HOST:PORT KEY KIND LINE MODE N NAME NODE \
+        const OTHERS: &str = "ADDR ADDRESS CHARACTER CLASSES DIR FILTER FORMAT FROM FROM=TO GROUP HOST:PORT KEY KIND LEVEL LINE MODE N NAME NODE \
             ORIGIN PATTERN POSITION SEQUENCE SHARD SIZE TABLE URL WHEN";
         let ends = |ends: &[&str]| ends.iter().any(|end| self.name.ends_with(end));
         match self.value.split([',', '|']).next().unwrap() {

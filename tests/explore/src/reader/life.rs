@@ -73,7 +73,7 @@ fn open(disk: &SimDisk, config: &LogConfig) -> Result<(Log, u64), LogError> {
 impl Life {
     pub fn begin(seed: u64, random: &mut Random) -> Result<Self, String> {
         let disk = SimDisk::new(SimOptions { seed, ..SimOptions::default() });
-        let history_size = random.below(4) * random.below(4) * SEGMENT;
+        let history_size = Some(random.below(4) * random.below(4) * SEGMENT);
         let config = LogConfig { history_size, ..LogConfig::new(SEGMENT, 6) };
         let env = env_of(seed, &disk);
         env.disk

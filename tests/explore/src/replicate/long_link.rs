@@ -15,7 +15,9 @@ const ROOM: u32 = 256;
 /// # Errors
 /// The first violation.
 pub fn long_links(seed: u64) -> Result<(), String> {
-    let mut world = World::new(seed, Tables::Cask)?;
+    // On this link, followers fall behind by more than the default limit of these small logs.
+    let mut world =
+        World::with(seed, Tables::Cask, |machine| machine.history_limit = Some(1 << 30))?;
     let has_receipts = seed.is_multiple_of(2);
     world.terms = Some(Terms { has_receipts, ..Terms::far(ROOM) });
     (0..150).try_for_each(|_| world.write())?;

@@ -30,6 +30,8 @@ pub struct Machine {
     /// Microseconds that have passed on its clock.
     own: u64,
     history_size: u64,
+    /// Most machines keep no log for their followers, so that new copies are frequent.
+    pub history_limit: Option<u64>,
     openings: u64,
     seed: u64,
     /// Calls of its disk may fail.
@@ -126,6 +128,7 @@ impl Machine {
             rate: 95 + random.below(11),
             own: 0,
             history_size: random.below(3) * (64 << 10),
+            history_limit: (!seed.is_multiple_of(3)).then_some(0),
             openings: 0,
             seed,
             is_faulty: false,
@@ -172,6 +175,7 @@ impl Machine {
             .segment_size(32 << 10)
             .log_size(384 << 10)
             .history_size(self.history_size)
+            .history_limit(self.history_limit)
             .background(false)
             .huge_pages(false)
             .durability(Durability::Buffered)

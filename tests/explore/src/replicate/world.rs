@@ -87,9 +87,15 @@ pub(super) fn text(error: Error) -> String {
 
 impl World {
     pub fn new(seed: u64, tables: Tables) -> Result<Self, String> {
+        Self::with(seed, tables, |_| {})
+    }
+
+    /// As [`World::new`], with a change of each machine before it starts.
+    pub fn with(seed: u64, tables: Tables, change: fn(&mut Machine)) -> Result<Self, String> {
         let mut random = Random(seed);
         let mut machines: Vec<Machine> =
             (0..MACHINES).map(|number| Machine::new(number, &mut random)).collect();
+        machines.iter_mut().for_each(change);
         machines[0].lead().map_err(text)?;
         for machine in &mut machines[1..] {
             machine.follow(0).map_err(text)?;

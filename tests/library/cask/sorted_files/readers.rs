@@ -198,7 +198,8 @@ fn follow(earlier: u64) {
             .count()
     };
     for round in 0..2 {
-        let store = options().history_size(1 << 30).open(&here).unwrap();
+        // Without the limit, the second load would go through the log, for the absent follower.
+        let store = options().history_size(1 << 30).history_limit(0).open(&here).unwrap();
         let table = store.cask_or_create("c", ordered()).unwrap();
         use_sequences(&table, &mut rows, if round == 0 { earlier } else { 0 });
         // In the second round, the follower resumes from before this load.

@@ -21,7 +21,7 @@ pub fn ident() -> LogIdent {
 }
 
 pub fn config(history_segments: u64) -> LogConfig {
-    LogConfig { history_size: history_segments * SEGMENT, ..LogConfig::new(SEGMENT, 8) }
+    LogConfig { history_size: Some(history_segments * SEGMENT), ..LogConfig::new(SEGMENT, 8) }
 }
 
 pub struct Ignore;

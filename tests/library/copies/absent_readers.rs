@@ -1,0 +1,136 @@
+//! A store that has led keeps the log that its followers and watchers lack, without a setting.
+
+use crate::layers::until;
+use slotcask::{Durability, Error, Leader, LeaderOptions, Options, Store};
+use std::path::Path;
+use std::time::Duration;
+use tempfile::TempDir;
+
+const PATIENCE: Duration = Duration::from_secs(120);
+/// Size of the log over both shards. The default limit is four times as much.
+const LOG: usize = 2 << 20;
+
+fn options() -> Options {
+    Options::new().shards(2).log_size(LOG as u64).durability(Durability::Buffered)
+}
+
+/// Lets the copy in `path` catch up, and runs `then` while it follows. Returns whether it copied the store.
+fn follow<T>(store: &Store, path: &Path, then: impl FnOnce(Store) -> T) -> (bool, T) {
+    let leader = Leader::start(store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let copy = options().leader_addr(leader.address()).open(path).unwrap();
+    // The opened copy must have reported its position.
+    store.cask("marks").unwrap().put("key", "value").unwrap();
+    leader.wait_replicas(1, PATIENCE).unwrap();
+    let shards = copy.follower().unwrap().status().shards;
+    (shards.iter().any(|shard| shard.copied_bytes > 0), then(copy))
+}
+
+fn copies(store: &Store, dir: &TempDir) -> bool {
+    follow(store, &dir.path().join("copy"), |copy| copy.close().unwrap()).0
+}
+
+/// A store with `rows` bytes of rows, whose follower has caught up and left.
+fn led(options: Options, rows: usize) -> (Store, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options.open(dir.path().join("leader")).unwrap();
+    let table = store.cask("rows").unwrap();
+    (0..=rows / 1000).for_each(|key| table.put(key.to_be_bytes(), [1; 1000]).unwrap());
+    assert!(copies(&store, &dir));
+    (store, dir)
+}
+
+/// Overwrites one key with `bytes` in all, and empties the log.
+fn churn(store: &Store, bytes: usize) {
+    let table = store.cask("hot").unwrap();
+    for _ in 0..2 {
+        (0..=bytes / 2000).for_each(|_| table.put("key", [2; 1000]).unwrap());
+        store.rotate().and(store.checkpoint()).unwrap();
+    }
+}
+
+fn reopen(store: Store) -> Store {
+    store.close().unwrap();
+    Options::new().durability(Durability::Buffered).open(store.path()).unwrap()
+}
+
+fn history_bytes(store: &Store) -> u64 {
+    store.stats().unwrap().shards.iter().map(|shard| shard.history_bytes).sum()
+}
+
+#[test]
+fn a_follower_resumes_after_plain_openings_and_the_history_then_leaves() {
+    let (mut store, dir) = led(options(), 0);
+    churn(&store, LOG);
+    for _ in 0..5 {
+        store = reopen(store);
+        store.cask("hot").unwrap().put("key", "value").and(store.checkpoint()).unwrap();
+    }
+    assert!(history_bytes(&store) > 0);
+    assert!(!copies(&store, &dir));
+    until("the history has left", || history_bytes(&store) == 0);
+}
+
+#[test]
+fn the_history_ends_where_a_copy_is_cheaper() {
+    // All writes go to one shard, which may use the share of the other one too.
+    for (rows, missed, is_copied) in [(0, 3, false), (0, 6, true), (9, 6, false), (9, 12, true)] {
+        let (store, dir) = led(options(), rows * LOG);
+        churn(&store, missed * LOG);
+        assert_eq!(history_bytes(&store) < LOG as u64, is_copied, "{rows}, {missed}");
+        assert_eq!(copies(&store, &dir), is_copied, "{rows}, {missed}");
+    }
+}
+
+#[test]
+fn a_bulk_load_leaves_the_log_whole_for_an_absent_follower() {
+    let (store, dir) = led(options(), 0);
+    let store = reopen(store);
+    let loaded = store.map::<u32, Vec<u8>>("loaded").unwrap();
+    loaded.load((0..2000).map(|key| (key, vec![3; 1000]))).unwrap();
+    assert!(!copies(&store, &dir));
+}
+
+#[test]
+fn the_store_remembers_its_limit() {
+    for (limit, missed, is_copied) in [(0, 0, true), (1, 2, true), (20, 8, false)] {
+        let (store, dir) = led(options().history_limit(limit * LOG as u64), 0);
+        let store = reopen(store);
+        churn(&store, missed * LOG);
+        assert_eq!(copies(&store, &dir), is_copied, "{limit}");
+    }
+}
+
+#[test]
+fn a_watcher_resumes_although_the_follower_has_gone_on() {
+    let (store, dir) = led(options(), 0);
+    let posts = store.map::<u32, u32>("posts").unwrap();
+    let (slow, mut fast) = (posts.watch().start().unwrap(), posts.watch().start().unwrap());
+    posts.put(&1, &1).unwrap();
+    churn(&store, LOG);
+    posts.put(&2, &2).unwrap();
+    assert!(fast.by_ref().take(2).all(|change| change.is_ok()));
+    let position = slow.position();
+    drop((slow, fast, posts));
+    assert!(!copies(&store, &dir));
+    let store = reopen(store);
+    churn(&store, 0);
+    let posts = store.map::<u32, u32>("posts").unwrap();
+    posts.watch().from(position.clone()).start().unwrap();
+    churn(&store, 6 * LOG);
+    let late = posts.watch().from(position).start().map(drop);
+    assert!(matches!(late, Err(Error::Compacted { .. })), "{late:?}");
+}
+
+#[test]
+fn a_former_leader_resumes_from_its_successor() {
+    let (store, dir) = led(options(), 0);
+    let (_, promoted) = follow(&store, &dir.path().join("copy"), |copy| {
+        store.close().unwrap();
+        copy.promote().unwrap()
+    });
+    churn(&promoted, LOG);
+    let (is_copied, former) = follow(&promoted, store.path(), |former| former);
+    assert!(!is_copied);
+    until("the history has left", || history_bytes(&promoted) == 0);
+    former.close().unwrap();
+}
