@@ -29,7 +29,7 @@ const NARROW: Link = Link { rate: 10e6, ..WIDE };
 /// Measures in a new directory, and returns a line of the report.
 type Measurement = fn(&Path) -> Outcome<String>;
 
-const MEASUREMENTS: [(&str, Measurement); 7] = [
+const MEASUREMENTS: [(&str, Measurement); 9] = [
     ("durable", |dir| waiting_puts(dir, SyncLevel::Durable)),
     ("received", |dir| waiting_puts(dir, SyncLevel::Received)),
     ("trips", trips_of_puts),
@@ -37,6 +37,8 @@ const MEASUREMENTS: [(&str, Measurement); 7] = [
     ("wide", |dir| stream(dir, WIDE, 400_000_000)),
     ("narrow", |dir| stream(dir, NARROW, 40_000_000)),
     ("idle", idle),
+    ("stopped", stopped),
+    ("puts", only_waiting_puts),
 ];
 
 fn lead(store: &Store, replicas: usize) -> Outcome<Leader> {
@@ -161,6 +163,46 @@ fn idle(dir: &Path) -> Outcome<String> {
         "wake-ups a second of an idle pair with 16 shards: {}",
         sleeps()?.saturating_sub(before) / 10
     ))
+}
+
+/// Resident memory of this process in MB. Linux only.
+fn resident() -> Outcome<f64> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
+    Ok(size.ok_or("the kernel counts no memory")?.trim().parse::<f64>()? / 1e3)
+}
+
+/// What a follower that no longer reads costs a burst of writes that do not wait for it.
+fn stopped(dir: &Path) -> Outcome<String> {
+    let burst = |name: &str, has_follower: bool| -> Outcome<(f64, f64)> {
+        let store = Options::new().value_cache(0).open(dir.join(name))?;
+        fill(&store, 0)?;
+        let leader = lead(&store, 0)?;
+        let link = Link { trip: Duration::ZERO, rate: 2e3 };
+        let _follower =
+            has_follower.then(|| follow(&dir.join("far"), &leader, Some(link))).transpose()?;
+        let (began, before) = (Instant::now(), resident()?);
+        fill(&store, 400_000_000)?;
+        Ok((400.0 / began.elapsed().as_secs_f64(), resident()? - before))
+    };
+    burst("warm", false)?;
+    let (alone, beside) = (burst("alone", false)?, burst("leader", true)?);
+    Ok(format!(
+        "MB/s and MB of memory of a burst: {alone:.0?} alone, {beside:.0?} with a stopped follower"
+    ))
+}
+
+/// For a count of system calls, as by `strace -fc`.
+fn only_waiting_puts(dir: &Path) -> Outcome<String> {
+    const PUTS: u64 = 20_000;
+    let store = Store::open(dir.join("leader"))?;
+    let table = store.table_or_create("t", TableOptions::fixed(16, 64))?;
+    let leader = lead(&store, 1)?;
+    let _follower = follow(dir, &leader, None)?;
+    for (key, value) in (0..PUTS).map(|number| row(number, 0)) {
+        table.put(key, value)?;
+    }
+    Ok(format!("{PUTS} waiting puts of one thread"))
 }
 
 fn main() -> Outcome<()> {
