@@ -70,6 +70,8 @@ impl CopyHolds {
 impl Holds {
     fn keep(&mut self, follower: FollowerId, shard: &Shard, sequence: u64, is_finished: bool) {
         let keeping = shard.log.keep_from(sequence + 1);
+        // Within the limits of the history, this outlasts the hold and a restart.
+        shard.log.note_copy((follower.node, follower.nonce), sequence + 1);
         let finished_at = is_finished.then_some(sequence);
         self.by_follower.insert(follower, Hold { keeping, finished_at, heard: 0 });
         self.extend(follower);

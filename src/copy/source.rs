@@ -151,7 +151,6 @@ impl LeaderStore for ReplicaReader {
     ) -> Result<OpenedImage> {
         let holds = &self.holds[usize::from(shard)];
         let shard = Arc::clone(&self.store.inner.shards[usize::from(shard)]);
-        shard.log.forget_follower((follower.node, follower.nonce));
         let from = mark.and_then(|mark| {
             // Retain the log before the check, so that its segments cannot be removed in between.
             holds.begin(follower, &shard, mark.sequence);

@@ -27,6 +27,8 @@ const LOGS_MIN: u64 = 4;
 /// Maximum readers in a manifest record, and the number from which only followers are added.
 const READERS_MAX: usize = 256;
 const WATCHED_MAX: usize = 64;
+/// Stands for the node id of a copy that is being made. The copy gets its own when it is opened.
+const COPY: [u8; 16] = [0xff; 16];
 /// How long a shard without disk space waits for the manifest of another one.
 const PEER_WAIT: Duration = Duration::from_secs(2);
 
@@ -100,15 +102,28 @@ impl<S> ShardLog<S> {
         if self.add_reader(follower, from, READERS_MAX) {
             let mut now = self.retained.now.lock();
             now.has_led = true;
-            // The former leader has returned.
-            now.readers.retain(|id, _| *id == follower || *id != (follower.0, 0));
+            if follower.0 != COPY {
+                // A new follower is the former leader, or an opened copy. If it is another copy than the latest one
+                // before its position, the earlier entry stays, and serves both.
+                let copies = now.readers.iter().filter(|(id, at)| id.0 == COPY && **at <= from);
+                let copy = copies.max_by_key(|(_, at)| **at).map(|(id, _)| *id);
+                let former = Some((follower.0, 0)).filter(|id| *id != follower);
+                let former = former.and_then(|id| now.readers.remove(&id));
+                if let (None, Some(id)) = (former, copy) {
+                    now.readers.remove(&id);
+                }
+            }
             self.retained.has_new_follower.store(true, Relaxed);
         }
     }
 
-    /// Forgets a follower that no longer needs the log.
-    pub fn forget_follower(&self, follower: ReaderId) {
-        self.retained.now.lock().readers.remove(&follower);
+    /// Records that a follower makes a new copy, which lacks the records from sequence `from` on.
+    pub fn note_copy(&self, follower: ReaderId, from: u64) {
+        self.retained.now.lock().readers.retain(|id, _| {
+            // Zeros are the node id of watchers, and of followers without a copy.
+            id.0 == [0; 16] || ![follower, (follower.0, 0)].contains(id)
+        });
+        self.note_follower((COPY, follower.1), from);
     }
 
     /// Records that the watchers of a table lack the records from sequence `from` on. With `is_all`, none needs older

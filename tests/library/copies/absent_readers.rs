@@ -71,6 +71,21 @@ fn a_follower_resumes_after_plain_openings_and_the_history_then_leaves() {
 }
 
 #[test]
+fn a_copy_that_has_never_reported_its_position_resumes() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().open(dir.path().join("leader")).unwrap();
+    churn(&store, 0);
+    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    // The opening returns when the copy is complete, usually before the copy has connected again.
+    options().leader_addr(leader.address()).open(dir.path().join("copy")).unwrap().close().unwrap();
+    drop(leader);
+    let store = reopen(store);
+    churn(&store, LOG);
+    assert!(!copies(&store, &dir));
+    until("the history has left", || history_bytes(&store) == 0);
+}
+
+#[test]
 fn the_history_ends_where_a_copy_is_cheaper() {
     // All writes go to one shard, which may use the share of the other one too.
     for (rows, missed, is_copied) in [(0, 3, false), (0, 6, true), (9, 6, false), (9, 12, true)] {

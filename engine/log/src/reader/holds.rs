@@ -8,7 +8,8 @@ use std::sync::Arc;
 ///
 /// A hold does not extend [`crate::LogConfig::history_size`]: history beyond that size is removed even if it is held,
 /// and its readers get [`crate::Gone`]. A hold protects history only from the early removal on a full disk, which takes
-/// unheld history first. Held history is removed only if a write or the next opening would otherwise have no segment.
+/// unheld history first. Held history is removed only if a write or the next opening would otherwise have no segment,
+/// or another shard lacks space.
 #[derive(Debug)]
 pub struct Hold {
     holds: Arc<Holds>,
