@@ -272,13 +272,20 @@ impl Channel {
         }
     }
 
-    /// As [`Channel::farewell`], but this side can still send afterwards. Returns whether the message was sent.
-    pub(crate) fn announce(&mut self, error: ErrorFrame) -> bool {
-        let is_sent = self.send_within(&Frame::Error(error), 0, FAREWELL_TIME).is_ok();
-        if is_sent {
-            self.drain();
+    /// As [`Channel::farewell`], but this side can still send afterwards, and that never blocks. Calls `sent` before it
+    /// waits for the peer. Returns whether the message was sent.
+    pub(crate) fn announce(&mut self, error: ErrorFrame, sent: impl FnOnce()) -> bool {
+        if self.send_within(&Frame::Error(error), 0, FAREWELL_TIME).is_err() {
+            return false;
         }
-        is_sent
+        sent();
+        self.drain();
+        self.wire.stream.set_nonblocking(true).is_ok()
+    }
+
+    /// Sends a further message after [`Channel::announce`]. The peer may be gone.
+    pub(crate) fn add_to_announcement(&mut self, error: ErrorFrame) {
+        let _ = self.send_within(&Frame::Error(error), 0, FAREWELL_TIME);
     }
 
     /// Tells the peer that this side sends nothing more.
@@ -304,8 +311,8 @@ impl Channel {
     fn drain(&mut self) {
         self.wire.begin(FAREWELL_TIME);
         let deadline = self.wire.deadline;
-        while self.wire.read(&mut self.input, 1).is_ok() {
-            self.input.consume(self.input.data().len());
+        // A new buffer for each read, so that a flood does not make it grow.
+        while self.wire.read(&mut Input::default(), 1).is_ok() {
             self.wire.deadline = deadline;
         }
     }

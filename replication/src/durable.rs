@@ -35,10 +35,10 @@ pub(crate) trait Listener: Send + Sync {
     /// on listening.
     fn moved(&self, end: DurableEnd) -> bool;
 
-    /// True for the connection of a server that has stopped.
+    /// Called when a new server starts on the store. Returns whether to go on listening.
     #[cfg(feature = "net")]
-    fn is_farewell(&self) -> bool {
-        false
+    fn leads_again(&self, _end: DurableEnd) -> bool {
+        true
     }
 }
 
@@ -82,7 +82,7 @@ impl DurableCursor {
     /// Closes the connections that an earlier server has left open.
     #[cfg(feature = "net")]
     pub(crate) fn forget_farewells(&self) {
-        self.listeners.lock().retain(|listener| !listener.is_farewell());
+        self.listeners.lock().retain(|listener| listener.leads_again(self.end()));
     }
 
     /// Removes a listener. When this returns, no call of it is running.

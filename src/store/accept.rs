@@ -143,7 +143,8 @@ impl StoreInner {
             return Ok(());
         }
         let written = last.iter().enumerate();
-        let mut written = written.filter_map(|(shard, last)| Some((shard, (*last)?)));
-        written.try_for_each(|(shard, last)| self.await_write(shard, last, deadline))
+        let written =
+            Vec::from_iter(written.filter_map(|(shard, last)| Some((shard as u8, (*last)?))));
+        self.await_writes(self.role.replicas.demand().as_deref(), &written, deadline)
     }
 }

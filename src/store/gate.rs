@@ -352,11 +352,10 @@ impl Gate {
     ) -> Result<Store> {
         self.state.write().promotions += 1;
         let promoted = promote().inspect(|store| {
-            self.state
-                .read()
-                .tables
-                .values()
-                .for_each(|bound| _ = pass_limits(&bound.proxy, store));
+            // Limits take locks that come before the gate.
+            let proxies =
+                Vec::from_iter(self.state.read().tables.values().map(|it| it.proxy.clone()));
+            proxies.iter().for_each(|proxy| _ = pass_limits(proxy, store));
             self.promoted.get_or_init(|| store.inner.clone());
             self.publish(store);
         });

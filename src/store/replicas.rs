@@ -185,16 +185,24 @@ impl StoreInner {
         }
     }
 
-    /// Waits for all accepted records. All shards share one timeout.
+    /// Waits until the same followers have all accepted records.
     pub(crate) fn await_all(&self, demand: &Demand) -> Result<()> {
-        let ends = Vec::from_iter(self.shards.iter().map(|shard| shard.lock().last_sequence()));
-        self.shards
-            .iter()
-            .zip(&ends)
-            .try_for_each(|(shard, end)| shard.wait_durable(*end, None))?;
-        let deadline = self.env.clock.monotonic().saturating_add(demand.timeout);
-        ends.into_iter().enumerate().try_for_each(|(shard, end)| {
-            demand.wait(shard, end, deadline.saturating_sub(self.env.clock.monotonic()))
+        let ends = self.shards.iter().map(|shard| (shard.number, shard.lock().last_sequence()));
+        self.await_writes(Some(demand), &Vec::from_iter(ends), None)
+    }
+
+    /// As [`StoreInner::await_write`], for a sequence on each of several shards. The same followers must have them all.
+    pub(crate) fn await_writes(
+        &self,
+        demand: Option<&Demand>,
+        ends: &[(u8, u64)],
+        deadline: Option<Duration>,
+    ) -> Result<()> {
+        for (shard, end) in ends {
+            self.shards[usize::from(*shard)].wait_durable(*end, deadline)?;
+        }
+        demand.filter(|_| !ends.is_empty()).map_or(Ok(()), |it| {
+            it.progress.wait_all(ends, it.count, it.progress.level(), it.timeout).map_err(too_few)
         })
     }
 

@@ -87,6 +87,8 @@ impl Need {
             state.waiters.next_id += 1;
             let id = state.waiters.next_id;
             let key = |&(shard, sequence): &(u8, u64)| Key { shard, level, wanted, sequence, id };
+            // Without sequences, the followers of shard 0 count.
+            let watched = if watched.is_empty() { &[(0, 0)] } else { watched };
             self.keys.extend(watched.iter().map(key));
             state.waiters.wakers.extend(self.keys.iter().map(|key| (*key, waker.clone())));
         }

@@ -48,7 +48,8 @@ pub(super) fn serve(
     let end = match Channel::new(Arc::clone(&stream), clock, shared.options.limits.stall) {
         Ok(channel) => {
             let waiting = Waiting { session: Mutex::default(), bell, wants_records: false.into() };
-            run(Box::new(Session::new(shared, number, channel)), &stream, &Arc::new(waiting))
+            let session = Box::new(Session::new(shared, number, channel));
+            run(session, (number, &stream), &Arc::new(waiting))
         }
         Err(end) => end,
     };
@@ -57,7 +58,11 @@ pub(super) fn serve(
 }
 
 /// Runs the session, and tells the follower why it has ended. Returns that reason.
-fn run(mut session: Box<Session>, stream: &TcpStream, waiting: &Arc<Waiting>) -> SessionEnd {
+fn run(
+    mut session: Box<Session>,
+    (number, stream): (u64, &TcpStream),
+    waiting: &Arc<Waiting>,
+) -> SessionEnd {
     let shared = Arc::clone(&session.shared);
     if let Some(secret) = &shared.options.secret {
         let (entropy, within) = (&shared.env.entropy, shared.options.limits.greeting);
@@ -105,7 +110,8 @@ fn run(mut session: Box<Session>, stream: &TcpStream, waiting: &Arc<Waiting>) ->
     if shared.store.heir() == Some(request.follower) {
         channel.farewell(Some(handed_over(sequence)));
     } else {
-        farewell::announce(channel, stopping.about(sequence, 1), &cursor);
+        let sent = || shared.connections.finish(number);
+        farewell::announce(channel, stopping.about(sequence, 1), &cursor, sent);
     }
     SessionEnd::Stopping
 }

@@ -209,3 +209,16 @@ fn a_follower_learns_of_writes_after_the_stop_of_its_leader() {
         assert_eq!(loss, writes_on.then_some(PromotionLoss::Records(1)), "{:?}", follower.status());
     }
 }
+
+#[test]
+fn a_follower_doubts_the_end_of_a_store_that_leads_again_elsewhere() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().open(dir.path().join("leader")).unwrap();
+    let (table, leader) = (store.cask("t").unwrap(), lead(&store, PATIENCE));
+    let follower = follow(dir.path(), &leader);
+    table.put("key", "confirmed").unwrap();
+    drop(leader);
+    let _elsewhere = listen(&store);
+    table.put("key", "alone").unwrap();
+    assert!(follower.promotion_loss().is_some(), "{:?}", follower.status());
+}

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::AsRawFd;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Lets a thread wait for a socket and for other threads at once.
 #[derive(Debug)]
@@ -49,12 +49,18 @@ impl Bell {
     pub fn wait(&self, socket: &TcpStream, timeout: Duration) -> io::Result<Awake> {
         let watch = |fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 };
         let mut watched = [watch(socket.as_raw_fd()), watch(self.heard.as_raw_fd())];
-        let timeout_ms = timeout.as_micros().div_ceil(1000).try_into().unwrap_or(libc::c_int::MAX);
-        // SAFETY: `watched` is valid for reads and writes of two entries for the length of the call.
-        if unsafe { libc::poll(watched.as_mut_ptr(), 2, timeout_ms) } < 0 {
+        let (began, mut left) = (Instant::now(), timeout);
+        loop {
+            let left_ms = left.as_micros().div_ceil(1000).try_into().unwrap_or(libc::c_int::MAX);
+            // SAFETY: `watched` is valid for reads and writes of two entries for the length of the call.
+            if unsafe { libc::poll(watched.as_mut_ptr(), 2, left_ms) } >= 0 {
+                break;
+            }
             let error = io::Error::last_os_error();
-            let is_signal = error.kind() == io::ErrorKind::Interrupted;
-            return if is_signal { Ok(Awake::Rung) } else { Err(error) };
+            if error.kind() != io::ErrorKind::Interrupted {
+                return Err(error);
+            }
+            left = timeout.saturating_sub(began.elapsed());
         }
         match watched.map(|one| one.revents != 0) {
             [true, _] => Ok(Awake::Input),
