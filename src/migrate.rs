@@ -76,14 +76,15 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// As [`Store::transact`]; all keys must lie on shard 0. After an error, nothing is written, and the next call runs `f`.
+    /// As [`Store::transact`]; all keys must lie on shard 0. After an error, nothing is written, and the next call runs `f`;
+    /// after [`Error::NotEnoughReplicas`], the next call only waits for the followers again.
     /// If `f` returns `Ok`, the migration is complete, also after a rollback.
     pub fn migrate(&self, name: &str, f: impl FnMut(&Transaction) -> Result<()>) -> Result<bool> {
         promoted!(self.inner, store => store.migrate(name, f));
         let turn = self.turn_of(name);
         let _turn = self.take_turn(&turn)?;
         self.check_name_is_free(name, None)?;
-        self.migrations()?.once(name, f)
+        self.confirmed(self.migrations()?.once(name, f)?)
     }
 
     /// Fills the map `new` from the rows of `old`, unless a migration with this name has run. `f` converts a row, or returns
@@ -158,10 +159,10 @@ impl Store {
         if !has_run {
             list.check_maps(name, (old.source().name(), new.source().name()), || self.tables())?;
         }
-        Ok(has_run)
+        Ok(self.confirmed(has_run)?)
     }
 
-    /// Returns whether the migration with this name is complete.
+    /// Returns whether the migration with this name is complete. With sync replicas, `true` waits for them.
     ///
     /// # Errors
     /// As [`Map::get`](crate::Map); [`Error::TimedOut`] as [`Store::migrate_rows`].
@@ -172,7 +173,13 @@ impl Store {
         }
         // Another thread may still be making the name durable, or renaming its map.
         drop(self.take_turn(&self.turn_of(name))?);
-        Ok(!self.has_interim(name)? && self.is_listed(name)?)
+        let is_migrated = !self.has_interim(name)? && self.is_listed(name)?;
+        if is_migrated { self.confirmed(true) } else { Ok(false) }
+    }
+
+    /// Returns `result` once the required followers have the migration, which an earlier call may have run without them.
+    fn confirmed(&self, result: bool) -> Result<bool> {
+        self.inner.finish_unwritten(&WriteOptions::new()).map(|()| result)
     }
 
     fn is_listed(&self, name: &str) -> Result<bool> {

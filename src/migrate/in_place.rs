@@ -121,7 +121,7 @@ impl Store {
         if is_due {
             self.rename_keeping(&interim, map, self.kept_name(name, map)?.as_deref())?;
         }
-        Ok(is_due)
+        Ok(self.confirmed(is_due)?)
     }
 
     /// Refuses the name of a complete migration that has run on a misspelt map. That map was empty, and is still the same
