@@ -23,7 +23,8 @@ impl Options {
     /// only when they have its result, even if it found nothing to change. Tickets, [`Store::sync`] and `get_durable`
     /// wait too; `Buffered` writes do not. A follower's store has the demand once it is promoted.
     ///
-    /// After `timeout` a call returns [`Error::NotEnoughReplicas`], and its write stays. Followers need a [`Leader`], so
+    /// After `timeout`, a write's own timeout or the store's close, a call returns [`Error::NotEnoughReplicas`], and its
+    /// write stays. Followers need a [`Leader`], so
     /// start that before the first write.
     ///
     /// ```no_run

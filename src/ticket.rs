@@ -72,6 +72,15 @@ impl Ticket {
         demand.wait(self.shard.id() as usize, self.sequence, timeout.unwrap_or(demand.timeout))
     }
 
+    /// Returns whether the followers have the write within `timeout`. After the store's close, their lack is an error.
+    fn has_followers_within(&self, timeout: Duration) -> Result<bool> {
+        let is_closed = || self.followers.as_ref().is_some_and(|it| it.demand.is_closed());
+        match self.await_followers(Some(timeout)) {
+            Err(_) if !is_closed() => Ok(false),
+            found => found.map(|()| true),
+        }
+    }
+
     /// Shard of the write.
     #[must_use]
     pub fn shard(&self) -> u32 {
@@ -112,7 +121,7 @@ impl Ticket {
     /// As [`Ticket::wait`], for at most `timeout`. Returns false if the write is not durable by then.
     ///
     /// # Errors
-    /// As [`Ticket::wait`].
+    /// As [`Ticket::wait`], but [`Error::NotEnoughReplicas`] only once the store is closed.
     pub fn wait_timeout(&self, timeout: Duration) -> Result<bool> {
         refuse_in_update()?;
         let deadline = self.shard.env.clock.monotonic().saturating_add(timeout);
@@ -120,7 +129,7 @@ impl Ticket {
         match self.shard.wait_durable(self.sequence, Some(deadline)) {
             Ok(()) => {
                 let left = || deadline.saturating_sub(self.shard.env.clock.monotonic());
-                Ok(self.followers.is_none() || self.await_followers(Some(left())).is_ok())
+                if self.followers.is_none() { Ok(true) } else { self.has_followers_within(left()) }
             }
             Err(Error::TimedOut { .. }) => Ok(false),
             Err(error) => Err(error),
@@ -130,11 +139,11 @@ impl Ticket {
     /// Returns whether the write is durable. Neither waits nor flushes.
     ///
     /// # Errors
-    /// As [`Ticket::wait`].
+    /// As [`Ticket::wait`], but [`Error::NotEnoughReplicas`] only once the store is closed.
     pub fn poll(&self) -> Result<bool> {
         self.check_process()?;
         if self.shard.log.durable() >= self.sequence {
-            return Ok(self.await_followers(Some(Duration::ZERO)).is_ok());
+            return self.has_followers_within(Duration::ZERO);
         }
         match self.shard.log.poison_cause() {
             Some(cause) => Err(self.shard.poisoned(&cause)),

@@ -19,6 +19,7 @@ impl StoreInner {
         if self.using.is_of_parent() {
             return Err(Error::Forked);
         }
+        self.role.replicas.close();
         // A second caller waits here, and gets the result of the first.
         let mut closed_well = self.closed_well.lock();
         if self.using.end() {

@@ -19,6 +19,9 @@ use std::time::Duration;
 /// How long a writer relies on another writer's flush before it looks after its own record.
 const RELY_FOR: Duration = Duration::from_millis(2);
 
+/// A wait goes on for one or two of these after the store is closed, because followers may still get its last records.
+const TURN: Duration = Duration::from_secs(1);
+
 /// The followers of a store, and the demands for them.
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
@@ -40,27 +43,54 @@ pub(crate) struct Demand {
     pub timeout: Duration,
     /// Serves the timeouts of tickets, which do not keep their store.
     alarms: Pool,
+    is_closed: AtomicBool,
 }
 
 impl Demand {
     /// Waits until enough followers have `sequence` of `shard`.
     pub(crate) fn wait(&self, shard: usize, sequence: u64, timeout: Duration) -> Result<()> {
-        let Self { progress, count, .. } = self;
-        let found =
-            progress.wait_all(&[(shard as u8, sequence)], *count, progress.level(), timeout);
-        found.map_err(too_few)
+        self.wait_all(&[(shard as u8, sequence)], timeout)
+    }
+
+    /// Waits until the same followers have all these sequences.
+    fn wait_all(&self, ends: &[(u8, u64)], timeout: Duration) -> Result<()> {
+        let (Self { progress, count, .. }, mut left) = (self, timeout);
+        loop {
+            let (turn, is_last) = self.next_turn(&mut left);
+            let found = progress.wait_all(ends, *count, progress.level(), turn);
+            if found.is_ok() || is_last {
+                return found.map_err(too_few);
+            }
+        }
     }
 
     /// As [`Demand::wait`], with the demand's timeout and without a thread.
     pub(crate) async fn confirmed(self: Arc<Self>, shard: usize, sequence: u64) -> Result<()> {
-        let Self { progress, count, timeout, alarms } = &*self;
-        let confirmed = progress.confirmed(vec![(shard as u8, sequence)], *count, progress.level());
-        let confirmed = async {
-            confirmed.await;
-            Ok::<_, Error>(())
-        };
-        let in_time = alarms.until(alarms.now().saturating_add(*timeout), confirmed).await?;
-        in_time.map_or_else(|| self.wait(shard, sequence, Duration::ZERO), Ok)
+        let (Self { progress, count, alarms, .. }, mut left) = (&*self, self.timeout);
+        loop {
+            let (turn, is_last) = self.next_turn(&mut left);
+            let ends = vec![(shard as u8, sequence)];
+            let confirmed = async {
+                progress.confirmed(ends, *count, progress.level()).await;
+                Ok::<_, Error>(())
+            };
+            match alarms.until(alarms.now().saturating_add(turn), confirmed).await? {
+                Some(()) => return Ok(()),
+                None if is_last => return self.wait(shard, sequence, Duration::ZERO),
+                None => {}
+            }
+        }
+    }
+
+    /// Takes the next part of a wait from `left`. Also returns whether it is the last one.
+    fn next_turn(&self, left: &mut Duration) -> (Duration, bool) {
+        let turn = TURN.min(*left);
+        *left -= turn;
+        (turn, left.is_zero() || self.is_closed())
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
     }
 }
 
@@ -97,8 +127,9 @@ impl Replicas {
         count: usize,
         timeout: Duration,
     ) -> Option<Arc<Demand>> {
+        let (alarms, is_closed) = (Pool::default(), false.into());
         let demand = (count > 0)
-            .then(|| Arc::new(Demand { progress, count, timeout, alarms: Pool::default() }))?;
+            .then(|| Arc::new(Demand { progress, count, timeout, alarms, is_closed }))?;
         let mut demands = self.demands.write();
         demands.push(Arc::clone(&demand));
         self.wanted.store(true, Ordering::Release);
@@ -110,6 +141,11 @@ impl Replicas {
         let mut demands = self.demands.write();
         demands.retain(|other| !Arc::ptr_eq(other, demand));
         self.wanted.store(!demands.is_empty(), Ordering::Release);
+    }
+
+    /// Ends the waits for followers soon.
+    pub(crate) fn close(&self) {
+        self.demands.read().iter().for_each(|it| it.is_closed.store(true, Ordering::Relaxed));
     }
 
     /// The demand for the most followers; among equal ones, the newest.
@@ -166,7 +202,15 @@ impl StoreInner {
             return Ok(());
         }
         self.shards[shard].wait_durable(sequence, deadline)?;
-        demand.wait(shard, sequence, demand.timeout)
+        demand.wait(shard, sequence, self.time_for(demand, deadline))
+    }
+
+    /// How long a write waits for `demand`. The demand of a `Leader` has its full time, which released programs expect.
+    fn time_for(&self, demand: &Demand, deadline: Option<Duration>) -> Duration {
+        let is_lasting =
+            self.role.replicas.lasting.as_deref().is_some_and(|it| std::ptr::eq(it, demand));
+        let left = |deadline: Duration| deadline.saturating_sub(self.env.clock.monotonic());
+        deadline.filter(|_| is_lasting).map_or(demand.timeout, |it| left(it).min(demand.timeout))
     }
 
     /// Under a demand, waits until enough followers have all that the shards have accepted. For calls that are always
@@ -201,9 +245,8 @@ impl StoreInner {
         for (shard, end) in ends {
             self.shards[usize::from(*shard)].wait_durable(*end, deadline)?;
         }
-        demand.filter(|_| !ends.is_empty()).map_or(Ok(()), |it| {
-            it.progress.wait_all(ends, it.count, it.progress.level(), it.timeout).map_err(too_few)
-        })
+        let demand = demand.filter(|_| !ends.is_empty());
+        demand.map_or(Ok(()), |it| it.wait_all(ends, self.time_for(it, deadline)))
     }
 
     /// As [`crate::Ticket::wait`], for a record that a read has seen.

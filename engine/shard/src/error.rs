@@ -293,7 +293,7 @@ pub enum Error {
     /// The write is durable on the leader, but not yet on enough followers. The followers may still receive it.
     #[error(
         "the write is durable on this leader, but only {have} of {wanted} required followers have it (shard {shard}, sequence {sequence}); do not \
-         repeat it: followers get it when they connect"
+         repeat it: followers get it when they connect. Only a load, migration or other call of several steps may be incomplete"
     )]
     NotEnoughReplicas {
         /// Shard of the write.

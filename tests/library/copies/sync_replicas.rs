@@ -222,3 +222,41 @@ fn a_follower_doubts_the_end_of_a_store_that_leads_again_elsewhere() {
     table.put("key", "alone").unwrap();
     assert!(follower.promotion_loss().is_some(), "{:?}", follower.status());
 }
+
+#[test]
+fn a_repeated_migration_waits_for_the_followers_that_the_first_call_lacked() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().open(dir.path()).unwrap();
+    let open = |name: &str| store.map::<u32, u32>(name);
+    let (old, new) = (open("old").unwrap(), open("new").unwrap());
+    old.put(&1, &1).and(open("kept").unwrap().put(&1, &1)).unwrap();
+    let migrate = || {
+        [
+            store.migrate("once", |_| Ok(())),
+            store.migrate_rows("rows", &old, &new, |key, value| Some((key, value))),
+            store.migrate_in_place("in place", "kept", open, open, |key, value| Some((key, value))),
+            store.is_migrated("once"),
+        ]
+    };
+    assert!(migrate().into_iter().all(Result::unwrap));
+    let _leader = lead(&store, Duration::ZERO);
+    assert_all_lack_followers(&migrate().map(|result| result.map(drop)));
+}
+
+#[test]
+fn a_timeout_or_the_close_ends_the_wait_for_followers() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options().sync_replicas(1, Duration::MAX).open(dir.path()).unwrap();
+    let table = store.cask("t").unwrap();
+    let (ticket, awaited) = (table.write("a", "").unwrap(), table.write("b", "").unwrap());
+    let short = WriteOptions::new().timeout(Duration::from_millis(20));
+    let timed = table.put_with("c", "", &short);
+    assert!(matches!(timed, Err(Error::NotEnoughReplicas { .. } | Error::TimedOut { .. })));
+    std::thread::scope(|scope| {
+        let waits = [scope.spawn(|| table.put("d", "")), scope.spawn(|| block_on(awaited))];
+        crate::layers::until("the write", || table.contains("d").unwrap());
+        store.close().unwrap();
+        assert_all_lack_followers(&waits.map(|wait| wait.join().unwrap()));
+    });
+    assert_all_lack_followers(&[ticket.poll().map(drop), ticket.wait_timeout(PATIENCE).map(drop)]);
+}
