@@ -466,8 +466,8 @@ impl Options {
         self
     }
 
-    /// Keeps old log segments for this long after the store is opened, regardless of `history_size`. A restarted leader
-    /// can then resume the interrupted first copies of its followers. Default: zero.
+    /// Keeps old log segments for this long after the store is opened, regardless of the other limits. An archiver
+    /// that starts in this time continues without a gap. Default: zero.
     #[must_use]
     pub const fn history_time(mut self, time: Duration) -> Self {
         self.history_time = time;

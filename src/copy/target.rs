@@ -388,8 +388,9 @@ impl FollowerStore for ReplicaWriter {
     fn led_by(&self, leaders: &[[u8; 16]]) {
         if let Some((store, _)) = &self.state.lock().store {
             store.inner.role.set_leaders(leaders);
-            let leader = leaders.first().copied().unwrap_or_default();
-            store.inner.shards.iter().for_each(|shard| shard.log.note_leader(leader));
+            if let Some(leader) = leaders.first() {
+                store.inner.shards.iter().for_each(|shard| shard.log.note_leader(*leader));
+            }
         }
     }
 
@@ -470,7 +471,13 @@ impl FollowerStore for ReplicaWriter {
             return Err(StoreError::Unavailable(reason.into()));
         }
         self.turn(CopyOutcome::Anew);
-        Err(StoreError::Unavailable("a new copy is made of the whole store".into()))
+        let reason = match self.is_new {
+            true => "a new copy is made of the whole store",
+            false => {
+                "the leader's history lacks the next records, so a new copy is made of the whole store"
+            }
+        };
+        Err(StoreError::Unavailable(reason.into()))
     }
 
     fn receive_image(&self, shard: u8, part: ImagePart, mark: Option<ImageMark>) -> Result<()> {

@@ -241,6 +241,9 @@ impl CopyDir {
             None => options.open_in(self.env.clone(), &self.root)?,
         };
         store.inner.role.set_leader(&self.leader);
+        // Until the copy reaches a leader, it must not accept its last one as a follower.
+        let last = store.inner.shards.iter().find_map(|shard| shard.log.leader());
+        store.inner.role.set_leaders(last.as_slice());
         Ok(store)
     }
 

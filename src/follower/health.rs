@@ -72,9 +72,13 @@ fn judge(status: &FollowerStatus, has_copy: bool, health: &mut Health) {
         let next = "start the leader, or check the network. If it is lost, promote a follower (docs/operating/FAILOVER.md)";
         health.add(Failing, "no_leader", what, next);
     } else if let Some(copy) = status.copy {
-        let what =
-            format!("the follower copies the whole store, and has {} MiB so far", copy.bytes >> 20);
-        health.add(if has_copy { Degraded } else { Failing }, "copying", what, "wait for the copy");
+        let mut errors = shards.iter().zip(&status.shard_errors).filter(|(it, _)| !it.connected);
+        let cause = errors.find_map(|(_, error)| error.as_ref());
+        let cause = cause.map_or(String::new(), |error| format!(". A shard waits: {error}"));
+        let mib = copy.bytes >> 20;
+        let what = format!("the follower copies the whole store, and has {mib} MiB so far{cause}");
+        let next = "wait for the copy. If it stands still, check the leader's health: a copy needs free space there";
+        health.add(if has_copy { Degraded } else { Failing }, "copying", what, next);
     } else if lag > Follower::LAG_MAX {
         let what = format!("the copy is {} s behind its leader", lag.as_secs());
         health.add(Degraded, "lag", what, "check the network, and the follower's disk and load");

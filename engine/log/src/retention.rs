@@ -49,8 +49,8 @@ pub(crate) struct Retained {
     now: Mutex<Retention>,
     /// Bytes of the files that are only history, as of the last manifest record.
     bytes: AtomicU64,
-    /// The manifest lacks a follower, so a crash would forget it. An outdated position only keeps too much.
-    has_new_follower: AtomicBool,
+    /// The manifest lacks a follower or the leader, so a crash would forget it. An outdated position only keeps too much.
+    is_unsaved: AtomicBool,
     /// All shards of the store, with this one.
     peers: OnceLock<Arc<[Weak<dyn HistoryPeer>]>>,
 }
@@ -113,7 +113,7 @@ impl<S> ShardLog<S> {
                     now.readers.remove(&id);
                 }
             }
-            self.retained.has_new_follower.store(true, Relaxed);
+            self.retained.is_unsaved.store(true, Relaxed);
         }
     }
 
@@ -141,7 +141,14 @@ impl<S> ShardLog<S> {
 
     /// Records the node id of the shard's leader.
     pub fn note_leader(&self, node: [u8; 16]) {
-        self.retained.now.lock().leader = node;
+        let before = std::mem::replace(&mut self.retained.now.lock().leader, node);
+        self.retained.is_unsaved.fetch_or(before != node, Relaxed);
+    }
+
+    /// Returns the node id of the leader that the shard has followed last, unless it was promoted since.
+    #[must_use]
+    pub fn leader(&self) -> Option<[u8; 16]> {
+        Some(self.retained.now.lock().leader).filter(|node| *node != [0; 16])
     }
 
     /// After a promotion, keeps the log for the former leader. Until that returns, this serves its other followers too.
@@ -160,14 +167,14 @@ impl<S> ShardLog<S> {
         is_added
     }
 
-    /// Records new followers, and removes the history that neither a setting, a guard nor a reader needs. A shard without
+    /// Records new followers and leaders, and removes the history that neither a setting, a guard nor a reader needs. A shard without
     /// writes takes no checkpoint, which would do both.
     ///
     /// # Errors
     /// Same as [`ShardLog::commit_state`].
     pub fn tend_history(&self) -> Result<()> {
-        let has_new_follower = self.retained.has_new_follower.swap(false, Relaxed);
-        if !has_new_follower && (self.history_bytes() == 0 || !self.has_led()) {
+        let is_unsaved = self.retained.is_unsaved.swap(false, Relaxed);
+        if !is_unsaved && (self.history_bytes() == 0 || !self.has_led()) {
             return Ok(());
         }
         let mut maintenance = self.lock_maintenance();
@@ -177,7 +184,7 @@ impl<S> ShardLog<S> {
         let mut state = maintenance.state.clone();
         self.trim(&mut maintenance, &mut state);
         let free = history::released(&maintenance.state, &[], &state);
-        if has_new_follower || !free.is_empty() {
+        if is_unsaved || !free.is_empty() {
             self.finish_commit(&mut maintenance, state)?;
             // Delete the files: a quiet shard needs no spares.
             maintenance.shared.extend(&free);
@@ -249,8 +256,16 @@ impl<S> ShardLog<S> {
     pub(crate) fn list_readers(&self, state: &mut ManifestState) {
         let oldest = state.history.first().map_or(state.floor_sequence, |kept| kept.first_sequence);
         let mut now = self.retained.now.lock();
+        let is_lost = now.readers.iter().any(|(id, from)| id.0 != [0; 16] && *from < oldest);
         now.readers.retain(|_, from| *from >= oldest);
         state.retention = now.clone();
+        drop(now);
+        if is_lost {
+            tracing::warn!(
+                shard = self.ident.shard,
+                "a follower lacks more than the history may keep, and will need a new copy; see history_limit"
+            );
+        }
     }
 
     /// Updates [`ShardLog::history_bytes`].

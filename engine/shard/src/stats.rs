@@ -164,7 +164,7 @@ impl Shard {
             log_bytes: log.used_bytes,
             log_capacity: log.capacity_bytes,
             segment_files: log.segment_files,
-            history_bytes: log.history_bytes,
+            history_bytes: self.log.history_bytes(),
             flushed_bytes: log.flushed_bytes,
             flushes: log.flushes,
             checkpoints: upkeep.checkpoints,

@@ -275,6 +275,7 @@ fn gather(server: &Server, host: &Serving, restarting: &Restarting) {
         let label = shard.shard.to_string();
         restarting.count("slotcask_evicted_total", &label, shard.evicted);
         gauge!("slotcask_log_bytes", "shard" => label.clone()).set(shard.log_bytes as f64);
+        gauge!("slotcask_history_bytes", "shard" => label.clone()).set(shard.history_bytes as f64);
         gauge!("slotcask_cask_live_bytes", "shard" => label.clone())
             .set(shard.cask_live_bytes as f64);
         gauge!("slotcask_cask_dead_bytes", "shard" => label.clone())

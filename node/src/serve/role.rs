@@ -76,8 +76,7 @@ struct Means<'a> {
 /// Before a promotion, another follower that sends nothing for this time counts as unreachable.
 const SIBLING_WITHIN: Duration = Duration::from_secs(5);
 
-/// Maximum time for followers to reconnect after a restart of their leader, including the longest pause between two
-/// attempts.
+/// Maximum time for the archiver to start after an opening.
 const HISTORY_TIME: Duration = Duration::from_secs(60);
 
 impl Role {
@@ -234,9 +233,8 @@ impl Means<'_> {
     fn options(&self) -> Options {
         let options =
             crate::keys::options().durability(Durability::Buffered).lock_timeout(self.wait);
-        // Keep log history long enough for followers to reconnect, and for the archiver to start.
-        let has_readers = self.replicate.is_some() || self.args.archive.archive.is_some();
-        let history = if has_readers { HISTORY_TIME } else { Duration::ZERO };
+        let history =
+            if self.args.archive.archive.is_some() { HISTORY_TIME } else { Duration::ZERO };
         // Keys can expire before the server listens for followers, whose subscribers need their names.
         let options = options.name_expired_keys(self.replicate.is_some());
         let mut options = options.sync_level(self.args.sync_level);

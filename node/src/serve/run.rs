@@ -190,9 +190,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
                 if let Err(refusal) = archiving.play(&store, &mut startup) {
                     break Err(refusal);
                 }
-                if args.replicate.is_none() {
-                    store.end_history_time();
-                }
+                store.end_history_time();
                 descriptors::fit(clients.count());
                 clients.set_max(clients_max());
                 let host = Arc::new(Serving {

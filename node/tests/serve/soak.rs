@@ -19,9 +19,6 @@ const LIVE: u64 = KEYS * (VALUE as u64 + 100);
 /// merges.
 const DISK_MAX: u64 = 2 * (2 * LOG + 3 * LIVE);
 
-/// A leader keeps its whole log for a minute after its start, and then removes the old part.
-const LEADER_SETTLES: Duration = Duration::from_secs(70);
-
 /// Maximum growth of memory after the first third of the test.
 const MEMORY_GROWTH: u64 = 64 << 20;
 
@@ -103,8 +100,7 @@ fn memory_and_disk_stay_within_their_limits() {
             let disk = names.map(|name| size(Path::new(&path(name))));
             let lag = json(&["status", &steady.address.to_string()], 0)["lag_records"].clone();
             eprintln!("{:?} memory {rss:?} disk {disk:?} lag {lag}", start.elapsed());
-            let exempt = usize::from(start.elapsed() < LEADER_SETTLES);
-            let is_fine = disk[exempt..].iter().all(|disk| *disk < DISK_MAX);
+            let is_fine = disk.iter().all(|disk| *disk < DISK_MAX);
             let grown =
                 rss.iter().zip(warm).any(|(now, warm)| warm > 0 && *now > warm + MEMORY_GROWTH);
             if !is_fine || grown {

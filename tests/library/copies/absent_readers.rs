@@ -34,7 +34,7 @@ fn led(options: Options, rows: usize) -> (Store, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let store = options.open(dir.path().join("leader")).unwrap();
     let table = store.cask("rows").unwrap();
-    (0..=rows / 1000).for_each(|key| table.put(key.to_be_bytes(), [1; 1000]).unwrap());
+    (0..=rows / 1000).for_each(|key| table.put(key.to_le_bytes(), [1; 1000]).unwrap());
     assert!(copies(&store, &dir));
     (store, dir)
 }
@@ -101,7 +101,9 @@ fn a_bulk_load_leaves_the_log_whole_for_an_absent_follower() {
     let (store, dir) = led(options(), 0);
     let store = reopen(store);
     let loaded = store.map::<u32, Vec<u8>>("loaded").unwrap();
-    loaded.load((0..2000).map(|key| (key, vec![3; 1000]))).unwrap();
+    let rows = || (0..2000).map(|key| (key, vec![3; 1000]));
+    loaded.load(rows()).unwrap();
+    store.load_map::<u32, Vec<u8>>("large", rows()).unwrap();
     assert!(!copies(&store, &dir));
 }
 

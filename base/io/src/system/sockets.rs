@@ -39,7 +39,7 @@ impl Bell {
     /// Ends the current wait, or else the next one.
     pub fn ring(&self) {
         // A write fails only if the bell holds many rings already.
-        let _ = self.rung.as_ref().unwrap_or(&self.heard).write(&1_u64.to_ne_bytes());
+        let _ = self.rung.as_ref().unwrap_or(&self.heard).write(&1_u64.to_le_bytes());
     }
 
     /// Waits until `socket` can be read, the bell rings, or `timeout` has passed.

@@ -70,7 +70,7 @@ fn fill(store: &Store, bytes: usize) -> Outcome<()> {
     let (table, buffered) =
         (store.cask("large")?, WriteOptions::new().durability(Durability::Buffered));
     (0..bytes / LARGE)
-        .try_for_each(|key| table.put_with(key.to_be_bytes(), [7; LARGE], &buffered))?;
+        .try_for_each(|key| table.put_with(key.to_le_bytes(), [7; LARGE], &buffered))?;
     Ok(store.sync()?)
 }
 

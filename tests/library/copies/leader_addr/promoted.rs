@@ -90,7 +90,7 @@ fn the_store_changes_its_tables() {
     let (copy, prices) = (&pair.copy, pair.copy.map::<u32, u64>("prices").unwrap());
     let cache = copy.cask_or_create("cache", CaskOptions::new().rows_max(40)).unwrap();
     copy.promote().unwrap();
-    (0..400_u32).for_each(|key| cache.put(key.to_be_bytes(), "v").unwrap());
+    (0..400_u32).for_each(|key| cache.put(key.to_le_bytes(), "v").unwrap());
     assert!(cache.len() <= 40, "the limit of the handle is lost: {} rows", cache.len());
 
     let open = |name: &str| copy.map::<u32, u64>(name);

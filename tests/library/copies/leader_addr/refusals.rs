@@ -103,3 +103,17 @@ fn health_counts_followers_and_waits_for_the_first_attempt() {
     copy.close().unwrap();
     until("the loss of the follower", || said(&pair.store) == "failing too_few_followers");
 }
+
+#[test]
+fn a_restarted_follower_does_not_make_its_leader_a_copy() {
+    let pair = Pair::new();
+    pair.catch_up();
+    pair.leader.lock().take();
+    pair.store.close().unwrap();
+    let pair = pair.impatient();
+    let copy = pair.copy.follower().unwrap().store().unwrap();
+    let between = Leader::start(&copy, any_port()).unwrap();
+    let address = between.address().to_string();
+    assert_refused(options().leader_addr(address).open(pair.store.path()), "follows this store");
+    prices(&options().open(pair.store.path()).unwrap()).put(&3, &30).unwrap();
+}
