@@ -132,6 +132,7 @@ pub const TARGETS: &[Target] = &[
             "manifest_state",
             "manifest_data",
             "manifest_history",
+            "manifest_retention",
             "manifest_sorted",
             "manifest_large"
         ),

@@ -199,7 +199,7 @@ impl<S> ShardLog<S> {
         let retention = self.retained.now.lock().clone();
         let segments = self.config.history_segments(retention.size);
         let guarded = self.keeps.oldest();
-        // Drop first what nobody needs, so that a reader that keeps up costs no look at the disk.
+        // Remove unneeded segments first, so that readers that keep up cause no system calls.
         history::trim(state, Limit { segments, kept: guarded.min(oldest_reader(&retention, 0)) });
         if oldest_reader(&retention, 0) < state.floor_sequence {
             let reach = self.reach(maintenance, state, retention.limit);

@@ -1,4 +1,4 @@
-//! What a leader may send and what it owes, by the Acks of its follower.
+//! A leader's flow control, which the Acks of its follower drive.
 //!
 //! In a stream, each Ack adds to a window, and the leader sends while any of the window is left. A follower of an earlier
 //! version asks for each frame: its Ack is a window for one.

@@ -7,13 +7,14 @@ use slotcask_format::manifest::ManifestState;
 use slotcask_format::superblock::Superblock;
 
 /// Structures covered by the checksum of their container.
-const BARE: [&str; 18] = [
+const BARE: [&str; 19] = [
     "extension",
     "compressed_value",
     "manifest_state",
     "manifest_data",
     "manifest_history",
     "manifest_slots",
+    "manifest_retention",
     "schema",
     "cask_schema",
     "compressed_schema",
@@ -111,7 +112,7 @@ fn missing_bytes_are_refused() {
                 // An empty extension holds no items.
                 "extension" => len == 0,
                 // History and slots are fields that may be absent.
-                "manifest_history" | "manifest_slots" => {
+                "manifest_history" | "manifest_slots" | "manifest_retention" => {
                     len == crate::samples::manifest_state().encode().len()
                 }
                 "manifest_large" => {

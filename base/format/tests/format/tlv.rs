@@ -152,15 +152,7 @@ fn manifest_states_come_back() {
         .collect();
     let bare = ManifestState { clean: None, ddl: None, ..ManifestState::default() };
     let owing = ManifestState { unnamed: [2, 9].into(), ..full.clone() };
-    let readers = [(([7; 16], 1), 40), (([0; 16], 3), 9)].into();
-    let retention = slotcask_format::kept::Retention {
-        size: 1 << 30,
-        limit: Some(0),
-        has_led: true,
-        leader: [9; 16],
-        readers,
-    };
-    let leading = ManifestState { retention, ..full.clone() };
+    let leading = crate::samples::manifest_retention();
     for state in [full, many, bare, owing, leading] {
         assert_eq!(ManifestState::decode(&state.encode()), Ok(state));
     }

@@ -54,7 +54,9 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
             show(Ok((header, ManifestState::decode(state)?, size)))
         }
         "manifest_state" | "manifest_data" | "manifest_history" | "manifest_slots"
-        | "manifest_sorted" | "manifest_large" => show(ManifestState::decode(bytes)),
+        | "manifest_sorted" | "manifest_large" | "manifest_retention" => {
+            show(ManifestState::decode(bytes))
+        }
         "hint" | "sorted_hint" | "short_hint" => show(decode_hint(&HINT, bytes)),
         "sorted_header" => {
             show(SortedHeader::decode(bytes, (STORE, SHARD, GENERATION), sorted::END))

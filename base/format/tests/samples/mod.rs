@@ -221,6 +221,12 @@ pub fn all() -> Vec<Golden> {
             &[],
         ),
         golden(
+            "manifest_retention",
+            "the state of a shard that keeps history for a follower and a watched table",
+            manifest_retention().encode(),
+            &[],
+        ),
+        golden(
             "hint",
             "the hint of a data file with records of two tables",
             hint(),
@@ -296,6 +302,14 @@ pub fn cask_schema() -> TableSchema {
 pub fn manifest_history() -> ManifestState {
     let kept = |generation, first_sequence| KeptSegment { generation, first_sequence };
     ManifestState { history: vec![kept(1, 5), kept(2, 31)], ..manifest_state() }
+}
+
+pub fn manifest_retention() -> ManifestState {
+    let readers = [(([7; 16], 1), 40), (([0; 16], 3), 9)].into();
+    let (size, limit, leader) = (1 << 30, Some(1 << 32), [9; 16]);
+    let retention =
+        slotcask_format::kept::Retention { size, limit, has_led: true, leader, readers };
+    ManifestState { retention, ..manifest_state() }
 }
 
 pub fn manifest_slots() -> ManifestState {

@@ -1,5 +1,5 @@
-//! A leader and its follower in one process: what waiting for the follower costs on loopback, and what they make of a
-//! long link. The first argument is a new directory; further ones choose measurements by name.
+//! Measures a leader and its follower in one process: the cost of waiting writes on loopback, and the use of a long
+//! link. The first argument is a new directory; further ones choose measurements by name.
 
 #![forbid(unsafe_code)]
 
