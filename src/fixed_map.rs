@@ -80,7 +80,9 @@ impl Store {
         if let Some(gate) = self.inner.gate() {
             gate.expect(&map.table.shared, |store, table| {
                 let table = Table::new(store.inner.clone(), table.into_fixed()?);
-                store.fixed_map_of::<K, V>(table).map(|_| true)
+                store
+                    .lacks_number_types::<K, V>(&store.fixed_map_of::<K, V>(table)?.table)
+                    .map(|lacks| !lacks)
             });
         }
         Ok(map)

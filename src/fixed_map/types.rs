@@ -67,6 +67,12 @@ impl Store {
         Ok(())
     }
 
+    /// True if the record of a follower's table may still come: it follows the table, and precedes the first row.
+    pub(super) fn lacks_number_types<K, V>(&self, table: &Table) -> Result<bool> {
+        let has_numbers = number_type::<K>().or(number_type::<V>()).is_some();
+        Ok(has_numbers && table.is_empty() && self.number_types(table.shared.id)?.is_none())
+    }
+
     /// Copies the records of another store. This store must already have all tables of `source`.
     pub(crate) fn take_number_types_of(&self, source: &Self) -> Result<()> {
         for table in source.tables()? {

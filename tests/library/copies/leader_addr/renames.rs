@@ -153,3 +153,18 @@ fn lookups_work_whichever_side_has_the_newer_index() {
     // A leader can build its version.
     assert_refused(written.by(&BY_VALUE).get(&10), "value");
 }
+
+#[test]
+fn a_fixed_map_waits_for_the_number_types_of_its_new_table() {
+    let pair = Pair::new();
+    pair.store.fixed_map::<u64, u64>("t").unwrap();
+    pair.catch_up();
+    let map = pair.copy.fixed_map::<u64, u64>("t").unwrap();
+    pair.store.drop_table("t").unwrap();
+    pair.store.create_table("t", slotcask::TableOptions::fixed(8, 8)).unwrap();
+    pair.catch_up();
+    assert!(!matches!(map.get(&1), Ok(Some(_))));
+    pair.store.fixed_map::<u64, f64>("t").unwrap().put(&1, &0.5).unwrap();
+    pair.catch_up();
+    assert!(matches!(map.get(&1), Err(Error::SchemaMismatch { .. })), "{:?}", map.get(&1));
+}
