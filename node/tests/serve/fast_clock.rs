@@ -145,6 +145,10 @@ fn assert_near(server: &Server, date_ms: u64) {
 
 #[test]
 fn a_former_leader_that_is_ahead_of_its_successor_keeps_its_values() {
+    [false, true].into_iter().for_each(follow_and_lead_after_a_fast_clock);
+}
+
+fn follow_and_lead_after_a_fast_clock(has_lost_write: bool) {
     let (place, replicate) = (Place::new(), free_address().to_string());
     let leader = Server::start(&place.db(), &["--replicate", &replicate]);
     assert_eq!(leader.client().ask("SET k v"), "OK");
@@ -154,12 +158,14 @@ fn a_former_leader_that_is_ahead_of_its_successor_keeps_its_values() {
     crate::replicated::await_answer(successor.address, "GET k", "'v'");
     stop(leader);
     assert_eq!(successor.client().ask("REPLICAOF NO ONE"), "OK");
-    // The former leader runs once under a clock that is ahead, and takes a write that its successor lacks.
+    // The former leader has run under a clock that is ahead.
     let mark = slotcask_format::file_name::clock_mark(now_ms() + 3_600_000, now_ms());
     place.file(&format!("db/{mark}"), "");
-    let alone = Server::start(&place.db(), &[]);
-    assert_eq!(alone.client().ask("SET lost v"), "OK");
-    stop(alone);
+    if has_lost_write {
+        let alone = Server::start(&place.db(), &[]);
+        assert_eq!(alone.client().ask("SET lost v"), "OK");
+        stop(alone);
+    }
 
     let date_ms = now_ms() + 600_000;
     crate::replicated::await_answer(successor.address, &format!("SET k new PXAT {date_ms}"), "OK");
@@ -168,7 +174,7 @@ fn a_former_leader_that_is_ahead_of_its_successor_keeps_its_values() {
     assert_eq!(former.client().ask("REPLICAOF NO ONE"), "OK");
     crate::replicated::await_answer(former.address, "SET more v", "OK");
     assert_near(&former, date_ms);
-    assert!(former.client().ask("SLOTCASK HEALTH").contains("aside"));
+    assert_eq!(former.client().ask("SLOTCASK HEALTH").contains("aside"), has_lost_write);
 }
 
 #[test]
