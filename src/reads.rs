@@ -1,6 +1,7 @@
 //! Reads that a commit compares with the current rows. The comparison needs no disk access.
 
 use crate::cask::{CaskRoute, CaskTable};
+use crate::either::MapTable;
 use crate::large::LargeRead;
 use crate::table::{Route, Table};
 use crate::view::TableView;
@@ -67,8 +68,12 @@ impl Read {
     fn holds(&self) -> bool {
         let presence_will_do = mutants::active("transact_compares_presence");
         match &self.0 {
-            // The slots of a dropped table stay readable, but say nothing about the store.
+            // The rows of a dropped or renamed table stay readable, but say nothing about the table that has its name. A
+            // follower's handle goes on with that one.
             What::Slot { table, .. } if table.shared.is_retired(Relaxed) => false,
+            What::Record { table, .. } if table.shared.is_retired(Relaxed) => false,
+            What::Keys(scanned) if scanned.table.head().is_retired(Relaxed) => false,
+            What::Large(read) if read.table.shared.is_retired(Relaxed) => false,
             What::Slot { table, route, key, sequence } => {
                 let found = table.reader(route.shard).contains(route.hash, key);
                 let now = found.filter(|meta| !table.is_over(meta)).map(|meta| meta.sequence);
@@ -103,7 +108,7 @@ impl Read {
             What::Record { table, route, .. } => set.add_key(table.shared.id, route.hash.stored),
             What::Keys(_) if mutants::active("transact_read_set_forgets_ranges") => {}
             What::Keys(Scanned { table, parts, .. }) => {
-                parts.iter().for_each(|(span, _)| set.add_span(*table, span.clone()));
+                parts.iter().for_each(|(span, _)| set.add_span(table.head().id, span.clone()));
             }
             What::Large(read) => read.add_to(set),
             What::Past => {}
@@ -114,7 +119,7 @@ impl Read {
 /// The keys that a transaction has found in a range of a table.
 #[derive(Debug)]
 pub(crate) struct Scanned {
-    pub table: u32,
+    pub table: MapTable,
     pub sources: Sources,
     /// The parts that were read, each with all its keys in ascending order.
     pub parts: Vec<(KeySpan, Vec<Vec<u8>>)>,

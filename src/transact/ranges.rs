@@ -4,6 +4,7 @@
 //! such run of keys, and later ranges skip it. A loop of pops therefore visits each key at most twice.
 
 use super::TransactionBackend;
+use crate::either::MapTable;
 use crate::reads::{Read, Scanned};
 use crate::store::StoreHandle;
 use slotcask_shard::scan::{Cursor, Sources};
@@ -48,12 +49,13 @@ impl TransactionBackend {
     /// As [`TransactionBackend::scan`], for a table that has its keys in memory.
     pub(super) fn scan_sources(
         &mut self,
-        (table, sources): (u32, Sources),
+        (table, sources): (MapTable, Sources),
         (span, descending): (&Span, bool),
         f: &mut dyn FnMut(&mut Self, &[u8]) -> Result<bool>,
     ) -> Result<Read> {
+        let id = table.head().id;
         let scanned = Scanned { table, sources, parts: Vec::new() };
-        let parts = self.scan((table, &mut (&scanned, None)), span, descending, f)?;
+        let parts = self.scan((id, &mut (&scanned, None)), span, descending, f)?;
         Ok(Scanned { parts, ..scanned }.into())
     }
 

@@ -304,7 +304,7 @@ transacted!(CaskTable);
 transacted!(LargeTable);
 
 macro_rules! keys_in_memory {
-    ($table:ty) => {
+    ($table:ty, $kind:ident) => {
         impl $table {
             fn keys_in(
                 &self,
@@ -314,11 +314,15 @@ macro_rules! keys_in_memory {
             ) -> Result<Read> {
                 let sources = sources(self)?;
                 backend.join_all(&self.store, sources.shards())?;
-                backend.scan_sources((self.shared.id, sources), range, f)
+                backend.scan_sources(
+                    (crate::either::MapTable::$kind(self.local()), sources),
+                    range,
+                    f,
+                )
             }
         }
     };
 }
 
-keys_in_memory!(Table);
-keys_in_memory!(CaskTable);
+keys_in_memory!(Table, Fixed);
+keys_in_memory!(CaskTable, Cask);

@@ -108,3 +108,30 @@ fn the_store_changes_its_tables() {
         .and(copy.drop_table("old"))
         .unwrap();
 }
+
+#[test]
+fn a_transaction_conflicts_when_another_table_takes_the_name_that_it_has_read() {
+    macro_rules! check {
+        ($open:expr) => {
+            for reads_range in [false, true] {
+                let (pair, open) = (Pair::new(), $open);
+                open(&pair.store, "map").unwrap();
+                let map = open(&pair.copy, "map").unwrap();
+                let store = pair.copy.promote().unwrap();
+                open(&store, "import").unwrap().put(&1, &500).unwrap();
+                let tx = store.begin(&WriteOptions::new()).unwrap();
+                match reads_range {
+                    true => assert!(tx.range(&map, .., 1).unwrap().is_empty()),
+                    false => assert_eq!(tx.get(&map, &1).unwrap(), None),
+                }
+                store.rename_table("import", "map").unwrap();
+                let committed = tx.put(&map, &1, &1).and_then(|()| store.commit(tx));
+                assert!(!matches!(committed, Ok(true)), "{}, {reads_range}", stringify!($open));
+                assert_eq!(map.get(&1).unwrap(), Some(500));
+            }
+        };
+    }
+    check!(|store: &Store, name| store.map_with::<u32, u64>(name, CaskOptions::new().pinned(0)));
+    check!(|store: &Store, name| store
+        .large_map_with::<u32, u64>(name, slotcask::LargeOptions::new().pinned(0)));
+}
