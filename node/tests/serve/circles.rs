@@ -112,7 +112,7 @@ fn a_leader_is_not_started_as_a_follower_of_its_follower() {
     await_answer(follower.address, "GET a", "'2'");
 }
 
-/// The follower has not reached its leader since it started, so it cannot refuse the cycle in advance.
+/// The follower is down when its leader starts, so nobody can refuse the cycle in advance.
 #[test]
 fn a_circle_that_nobody_saw_coming_is_named_by_both() {
     let dir = tempfile::tempdir().unwrap();
@@ -122,8 +122,8 @@ fn a_circle_that_nobody_saw_coming_is_named_by_both() {
     drop((leader, follower));
     let path = |number: &str| dir.path().join(number).to_str().unwrap().to_owned();
     let options = ["--leader-addr", &first, "--replicate", &second];
-    let follower = Server::start(&path("1"), &options);
     let leader = Server::start(&path("0"), &["--leader-addr", &second, "--replicate", &first]);
+    let follower = Server::start(&path("1"), &options);
     for server in [&leader, &follower] {
         wait_for("the circle to be named", || {
             server

@@ -22,7 +22,11 @@ fn tables_of_bytes_take_each_write() {
         ($($table:ident),*) => {$(
             $table.put_many(&[("a", "1"), ("b", "1"), ("c", "1"), ("d", "1")]).unwrap();
             $table.write("e", "1").unwrap().wait().unwrap();
-            $table.try_write("f", "1").unwrap().wait().unwrap();
+            // The shard's thread may still be making room.
+            until("room", || match $table.try_write("f", "1") {
+                Err(Error::WouldBlock) => false,
+                written => written.unwrap().wait().is_ok(),
+            });
             $table.write_delete("e").unwrap().wait().unwrap();
             assert!($table.delete("f").unwrap());
             $table.compare_and_swap("b", Some(b"1"), Some(b"2")).unwrap().unwrap();
