@@ -14,7 +14,6 @@ use crate::write::{self, WriteTable};
 use slotcask_shard::Error;
 use slotcask_shard::TableHandle;
 use slotcask_shard::{CaskShared, LargeShared, Result, TableInfo, TableShared, WaitPolicy};
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -81,15 +80,10 @@ macro_rules! table {
                 self.behind(Entry::Admitted).as_ref().unwrap_or(self).shared.id
             }
 
-            /// The table that takes the writes of this handle.
-            pub(crate) fn target(&self) -> Result<Cow<'_, Self>> {
-                writable!(self, table => Ok(Cow::Owned(table.clone())));
-                Ok(Cow::Borrowed(self))
-            }
-
             /// The table of a proxy at a snapshot; a clone of any other table.
             pub(crate) fn resolved_at(&self, snapshot: &Snapshot) -> Self {
-                match snapshot.table_of(&self.store, &self.shared) {
+                let Some(gate) = self.store.gate() else { return self.clone() };
+                match snapshot.table_of(gate, &self.shared) {
                     Some((store, $kind(shared))) => Self { store, shared },
                     _ => self.clone(),
                 }

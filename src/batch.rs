@@ -118,6 +118,12 @@ impl Store {
     /// Returns an empty batch.
     pub fn batch(&self) -> Batch {
         promoted!(self.inner, store => store.batch());
+        self.batch_here()
+    }
+
+    /// As [`Store::batch`], for callers that have dealt with a promotion.
+    #[inline(always)]
+    pub(crate) fn batch_here(&self) -> Batch {
         Batch {
             store: self.inner.local(),
             shard: None,
@@ -250,11 +256,10 @@ impl Batch {
     }
 
     /// Checks that a key belongs to the store and shard of this batch. The first key determines the shard.
+    #[inline]
     pub(crate) fn join(&mut self, store: &StoreHandle, shard: usize) -> Result<()> {
-        if let Err(error) = self.check_store(store) {
-            // The batch may be older than a promotion.
-            self.store = self.store.promoted().ok_or(error)?.inner;
-            self.check_store(store)?;
+        if !store.is(&self.store) {
+            self.join_promoted(store)?;
         }
         match self.shard {
             Some(first) if first != shard => {
@@ -265,6 +270,15 @@ impl Batch {
                 Ok(())
             }
         }
+    }
+
+    /// Refuses another store, unless this batch is older than the promotion that has opened it.
+    #[cold]
+    fn join_promoted(&mut self, store: &StoreHandle) -> Result<()> {
+        if let Some(promoted) = self.store.promoted() {
+            self.store = promoted.inner;
+        }
+        self.check_store(store)
     }
 
     /// The newest write of this batch to a key: `Some(None)` for a delete, `None` if there is no write.

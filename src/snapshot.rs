@@ -1,7 +1,7 @@
 //! Snapshots: all tables of a store as they were at one moment, while writers continue.
 
 use crate::reentry::refuse_in_update;
-use crate::store::{Entry, NamedTable, Store, StoreHandle, forward};
+use crate::store::{Entry, Gate, NamedTable, Store, StoreHandle, forward};
 use parking_lot::RwLock;
 use slotcask_cask::{KeyHash, Location};
 use slotcask_io::File;
@@ -225,13 +225,13 @@ impl Snapshot {
 
 impl Snapshot {
     /// Returns the table that a proxy stands for at this snapshot. If another table has taken its name since, the result
-    /// counts as dropped. `None` if this is no proxy, or has no table.
+    /// counts as dropped. `None` if the proxy has no table.
+    #[cold]
     pub(crate) fn table_of(
         &self,
-        store: &StoreHandle,
+        gate: &Gate,
         proxy: &TableHead,
     ) -> Option<(StoreHandle, NamedTable)> {
-        let gate = store.gate()?;
         let (store, mut table) = gate.table_of(Entry::Admitted, proxy).ok()?;
         if store.is(&self.inner.store) && gate.is_newer(proxy, self.inner.names_taken) {
             table = table.hollow();

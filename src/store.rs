@@ -28,7 +28,7 @@ pub(crate) use catalogue::{FIXED_TYPES, finds_tables_by_name, is_hidden, is_left
 #[cfg(feature = "replication")]
 pub(crate) use chain::{Complete, Feed};
 use epoch::EpochState;
-pub(crate) use gate::{Entry, Passage};
+pub(crate) use gate::{Entry, Gate, Passage};
 pub(crate) use handle::StoreHandle;
 pub(crate) use names::MERGED;
 pub use names::MIGRATIONS;
@@ -53,7 +53,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 #[cfg(feature = "replication")]
-pub(crate) use {gate::Gate, health::judge_aside, proxy::Stop};
+pub(crate) use {health::judge_aside, proxy::Stop};
 
 /// An open store. Cheap to clone; dropping the last handle closes it. Tables, maps, batches and iterators are handles
 /// too. Tickets do not keep the store open, because closing flushes their writes anyway.

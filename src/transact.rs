@@ -217,9 +217,10 @@ impl Store {
         backend.commit(&reads, self.inner.deadline(&backend.options))
     }
 
+    #[inline]
     fn transaction(&self, options: &WriteOptions, compares_early: bool) -> Transaction {
         Transaction::new(TransactionBackend {
-            batch: self.batch().of_transaction(options),
+            batch: self.batch_here().of_transaction(options),
             options: *options,
             now_ms: None,
             reading: reads::Reading::default(),

@@ -46,10 +46,13 @@ pub struct Found<K, V: Value, I, R: Backing> {
 
 struct Open<R: Backing> {
     index: Stored,
-    /// `None` if the entries are `computed`.
-    entries: Option<Pairs<Vec<u8>, Vec<u8>, R::View>>,
-    computed: btree_map::IntoIter<Vec<u8>, Vec<u8>>,
+    entries: Entries<R>,
     rows: R::View,
+}
+
+enum Entries<R: Backing> {
+    Stored(Pairs<Vec<u8>, Vec<u8>, R::View>),
+    Computed(btree_map::IntoIter<Vec<u8>, Vec<u8>>),
 }
 
 /// Maximum bytes of the entries that a lookup computes from the rows.
@@ -135,6 +138,7 @@ impl<K: Key, V: Value, I: Key, R: Backing> By<K, V, I, R> {
 
     /// Returns a stored index of this name, if the lookup failed with `error` only because a follower's leader has another
     /// version, or is building it. A follower cannot build its own.
+    #[cold]
     fn other_version<'a>(&self, known: &'a Known<R>, error: Error) -> Result<&'a Stored, Error> {
         let is_copy = |it: Placed| Store { inner: it.store().clone() }.is_copy();
         let is_due = matches!(error, Error::IndexBuilding { .. } | Error::IndexNotDeclared { .. })
@@ -143,6 +147,7 @@ impl<K: Key, V: Value, I: Key, R: Backing> By<K, V, I, R> {
     }
 
     /// Computes the entries in `span` from all rows.
+    #[cold]
     fn compute(
         &self,
         rows: &R::View,
@@ -295,20 +300,19 @@ impl<K: Key, V: Value, I: Key, R: Backing> Found<K, V, I, R> {
                 Err(error) => (None, by.other_version(&known, error)?),
             };
             let (span, rows) = (by.entries(index, &wanted)?, by.table.rows().view(&snapshot));
-            let (entries, computed) = match guard {
-                Some(guard) => (Some(Map::new(guard.view(&snapshot)).range(span)), BTreeMap::new()),
-                None => (None, by.compute(&rows, index, &span)?),
+            let entries = match guard {
+                Some(guard) => Entries::Stored(Map::new(guard.view(&snapshot)).range(span)),
+                None => Entries::Computed(by.compute(&rows, index, &span)?.into_iter()),
             };
-            let (index, computed) = (index.clone(), computed.into_iter());
-            self.open = Some(Open { index, entries, computed, rows });
+            self.open = Some(Open { index: index.clone(), entries, rows });
         }
-        let Some(Open { index, entries, computed, rows }) = &mut self.open else { return Ok(None) };
+        let Some(Open { index, entries, rows }) = &mut self.open else { return Ok(None) };
         let is_back = is_back != self.is_descending;
         let mut next = || match entries {
-            Some(entries) if is_back => entries.next_back(),
-            Some(entries) => entries.next(),
-            None if is_back => computed.next_back().map(Ok),
-            None => computed.next().map(Ok),
+            Entries::Stored(entries) if is_back => entries.next_back(),
+            Entries::Stored(entries) => entries.next(),
+            Entries::Computed(entries) if is_back => entries.next_back().map(Ok),
+            Entries::Computed(entries) => entries.next().map(Ok),
         };
         while let Some(entry) = next() {
             let (entry, row) = entry?;

@@ -18,6 +18,7 @@ impl BackendTable<TransactionBackend> for MapTable {
         crate::transact::backend::unstorable(self.name(), error)
     }
 
+    #[inline]
     fn staged(&self, backend: &TransactionBackend, key: &[u8]) -> Option<Option<Vec<u8>>> {
         if self.is_promoted() {
             return self.forward(|table| Ok(table.staged(backend, key))).ok()?;

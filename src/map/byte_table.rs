@@ -32,13 +32,32 @@ macro_rules! proxied {
 }
 
 impl MapTable {
-    /// Repeats a get that has failed with `error`, if this is a proxy whose table has changed its kind.
+    /// As [`ReadRows::get_with`], for a table of the kind that this handle began with.
+    #[inline(always)]
+    fn get_of_kind<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
+        // Keys of 8 bytes are common. With a length that is known at compile time, they are hashed and compared in half
+        // the time.
+        match (self, <&[u8; 8]>::try_from(key)) {
+            (Self::Fixed(table), Ok(key)) if table.shared.layout.value_len == 8 => {
+                Ok(number_of(table, key)?.map(|value| f(&value)))
+            }
+            (Self::Fixed(table), _) => lend(table, key, f),
+            (Self::Cask(table), Ok(key)) => table.get_with(key, f),
+            (Self::Cask(table), Err(_)) => table.get_with(key, f),
+        }
+    }
+
+    /// As [`ReadRows::get_with`], for a proxy. Its table may have changed its kind.
     #[cold]
     #[inline(never)]
-    fn get_of_other_kind(&self, key: &[u8], error: Error) -> Result<Option<Vec<u8>>> {
-        match error {
-            Error::TableKind { .. } => self.reread(|it| either!(it, table => table.get(key))),
-            error => Err(error),
+    fn get_of_proxy<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
+        let mut f = Some(f);
+        let mut f = |value: &[u8]| f.take().expect("a get that fails calls nothing")(value);
+        match self.get_of_kind(key, &mut f) {
+            Err(Error::TableKind { .. }) => {
+                Ok(self.reread(|it| either!(it, table => table.get(key)))?.map(|value| f(&value)))
+            }
+            found => found,
         }
     }
 }
@@ -66,28 +85,20 @@ impl ReadRows for MapTable {
 
     #[inline]
     fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
-        // Keys of 8 bytes are common. With a length that is known at compile time, they are hashed and compared in half
-        // the time.
-        let mut f = Some(f);
-        let mut f = |value: &[u8]| f.take().expect("a get that fails calls nothing")(value);
-        let found = match (self, <&[u8; 8]>::try_from(key)) {
-            (Self::Fixed(table), Ok(key)) if table.shared.layout.value_len == 8 => {
-                number_of(table, key).map(|value| value.map(|value| f(&value)))
-            }
-            (Self::Fixed(table), _) => lend(table, key, &mut f),
-            (Self::Cask(table), Ok(key)) => table.get_with(key, &mut f),
-            (Self::Cask(table), Err(_)) => table.get_with(key, &mut f),
-        };
-        found.or_else(|error| Ok(self.get_of_other_kind(key, error)?.map(|value| f(&value))))
+        match self.inner().gate() {
+            None => self.get_of_kind(key, f),
+            Some(_) => self.get_of_proxy(key, f),
+        }
     }
 
     #[inline]
     fn has(&self, key: &[u8]) -> Result<bool> {
         match self {
             Self::Fixed(_) => Ok(self.get_with(key, |_| ())?.is_some()),
-            Self::Cask(table) => table
-                .contains(key)
-                .or_else(|error| Ok(self.get_of_other_kind(key, error)?.is_some())),
+            Self::Cask(table) => match table.contains(key) {
+                Err(Error::TableKind { .. }) => Ok(self.get_of_proxy(key, |_| ())?.is_some()),
+                found => found,
+            },
         }
     }
 

@@ -28,9 +28,10 @@ impl RowsAt<Snapshot> for MapTable {
     type Rows = MapTableView;
 
     fn at(&self, snapshot: &Snapshot) -> MapTableView {
-        let current = snapshot.table_of(self.inner(), self.head());
-        let current =
-            current.and_then(|(store, table)| AnyTable::new(&store, table).into_map().ok());
+        let current = self.inner().gate().and_then(|gate| {
+            let (store, table) = snapshot.table_of(gate, self.head())?;
+            AnyTable::new(&store, table).into_map().ok()
+        });
         match current.as_ref().unwrap_or(self) {
             Self::Fixed(table) => MapTableView::Fixed(table.at(snapshot)),
             Self::Cask(table) => MapTableView::Cask(table.at(snapshot)),

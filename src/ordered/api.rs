@@ -170,8 +170,10 @@ macro_rules! ordered {
                 R: RangeBounds<K>,
                 F: FnMut(&[u8], &[u8]) -> bool,
             {
-                let table = self.target()?;
-                remove::extract_if(&*table, table.range(bounds)?, options, take)
+                let promoted = self.is_promoted().then(|| self.forward(|it| Ok(it.clone())));
+                let promoted = promoted.transpose()?;
+                let table = promoted.as_ref().unwrap_or(self);
+                remove::extract_if(table, table.range(bounds)?, options, take)
             }
 
             /// Removes all keys within `bounds`, and returns their number, not counting expired keys.

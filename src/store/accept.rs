@@ -97,7 +97,7 @@ impl StoreInner {
     }
 
     /// Waits for durability if the write's options or the store's default require it.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn finish(
         &self,
         shard: usize,

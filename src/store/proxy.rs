@@ -58,8 +58,8 @@ pub(crate) use readable;
 /// If `$store` is a proxy that was promoted, returns the result of `$call` on the promoted store.
 macro_rules! promoted {
     ($store:expr, $promoted:ident => $call:expr) => {
-        if let Some($promoted) = $store.promoted() {
-            return $call;
+        if $store.is_promoted() {
+            return $store.with_promoted(move |$promoted| $call);
         }
     };
 }
@@ -109,6 +109,13 @@ impl StoreInner {
     #[inline]
     pub(crate) fn promoted(&self) -> Option<Store> {
         self.gate()?.promoted.get().map(|inner| Store { inner: inner.clone() })
+    }
+
+    /// See `promoted!`.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn with_promoted<T>(&self, f: impl FnOnce(Store) -> T) -> T {
+        f(self.promoted().expect("a promotion lasts"))
     }
 
     #[inline(always)]

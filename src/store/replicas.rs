@@ -171,7 +171,7 @@ impl StoreInner {
     }
 
     /// Waits until `sequence` of `shard` is durable, and enough followers have it.
-    #[inline]
+    #[inline(never)]
     pub(crate) fn await_write(
         &self,
         shard: usize,

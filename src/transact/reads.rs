@@ -209,9 +209,12 @@ macro_rules! transacted {
                 crate::transact::backend::unstorable(self.name(), error)
             }
 
+            #[inline]
             fn staged(&self, backend: &TransactionBackend, key: &[u8]) -> Option<Option<Vec<u8>>> {
-                let table = self.target().ok()?;
-                let staged = backend.batch.staged(&table.store, table.shared.id, key);
+                if self.is_promoted() {
+                    return self.forward(|table| Ok(table.staged(backend, key))).ok()?;
+                }
+                let staged = backend.batch.staged(&self.store, self.shared.id, key);
                 staged.map(|value| value.map(<[u8]>::to_vec))
             }
 

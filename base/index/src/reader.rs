@@ -372,7 +372,7 @@ impl SlotReader {
     ///
     /// # Panics
     /// Panics if the length of `key` or `value` does not match the layout.
-    #[inline]
+    #[inline(always)]
     pub fn get_in(&self, slot: u32, key: &[u8], value: &mut [u8]) -> Option<SlotMeta> {
         let geometry = &self.geometry;
         assert!(key.len() == geometry.key_len && value.len() == geometry.value_len);
