@@ -7,12 +7,15 @@ use slotcask_replication::wire::Frame;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+/// What a frame with records costs of a window besides them, by PROTOCOL.md.
+const FRAME_COST: usize = 1024;
+
 /// The account of a connection. Times are microseconds of the simulation.
 #[derive(Default)]
 pub struct Ledger {
-    /// Bytes of records that the leader has sent, and that the follower has not stored.
-    under_way: usize,
-    /// The most that were under way.
+    /// For each frame that the leader has sent, the bytes of records that the follower has not stored.
+    under_way: VecDeque<usize>,
+    /// The most bytes that were under way.
     pub under_way_max: usize,
     /// When the leader last read its state.
     looked: u64,
@@ -31,14 +34,17 @@ impl Ledger {
     pub fn send(&mut self, frame: &Frame, window: u32) -> Result<(), String> {
         self.states.push_back(self.looked);
         let Frame::SlotBatch(batch) = frame else { return Ok(()) };
-        if !batch.records.is_empty() && self.under_way >= window as usize {
-            let under_way = self.under_way;
+        if batch.records.is_empty() {
+            return Ok(());
+        }
+        let (frames, bytes) = (self.under_way.len(), self.under_way.iter().sum::<usize>());
+        if bytes + frames * FRAME_COST >= window as usize {
             return Err(format!(
-                "{under_way} bytes wait in a window of {window}, and the leader sends more"
+                "{frames} frames with {bytes} bytes fill a window of {window}, and the leader sends more"
             ));
         }
-        self.under_way += batch.records.len();
-        self.under_way_max = self.under_way_max.max(self.under_way);
+        self.under_way.push_back(batch.records.len());
+        self.under_way_max = self.under_way_max.max(bytes + batch.records.len());
         Ok(())
     }
 
@@ -49,13 +55,20 @@ impl Ledger {
 
     /// Records an effect of the follower.
     pub fn perform(&mut self, effect: &FollowerEffect) {
-        self.under_way -= match effect {
+        let mut stored = match effect {
             FollowerEffect::Apply(run) | FollowerEffect::ReceiveImage(ImagePart::Log(run), _) => {
                 run.records.len()
             }
             FollowerEffect::ReceiveImage(ImagePart::Live { records, .. }, _) => records.len(),
             _ => 0,
         };
+        while stored > 0 {
+            let first = self.under_way.pop_front().expect("a follower stores only what was sent");
+            if first > stored {
+                self.under_way.push_front(first - stored);
+            }
+            stored = stored.saturating_sub(first);
+        }
     }
 
     /// Checks that the leader had the state of its last frame at `since` or later, by the follower's clock. All lag is
