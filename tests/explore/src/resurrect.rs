@@ -125,7 +125,7 @@ pub fn play(number: u64, large: bool) -> std::result::Result<u64, String> {
         return large::play(&steps).map_err(told);
     }
     let world = World::new();
-    let (expected, unclean, clean) =
+    let (expected, [checkpointed, unclean, clean]) =
         perform(&world, &steps).map_err(|error| told(error.to_string()))?;
     let mut judged = 0;
     let unsynced = unclean.crash(&mut CrashPlan::keep_none());
@@ -133,7 +133,13 @@ pub fn play(number: u64, large: bool) -> std::result::Result<u64, String> {
     if hints_in(&clean) == 0 || (steps.len() > 1 && hints_in(&unclean) == 0) {
         return Err(told("no segment became a data file".to_owned()));
     }
-    let ends = [("closed", clean), ("killed", unclean.after_kill()), ("without power", unsynced)];
+    let ends = [
+        ("closed", clean),
+        ("killed", unclean.after_kill()),
+        ("without power", unsynced),
+        // The log has lost the expiries that followed the checkpoint, so only data files can hide old values.
+        ("without power after the checkpoint", checkpointed.crash(&mut CrashPlan::keep_none())),
+    ];
     for (end, image) in ends {
         for hints in [Hints::Present, Hints::Absent, Hints::Damaged] {
             let disk = image.fork();
@@ -182,8 +188,8 @@ pub fn run(longest: u32, threads: u64, only: Option<u64>, large: bool) -> (u64, 
     (tried.into_inner(), judged.into_inner(), violations.into_inner().expect("no holder panics"))
 }
 
-/// Returns the expected numbers, the disk of the running store after a sync, and the disk after closing it.
-fn perform(world: &World, steps: &[Step]) -> Result<(Expected, SimDisk, SimDisk)> {
+/// Returns the expected numbers, and the disk at three moments: after the last checkpoint, after a sync, and after closing.
+fn perform(world: &World, steps: &[Step]) -> Result<(Expected, [SimDisk; 3])> {
     let store = world.open(&world.disk)?;
     let cask = store.create_cask("c", &CaskOptions::new().ordered(true))?;
     let fixed =
@@ -193,6 +199,7 @@ fn perform(world: &World, steps: &[Step]) -> Result<(Expected, SimDisk, SimDisk)
     cask.put(OTHER, cask_value(number))?;
     fixed.put(KEY, fixed_value(number))?;
     let mut expected = Expected { key: Some(number), other: Some(number) };
+    let mut checkpointed = world.disk.fork();
     for (at, step) in steps.iter().enumerate() {
         // Add live bytes, so that the segment becomes a data file, and dead bytes, so that a merge is worthwhile. Every
         // other segment is mostly live. Some range deletes are alone in their segment, so they are copied.
@@ -234,13 +241,14 @@ fn perform(world: &World, steps: &[Step]) -> Result<(Expected, SimDisk, SimDisk)
         }
         store.rotate()?;
         store.checkpoint()?;
+        checkpointed = world.disk.fork();
         // Remove expired values.
         while store.poll()? {}
     }
     store.sync()?;
     let running = world.disk.fork();
     store.close()?;
-    Ok((expected, running, world.disk.fork()))
+    Ok((expected, [checkpointed, running, world.disk.fork()]))
 }
 
 fn is_hint(path: &Path) -> bool {

@@ -7,6 +7,6 @@ use slotcask_explore::resurrect::{play, sequences};
 fn nothing_comes_back_in_any_order_of_three_steps() {
     for number in 0..sequences(3) {
         let judged = play(number, false).unwrap_or_else(|what| panic!("{what}"));
-        assert_eq!(judged, 9);
+        assert_eq!(judged, 12);
     }
 }
