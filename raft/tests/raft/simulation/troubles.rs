@@ -503,7 +503,10 @@ impl Cluster {
     /// A leader is cut off, and fills its log with entries that are never committed.
     async fn full_leader(&mut self, old: &Member, others: &[u64], purges: bool) -> Checked {
         self.stop_clients().await?;
-        purge_all(old).await?;
+        // The clients may have nearly filled every log, and nothing else purges them.
+        for id in others.iter().copied().chain([old.id()]) {
+            purge_all(&self.node(id)).await?;
+        }
         others.iter().for_each(|id| self.cut(old.id(), *id));
         stuff(old, 40).await;
         ensure(matches!(write(old, ballast()).await, Err(Error::LogFull)), "the log has room")?;
