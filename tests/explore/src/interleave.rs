@@ -16,6 +16,7 @@ use crate::verdict::judge;
 use slotcask::Error;
 use slotcask_io::SimDisk;
 use slotcask_io::sim::{CrashPlan, Profile};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
@@ -94,8 +95,10 @@ const DIRECTED_LARGE: [(&[Op], First, Op); 12] = {
         (&[Large(Overwrite), Checkpoint, Large(RangeDelete)], Does(Checkpoint), Merge),
     ]
 };
-/// If the second operation takes longer, it is assumed to wait for a lock.
+/// If the second operation sleeps after this time, it is assumed to wait for a lock.
 const PATIENCE: Duration = Duration::from_millis(10);
+/// How often that time is granted to a second operation that still wants a processor.
+const TURNS_MAX: u32 = 100;
 
 /// The first operation, which the second one interrupts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -229,6 +232,21 @@ fn quietly(life: &mut Life, op: Op, model: &Model, states: usize) -> Result<(), 
     bear(op, done)
 }
 
+/// Waits until the second operation ends or sleeps. On a busy machine, time alone would let the first one go on too early.
+/// `stat` is the file with the state of its thread, where the system has one.
+fn ends_without_wait(end: &mpsc::Receiver<()>, stat: Option<&Path>) -> bool {
+    for _ in 0..TURNS_MAX {
+        if end.recv_timeout(PATIENCE).is_ok() {
+            return true;
+        }
+        let state = stat.and_then(|path| std::fs::read_to_string(path).ok());
+        if !state.is_some_and(|state| state.contains(") R ")) {
+            break;
+        }
+    }
+    false
+}
+
 fn interleave(trial: &Trial, place: u64, tally: &mut Tally) -> Result<(), String> {
     let (Cut { disk, model }, mut life) = begin(trial)?;
     let quiet = |op| QUIET.contains(&op);
@@ -239,7 +257,9 @@ fn interleave(trial: &Trial, place: u64, tally: &mut Tally) -> Result<(), String
     let (second, other, waits) = (trial.second, model.clone(), Arc::clone(&waited));
     disk.pause_at(disk.calls() + place, move || {
         let (done, end) = mpsc::channel();
+        let (started, start) = mpsc::channel();
         let thread = std::thread::spawn(move || {
+            let _ = started.send(std::fs::canonicalize("/proc/thread-self/stat"));
             let result = match quiet(second) {
                 true => quietly(&mut twin, second, &other, states),
                 false => bear(second, twin.run(second, &mut other.clone())),
@@ -248,7 +268,8 @@ fn interleave(trial: &Trial, place: u64, tally: &mut Tally) -> Result<(), String
             let _ = done.send(());
             result
         });
-        waits.store(end.recv_timeout(PATIENCE).is_err(), Ordering::Relaxed);
+        let stat = start.recv().ok().and_then(Result::ok);
+        waits.store(!ends_without_wait(&end, stat.as_deref()), Ordering::Relaxed);
         let _ = sender.send(thread);
     });
     let mut random = Random(trial.number ^ place << 32);
