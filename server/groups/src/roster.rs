@@ -269,9 +269,11 @@ impl State {
         let is_forgotten = |it: &Incoming| {
             it.id.source == id && it.id.epoch > begun && it.id.generation >= self.generation
         };
+        let is_current = report.generation >= self.generation;
         report.generation > self.generation && report.own.standing == Standing::Serving
-            || report.generation >= self.generation
-                && (report.known.iter().any(has_lost) || report.incoming.iter().any(is_forgotten))
+            // A hold raises the generation of old files too, but leaves their map as it is.
+            || (is_current || self.is_held) && report.known.iter().any(has_lost)
+            || is_current && report.incoming.iter().any(is_forgotten)
     }
 
     /// Returns whether a group needs this one's report, because it has lost track of this one or was restored without it.

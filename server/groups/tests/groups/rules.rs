@@ -205,6 +205,19 @@ fn a_report_between_the_last_steps_of_a_recovery_stops_no_group() {
 }
 
 #[test]
+fn an_interrupted_recovery_does_not_hide_old_files() {
+    let (mut first, mut second) = pair();
+    let mut old = Site(first.0.clone(), first.1.clone());
+    let take = give(&mut first, &mut second);
+    second.run(take).unwrap();
+    for (site, access) in [(&mut first, Access::Moved(second.0.id)), (&mut old, Access::Down)] {
+        site.run(Step::Hold { cluster: 10, generation: 20_000 }).unwrap();
+        site.run(Step::Hear { report: second.report() }).unwrap();
+        assert_eq!(site.0.access(10, 9, Use::Write), access);
+    }
+}
+
+#[test]
 fn the_stored_bytes_stay() {
     let (mut first, mut second) = pair();
     give(&mut first, &mut second);
