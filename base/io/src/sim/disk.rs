@@ -313,15 +313,15 @@ impl Disk for SimDisk {
             if entry.stat.is_dir { self.remove_dir_all(&path)? } else { self.remove(&path)? }
         }
         // The directory is empty now. Remove it by renaming it out of the way.
-        let mut number = self.io_count();
-        let gone = loop {
-            let name = format!("removed-{number}");
-            if self.state().live.get(&name).is_none() {
-                break name;
-            }
-            number += 1;
-        };
-        self.rename(dir, Path::new(&gone))
+        let first = self.io_count();
+        // Choose the name under the lock of the rename, or another thread may take it.
+        self.run("rename", dir, |state, normal| {
+            let mut names = (first..u64::MAX).map(|number| Arc::from(format!("removed-{number}")));
+            let gone = names.find(|name: &Arc<str>| state.live.get(name).is_none());
+            let gone = gone.expect("a number is free");
+            state.begin_whole(OpKind::Rename, &format!("{normal} -> {gone}"), 0)?;
+            state.rename(normal, &gone)
+        })
     }
 
     fn sync_dir(&self, dir: &Path) -> Result<()> {

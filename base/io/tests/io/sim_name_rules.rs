@@ -183,3 +183,19 @@ fn a_file_with_two_names_stays_until_it_loses_both() {
     disk.sync_dir(Path::new("/b")).unwrap();
     assert!(disk.crash(&mut CrashPlan::keep_all()).files().is_empty());
 }
+
+#[test]
+fn threads_remove_their_directories_at_once() {
+    let disk = disk(1);
+    std::thread::scope(|scope| {
+        for dir in ["/a", "/b", "/c", "/d"].map(Path::new) {
+            let disk = &disk;
+            scope.spawn(move || {
+                for _ in 0..500 {
+                    disk.create_dir(dir).unwrap();
+                    disk.remove_dir_all(dir).unwrap();
+                }
+            });
+        }
+    });
+}
