@@ -1,8 +1,11 @@
 //! The batches that have run, and wait for a majority.
 //!
-//! Each has a task that sends its answers, so a long batch never delays those of earlier ones. A batch with writes names its
-//! predecessor's stamp, and is void on every member unless that one was applied. A batch without writes waits for its
-//! predecessor here. After a failure no batch begins until all have ended; the void ones then run again, in order.
+//! Each has a task that sends its answers, so a long batch never delays those of earlier ones. A lone batch gets its task
+//! only when the next one begins, which spares a single client two changes of thread.
+//!
+//! A batch with writes names its predecessor's stamp, and is void on every member unless that one was applied. A batch
+//! without writes waits for its predecessor here. After a failure no batch begins until all have ended; the void ones then
+//! run again, in order.
 
 use crate::cluster::Task;
 use crate::cluster::leader::evaluator::{LOOK_EVERY, PATIENCE};
@@ -14,7 +17,7 @@ use crate::consensus::Node;
 use crate::error::Error;
 use crate::store::{Head, Stamp, TableMachine};
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, FutureExt, ready};
+use futures_util::future::{BoxFuture, FutureExt, pending, ready};
 use slotcask::Store;
 use slotcask_format::mutants;
 use std::collections::VecDeque;
@@ -63,7 +66,20 @@ struct UnderWay {
     /// The writes of `command`, once a later batch has needed them.
     layer: Option<Arc<Layer>>,
     /// Returns the requests that must run again.
-    task: Task<(Fate, Vec<Request>)>,
+    end: BoxFuture<'static, (Fate, Vec<Request>)>,
+    /// Until it has a task, `end` advances only in [`Pipeline::wait`].
+    has_task: bool,
+}
+
+impl UnderWay {
+    fn spawn(&mut self) {
+        if !std::mem::replace(&mut self.has_task, true) {
+            let end = std::mem::replace(&mut self.end, Box::pin(pending()));
+            let mut task = Task(tokio::spawn(end));
+            self.end =
+                Box::pin(async move { (&mut task.0).await.unwrap_or((Fate::Unknown, Vec::new())) });
+        }
+    }
 }
 
 #[derive(Default)]
@@ -134,16 +150,16 @@ impl Pipeline {
             }
             may_begin
         };
-        let ended = tokio::select! {
+        let (fate, requests) = tokio::select! {
             biased;
-            ended = &mut self.batches[0].task.0 => ended,
+            ended = &mut self.batches[0].end => ended,
             may_begin = next => {
+                self.batches[0].spawn();
                 queue.expire();
                 self.returned.iter_mut().for_each(|(_, it)| expire(it, &Outcome::NotDone));
                 return may_begin;
             }
         };
-        let (fate, requests) = ended.unwrap_or((Fate::Unknown, Vec::new()));
         if let Some(UnderWay { kind, began, .. }) = self.batches.pop_front() {
             self.took = began.elapsed();
             self.returned.extend((!requests.is_empty()).then_some((kind, requests)));
@@ -190,7 +206,7 @@ impl Pipeline {
         if let Some(known) = unconstrained(&mut fate).now_or_never() {
             fate = Box::pin(ready(known));
         }
-        let task = Task(tokio::spawn(node.guarded(async move {
+        let end = Box::pin(node.guarded(async move {
             // Without a majority this may take long, and the clients get errors meanwhile.
             let fate = loop {
                 match timeout(LOOK_EVERY, &mut fate).await {
@@ -200,15 +216,14 @@ impl Pipeline {
             };
             let _ = verdict.send(matches!(fate, Fate::Applied(_)));
             (fate, answer(requests, answers, fate))
-        })));
+        }));
         self.last = Some((stamp, head.time_ms));
-        self.batches.push_back(UnderWay {
-            kind,
-            began: Instant::now(),
-            command,
-            layer: None,
-            task,
-        });
+        let mut batch =
+            UnderWay { kind, began: Instant::now(), command, layer: None, end, has_task: false };
+        if !self.is_empty() {
+            batch.spawn();
+        }
+        self.batches.push_back(batch);
     }
 }
 
