@@ -97,10 +97,13 @@ fn workers(meter: &mut Meter<'_>, store: &Store, count: u64) -> Outcome<()> {
             });
         }
         let finished = || done(reports.recv_timeout(LIMIT)?);
+        // A job that comes before the workers sleep needs no flush to wake them, and costs half as much.
+        let rest = || done(store.sync()).map(|()| thread::sleep(Duration::from_millis(20)));
         let measured = (0..count).try_for_each(|_| finished()).and_then(|()| {
+            rest()?;
             meter.calls("queue: job for waiting workers", &mut |number| {
                 queue.push(&number)?;
-                finished()
+                finished().and_then(|()| rest())
             })
         });
         done(store.close()).and(measured)
