@@ -96,6 +96,29 @@ impl Cluster {
         Ok(())
     }
 
+    /// Restarts each follower with a larger log that cannot hold the entries of earlier terms which the leader has yet to
+    /// commit. Raft commits them only with an entry of the leader's own term, so no purge can make room for that one.
+    pub async fn enlarge_outgrown_logs(&mut self) -> Result<(), String> {
+        let Some(leader) = self.leader() else { return Ok(()) };
+        let (state, last) = (leader.state(), leader.log().state().last.unwrap_or_default());
+        let first = state.applied.map_or(0, |id| id.index + 1);
+        let entries = leader.log().read(first..last.index + 1).map_err(|it| it.to_string())?;
+        let inherited = entries.iter().filter(|entry| entry.id.term < state.term);
+        let len: u64 = inherited.map(|entry| entry.payload.len() as u64).sum();
+        for at in 0..self.machines.len() {
+            let machine = &mut self.machines[at];
+            let Some(node) = self.network.wires().nodes.get(&machine.id).cloned() else { continue };
+            // The reserve, votes and the ends of segments take up to half of a small log.
+            if node.state().purged >= state.applied && len > machine.setup.log_size / 2 {
+                machine.die(None).await;
+                machine.setup.log_size *= 2;
+                machine.start().await.map_err(|error| error.to_string())?;
+                self.note(&format!("node {} gets a log for {len} inherited bytes", at + 1));
+            }
+        }
+        Ok(())
+    }
+
     /// Restores the network.
     pub fn mend(&self) {
         let mut wires = self.network.wires();

@@ -151,6 +151,9 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
             self.enlarge_spent_logs().await?;
+            if start.elapsed() > HEALED_WITHIN / 2 {
+                self.enlarge_outgrown_logs().await?;
+            }
             let Some(leader) = self.leader() else { continue };
             let question = query(SHARED, 0);
             let read = tokio::time::timeout(Duration::from_secs(1), leader.read(&question)).await;
