@@ -3,7 +3,6 @@
 
 pub mod adapter;
 pub(crate) mod field;
-pub(crate) mod in_order;
 mod network;
 mod node;
 mod pulse;
