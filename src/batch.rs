@@ -1,8 +1,9 @@
-//! Atomic batches on one shard, over all its tables.
+//! Atomic batches over any tables and shards.
 
 mod commit;
 mod ledger;
 mod search;
+mod spanning;
 
 pub use ledger::Savepoint;
 
@@ -15,11 +16,10 @@ use crate::table::Table;
 use crate::write::WriteTable;
 use slotcask_shard::{Error, Result, Shard, TableHead};
 use slotcask_typed::Writes;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-/// Writes that are applied atomically: after a crash, either all or none of them exist. All keys must lie on one shard:
-/// pin the tables to it, or give the keys a common prefix. A concurrent read without a snapshot may see only some of
-/// the writes.
+/// Writes that are applied atomically: after a crash, either all or none of them exist. A concurrent read without a
+/// snapshot may see only some of the writes.
 ///
 /// ```
 /// # let directory = tempfile::tempdir().unwrap();
@@ -35,7 +35,10 @@ use std::sync::{Arc, OnceLock};
 #[must_use = "a batch does nothing until it is committed"]
 pub struct Batch {
     store: StoreHandle,
+    /// The shard of the first key.
     shard: Option<usize>,
+    /// The shards of all keys in ascending order, if there are several.
+    spanned: Vec<usize>,
     operations: Vec<Operation>,
     /// At least one put keeps the expiry time of the previous value.
     keeps_ttl: bool,
@@ -127,6 +130,7 @@ impl Store {
         Batch {
             store: self.inner.local(),
             shard: None,
+            spanned: Vec::new(),
             operations: Vec::new(),
             keeps_ttl: false,
             newest: OnceLock::new(),
@@ -142,7 +146,7 @@ impl Batch {
     ///
     /// # Errors
     /// [`Error::KeyLength`], [`Error::ValueLength`], [`Error::KeyTooLong`], [`Error::ValueTooLong`],
-    /// [`Error::BatchOverShards`]. The batch is then unchanged.
+    /// and with independent shards [`Error::BatchOverShards`]. The batch is then unchanged.
     #[doc(alias = "insert")]
     pub fn put(
         &mut self,
@@ -202,9 +206,16 @@ impl Batch {
         self.operations.is_empty()
     }
 
-    /// The shard of the keys; `None` before the first operation.
-    pub(crate) fn shard(&self) -> Option<&Arc<Shard>> {
-        self.shard.map(|shard| &self.store.shards[shard])
+    /// The numbers of the shards of all keys, in ascending order.
+    #[inline]
+    pub(crate) fn numbers(&self) -> &[usize] {
+        if self.spanned.is_empty() { self.shard.as_slice() } else { &self.spanned }
+    }
+
+    /// The shards of all keys, in ascending order.
+    #[inline]
+    pub(crate) fn shards(&self) -> impl Iterator<Item = &Shard> + Clone {
+        self.numbers().iter().map(|shard| &*self.store.shards[*shard])
     }
 
     /// The newest write of this batch to each key of a table.
@@ -255,16 +266,14 @@ impl Batch {
         Err(Error::Options { option: "batch", reason })
     }
 
-    /// Checks that a key belongs to the store and shard of this batch. The first key determines the shard.
+    /// Checks that a key belongs to the store of this batch, and adds its shard.
     #[inline]
     pub(crate) fn join(&mut self, store: &StoreHandle, shard: usize) -> Result<()> {
         if !store.is(&self.store) {
             self.join_promoted(store)?;
         }
         match self.shard {
-            Some(first) if first != shard => {
-                Err(Error::BatchOverShards { first: first as u32, second: shard as u32 })
-            }
+            Some(first) if first != shard => self.span(first, shard),
             _ => {
                 self.shard = Some(shard);
                 Ok(())

@@ -137,6 +137,7 @@ impl Leader {
         let env = store.inner.outside.clone();
         let server = ReplicationServer::start(env, Arc::new(source), server)
             .map_err(|error| Error::Replication { reason: error.to_string() })?;
+        store.inner.role.older_followers.lock().push(server.older_followers());
         let (count, timeout) = options.sync_replicas.unwrap_or_default();
         let demand = store.inner.role.replicas.want(server.progress(), count, timeout);
         Ok(Self { store: store.clone(), server, images, demand })

@@ -52,6 +52,9 @@ pub struct Options {
     pub(crate) reset_time: bool,
     pub(crate) converts_dates: bool,
     pub(crate) keeps_time: bool,
+    pub(crate) independent_shards: bool,
+    /// The store is an unfinished copy, whose shards flush without waves.
+    pub(crate) is_unfinished: bool,
     /// See [`crate::driven`].
     pub(crate) is_time_driven: bool,
     /// An opening recognises a backup or a copy, and the next epoch is then the first after a restore.
@@ -145,6 +148,8 @@ impl Default for Options {
             reset_time: false,
             converts_dates: false,
             keeps_time: false,
+            independent_shards: false,
+            is_unfinished: false,
             is_time_driven: false,
             notes_restore: true,
             is_guarded: false,
@@ -199,12 +204,22 @@ impl Options {
         Self::default()
     }
 
-    /// Number of shards, 1 to 255. Recorded at creation. Default: 1. Batches and transactions are limited to a single
-    /// shard, so they can combine arbitrary keys only in a store with one shard. `slotcask reshard` copies a store to
-    /// another number of shards.
+    /// Number of shards, 1 to 255. Recorded at creation. Default: 1. Writers on different shards work side by side.
+    /// Batches and transactions may combine any of them. `slotcask reshard` copies a store to another number of shards.
     #[must_use]
     pub fn shards(mut self, count: u32) -> Self {
         self.shards = Some(count);
+        self
+    }
+
+    /// Lets each shard flush alone, and go on when another one fails. A crash then keeps the order of writes only within
+    /// a shard, and batches and transactions over several shards return [`Error::BatchOverShards`]. Default: false.
+    ///
+    /// Give it at each opening. A store that was created without it, or has had a write over several shards, refuses it.
+    /// A follower does as its leader does.
+    #[must_use]
+    pub const fn independent_shards(mut self, yes: bool) -> Self {
+        self.independent_shards = yes;
         self
     }
 
@@ -570,6 +585,7 @@ impl Options {
             log_size: self.log_size,
             segment_size: self.segment_size,
             torn_page_protection: self.torn_page_protection,
+            lacks_waves: self.independent_shards,
             origin: self.origin.clone(),
         }
     }

@@ -8,7 +8,7 @@ use crate::view::TableView;
 use slotcask_cask::{CacheKey, Excerpt, Location};
 use slotcask_format::mutants;
 use slotcask_shard::scan::{Cursor, Sources};
-use slotcask_shard::{Error, KeySpan, ReadSet, Result, ShardState};
+use slotcask_shard::{Error, KeySpan, ReadSet, Result, ShardGuard};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A read to compare at the commit.
@@ -55,11 +55,14 @@ impl Read {
         mutants::active("transact_trusts_reads") || reads.iter().all(Self::holds)
     }
 
-    /// As [`Read::all_hold`], under the shard lock. Handles learn of a drop only when it is durable, but a write must
+    /// As [`Read::all_hold`], under the shard locks. Handles learn of a drop only when it is durable, but a write must
     /// conflict as soon as the drop is in the log.
-    pub(crate) fn all_hold_in(reads: &[Self], shard: &ShardState) -> bool {
+    pub(crate) fn all_hold_in(reads: &[Self], guards: &[ShardGuard<'_>]) -> bool {
         let has_table = |read: &Self| match &read.0 {
-            What::Slot { table, .. } => shard.table_ref(table.shared.id).is_some(),
+            What::Slot { table, route, .. } => guards.iter().all(|guard| {
+                usize::from(guard.shard().number) != route.shard
+                    || guard.state_ref().table_ref(table.shared.id).is_some()
+            }),
             _ => true,
         };
         Self::all_hold(reads) && reads.iter().all(has_table)
@@ -101,9 +104,12 @@ impl Read {
         }
     }
 
-    /// Adds this read to a read set.
-    pub(crate) fn add_to(&self, set: &mut ReadSet) {
+    /// Adds this read to the read set of a shard, if it concerns that shard.
+    pub(crate) fn add_to(&self, set: &mut ReadSet, shard: usize) {
         match &self.0 {
+            What::Slot { route, .. } if route.shard != shard => {}
+            What::Record { route, .. } if route.shard != shard => {}
+            What::Large(read) if read.shard != shard => {}
             What::Slot { table, route, .. } => set.add_key(table.shared.id, route.hash),
             What::Record { table, route, .. } => set.add_key(table.shared.id, route.hash.stored),
             What::Keys(_) if mutants::active("transact_read_set_forgets_ranges") => {}

@@ -17,6 +17,7 @@ pub(crate) mod replicas;
 mod restored;
 mod role;
 mod time;
+mod waves;
 
 use crate::guard;
 use crate::options::{Durability, Options, WriteOptions};

@@ -1,6 +1,5 @@
-//! Transactions on one shard, in two steps. The evaluation collects reads and writes, and changes nothing. The commit
-//! compares the reads under the shard lock, without disk access, and applies the writes as one batch under the same
-//! lock.
+//! Transactions, in two steps. The evaluation collects reads and writes, and changes nothing. The commit compares the
+//! reads under the locks of their shards, without disk access, and applies the writes as one batch under the same locks.
 
 pub(crate) mod backend;
 mod conflicts;
@@ -31,7 +30,7 @@ use std::time::Duration;
 /// of its keys and values.
 pub type Transaction = slotcask_typed::Transaction<TransactionBackend>;
 
-/// State of a running transaction: its writes, and its shard once the first key has determined it.
+/// State of a running transaction: its writes, and the shards of its keys.
 #[derive(Debug)]
 pub struct TransactionBackend {
     batch: Batch,
@@ -79,7 +78,7 @@ impl Store {
     /// again.
     ///
     /// # Errors
-    /// Errors of `f`; [`Error::BatchOverShards`] when the keys lie on several shards; otherwise as [`Batch::commit`].
+    /// Errors of `f`; [`Error::BatchOverShards`] when the keys lie on independent shards; otherwise as [`Batch::commit`].
     /// The write that makes the transaction too large returns [`Error::BatchTooLarge`]. Only the last write to each key
     /// counts.
     pub fn transact<T>(&self, f: impl FnMut(&Transaction) -> Result<T>) -> Result<T> {
@@ -281,8 +280,7 @@ impl slotcask_typed::TransactionBackend for TransactionBackend {
         if !self.compares_early {
             return Ok(());
         }
-        let Some(shard) = self.batch.shard() else { return Ok(()) };
-        if self.conflicts.are_consistent(shard, reads, || self.batch.store().now_ms()) {
+        if self.conflicts.are_consistent(&self.batch, reads) {
             return Ok(());
         }
         self.has_conflict = true;
@@ -310,9 +308,9 @@ impl From<Transaction> for Batch {
 }
 
 impl TransactionBackend {
-    /// The store and the shard of the transaction; `None` before the first key.
+    /// The store, and the shard of the last put; `None` before the first. That record's wave has all writes.
     pub(crate) fn place(&self) -> Option<(Store, u32)> {
-        Some((Store { inner: self.batch.store().clone() }, self.batch.shard()?.id()))
+        Some((Store { inner: self.batch.store().clone() }, self.batch.last_put_shard()? as u32))
     }
 
     fn commit(&mut self, reads: &[Read], deadline: Option<Duration>) -> Result<bool> {
@@ -325,7 +323,7 @@ impl TransactionBackend {
         }
         let now_ms = || self.batch.store().now_ms();
         self.batch
-            .commit_if(&self.options, deadline, |guard| self.conflicts.hold(reads, guard, now_ms))
+            .commit_if(&self.options, deadline, |guards| self.conflicts.hold(reads, guards, now_ms))
     }
 
     /// Runs `f` at the time of the transaction.
@@ -337,16 +335,15 @@ impl TransactionBackend {
         result
     }
 
-    /// Runs `join`, which adds a key to the batch. The first key determines the shard, and reads are compared from that
-    /// moment on.
+    /// Runs `join`, which adds keys to the batch. Reads are compared with a shard from its first key on.
     #[inline(always)]
     fn enter<T>(&mut self, join: impl FnOnce(&mut Batch) -> Result<T>) -> Result<T> {
-        let is_first = self.batch.shard().is_none();
+        let before = self.batch.numbers().len();
         let _mark = ReentryGuard::set(Closure::None);
-        let joined = join(&mut self.batch)?;
-        if let Some(shard) = self.batch.shard().filter(|_| is_first && self.compares_early) {
-            self.conflicts.compared = shard.log.changes().sequence();
+        let joined = join(&mut self.batch);
+        if self.batch.numbers().len() != before && self.compares_early {
+            self.conflicts.note_shards(&self.batch, before == 0);
         }
-        Ok(joined)
+        joined
     }
 }

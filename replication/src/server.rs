@@ -206,6 +206,15 @@ impl ReplicationServer {
         self.shared.connections.older(feature.protocol)
     }
 
+    /// As [`Self::follower_without`], for a store that must not own its leader.
+    #[must_use]
+    pub fn older_followers(&self) -> crate::store::OlderFollowers {
+        let shared = Arc::downgrade(&self.shared);
+        crate::store::OlderFollowers(Box::new(move |protocol| {
+            shared.upgrade()?.connections.older(protocol)
+        }))
+    }
+
     /// The last sessions that ended, oldest first.
     #[must_use]
     pub fn endings(&self) -> Vec<Ending> {

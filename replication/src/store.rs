@@ -6,6 +6,7 @@ use crate::position::{FollowerId, StoreIdentity};
 use crate::wire::{Ack, ImageMark, ImagePlace, Upstream};
 use slotcask_format::feature::Feature;
 use slotcask_format::history::{Epoch, History};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -372,4 +373,21 @@ pub trait FollowerStore: Send + Sync {
     /// # Errors
     /// Errors of the store.
     fn begin_epoch(&self, epoch: &Epoch) -> Result<()>;
+}
+
+/// Finds the connected followers of a leader that lack a feature. It does not keep the leader running.
+pub struct OlderFollowers(pub(crate) Box<dyn Fn(u16) -> Option<SocketAddr> + Send + Sync>);
+
+impl OlderFollowers {
+    /// The address of one whose release does not know `feature`.
+    #[must_use]
+    pub fn without(&self, feature: &Feature) -> Option<SocketAddr> {
+        self.0(feature.protocol)
+    }
+}
+
+impl std::fmt::Debug for OlderFollowers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("OlderFollowers").finish_non_exhaustive()
+    }
 }

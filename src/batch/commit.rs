@@ -10,13 +10,13 @@ use crate::{CaskTable, Table};
 use slotcask_format::lease::time_as_deadline;
 use slotcask_format::record::RecordKind;
 use slotcask_format::{LeaseId, mutants};
-use slotcask_log::Guard;
 use slotcask_shard::{
-    Absent, Change, Error, Result, ShardState, Step, WaitPolicy, at_one_time, between_writes,
+    Absent, Change, Error, Result, Shard, ShardGuard, Step, WaitPolicy, at_one_time, between_writes,
 };
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
 use std::iter::once;
+use std::slice::from_ref;
 use std::time::Duration;
 
 /// Expiry of a key in milliseconds since 1970: `None` for a missing key, `Some(None)` for a value that does not expire.
@@ -43,6 +43,10 @@ impl Operation {
         Ok(Some(kept.unwrap_or(expires_ms)))
     }
 
+    pub(super) fn shard(&self) -> usize {
+        any!(&self.table, table => table.locate(&self.key).0)
+    }
+
     fn step(&self, expires_ms: Option<u64>) -> Step<'_> {
         let change = match &self.value {
             Some(value) => Change::put(&self.key, value, self.packed.as_deref(), expires_ms),
@@ -56,8 +60,8 @@ impl Operation {
 /// Results of computing the expiry times.
 #[derive(Default)]
 struct Expiries {
-    /// Leases of the values in the batch.
-    leases: BTreeSet<LeaseId>,
+    /// Leases of the values in the batch, with their shards.
+    leases: BTreeSet<(LeaseId, usize)>,
     /// Reads of the values whose expiry time is kept. The commit checks that these values have not changed.
     kept: Vec<Read>,
 }
@@ -87,13 +91,13 @@ impl Batch {
         Ok(())
     }
 
-    /// Applies all operations if `holds` returns true under the shard lock. Otherwise returns false. Also returns false
+    /// Applies all operations if `holds` returns true under the locks of all its shards. Otherwise returns false. Also returns false
     /// if a value whose expiry time is kept was replaced since it was read; the caller then retries.
     pub(crate) fn commit_if(
         &self,
         options: &WriteOptions,
         deadline: Option<Duration>,
-        holds: impl Fn(&Guard<'_, ShardState>) -> bool,
+        holds: impl Fn(&[ShardGuard<'_>]) -> bool,
     ) -> Result<bool> {
         let store = &self.store;
         if self.operations.is_empty() {
@@ -110,20 +114,27 @@ impl Batch {
         if found > max {
             return Err(Error::BatchTooLarge { found, max });
         }
-        let pins = expiries.leases.into_iter().map(|lease| store.attach_to(lease, at));
-        let pins = pins.collect::<Result<Vec<_>>>()?;
-        let early =
-            mutants::active("transact_compares_early").then(|| holds(&store.shards[at].lock()));
-        let is_current = |guard: &Guard<'_, ShardState>| {
+        let early = mutants::active("transact_compares_early")
+            .then(|| holds(&Vec::from_iter(self.shards().map(Shard::lock))));
+        let is_current = |guards: &[ShardGuard<'_>]| {
             let keeps = || at_one_time(&mut { self.now_ms }, || Read::all_hold(&expiries.kept));
-            early.unwrap_or_else(|| holds(guard)) && (expiries.kept.is_empty() || keeps())
+            early.unwrap_or_else(|| holds(guards)) && (expiries.kept.is_empty() || keeps())
         };
+        let pins = expiries.leases.iter().map(|(lease, shard)| store.attach_to(*lease, *shard));
+        let pins = pins.collect::<Result<Vec<_>>>()?;
+        if !self.spanned.is_empty() {
+            let ends = self.accept_spanning(steps, deadline, &is_current)?;
+            drop(pins);
+            return ends.map_or(Ok(false), |ends| {
+                store.finish_on(&ends, options, deadline).map(|()| true)
+            });
+        }
         let accepted = if steps.is_empty() {
             let guard = store.shards[at].lock();
-            is_current(&guard).then(|| guard.last_sequence())
+            is_current(from_ref(&guard)).then(|| guard.last_sequence())
         } else {
             store.accept(at, WaitPolicy::Until(deadline), |guard| {
-                if !is_current(guard) {
+                if !is_current(from_ref(guard)) {
                     return Ok(None);
                 }
                 let sequence = guard.write_batch(&steps, Absent::Omitted)?;
@@ -146,6 +157,15 @@ impl Batch {
     ) -> Result<bool> {
         self.store.check_maintained("commit a batch")?;
         let Some(at) = self.shard else { return Ok(true) };
+        if !self.spanned.is_empty() {
+            let ends =
+                || self.shards().map(|it| (it.number, it.log.changes().sequence())).collect();
+            let ends: Option<Vec<_>> =
+                between_writes(self.shards(), || Read::all_hold(reads).then(ends));
+            return ends.map_or(Ok(false), |ends| {
+                self.store.finish_on(&ends, options, deadline).map(|()| true)
+            });
+        }
         let shard = &*self.store.shards[at];
         let check = || Read::all_hold(reads).then(|| shard.log.changes().sequence());
         let Some(sequence) = between_writes(once(shard), check) else { return Ok(false) };
@@ -197,8 +217,8 @@ impl Batch {
         let mut done = Vec::with_capacity(self.operations.len());
         for operation in &self.operations {
             let Operation { table, key, value, options, .. } = operation;
-            if value.is_some() {
-                expiries.leases.extend(options.as_ref().unwrap_or(common).lease_id());
+            if let (Some(_), Some(lease)) = (value, options.as_ref().unwrap_or(common).lease_id()) {
+                expiries.leases.insert((lease, operation.shard()));
             }
             let replaces = match &mut newest {
                 Some(newest) => newest.insert((table.id(), key.as_slice()), lefts.len()),

@@ -4,6 +4,7 @@ use crate::copy::steps::{Backup, BackupPart};
 use crate::options::{Durability, Options};
 use crate::store::{Store, forward};
 use slotcask_directory::{Origin, look, write_history, write_superblock};
+use slotcask_format::feature::Feature;
 use slotcask_format::history::History;
 use slotcask_format::superblock::{
     FEATURE_COPY, FEATURE_SORTED_FILES, FEATURE_TORN_PAGE_PROTECTION, Superblock,
@@ -141,8 +142,10 @@ pub(crate) fn begin_copy(
         .segment_size(segment_size)
         .log_size(segment_size * segments)
         .torn_page_protection(features & FEATURE_TORN_PAGE_PROTECTION != 0)
+        .independent_shards(features & Feature::WAVES.bit == 0)
         .durability(Durability::Buffered)
         .background(false);
+    options.is_unfinished = true;
     // The log is empty, so set all cuts to 0. All records get the newest epoch, so no cut can invalidate them.
     history.epochs.iter_mut().for_each(|epoch| epoch.cuts.fill(0));
     let origin = Origin { store: superblock.store, secret: superblock.secret, history };

@@ -267,7 +267,10 @@ impl ReplicaWriter {
             // Live records are in no order, so no follower could use this log.
             .history_size(if mutants::active("copy_keeps_history") { 1 << 20 } else { 0 })
             .history_time(Duration::ZERO)
+            // The first position of a wave sets the feature.
+            .independent_shards(true)
             .durability(Durability::Buffered);
+        options.is_unfinished = true;
         let (store, secret) = (leader.store.0, leader.secret.0);
         let (store, shards) = match self.reopen(leader, options.clone())? {
             Some(found) => found,

@@ -4,7 +4,7 @@ use crate::options::{Durability, WriteOptions};
 use crate::store::StoreInner;
 use slotcask_format::schema::TableKind;
 use slotcask_shard::{
-    Change, HashedKey, Result, Shard, ShardGuard, Turn, WaitPolicy, WriteBlocked,
+    Blocked, Change, HashedKey, Result, Shard, ShardGuard, Turn, WaitPolicy, WriteBlocked,
 };
 use std::time::Duration;
 
@@ -96,6 +96,32 @@ impl StoreInner {
         }
     }
 
+    /// As [`StoreInner::accept`], under the locks of several shards, which ascend.
+    pub(crate) fn accept_all<T>(
+        &self,
+        shards: &[usize],
+        policy: WaitPolicy,
+        mut write: impl FnMut(&mut [ShardGuard<'_>]) -> std::result::Result<T, Blocked>,
+    ) -> Result<T> {
+        loop {
+            let mut guards = Vec::from_iter(shards.iter().map(|at| self.shards[*at].lock()));
+            if !guards.iter().all(|guard| guard.state_ref().accepts_records()) {
+                drop(guards);
+                // Returns an error if the store was closed.
+                self.begin_epoch()?;
+                continue;
+            }
+            match write(&mut guards) {
+                Ok(done) => return release_all(guards, policy).map(|()| done),
+                Err((at, blocked)) => {
+                    let (shard, made) = (guards[at].shard(), guards[at].made());
+                    drop(guards);
+                    shard.wait(blocked, made, policy)?;
+                }
+            }
+        }
+    }
+
     /// Waits for durability if the write's options or the store's default require it.
     #[inline(always)]
     pub(crate) fn finish(
@@ -132,6 +158,21 @@ impl StoreInner {
         }
     }
 
+    /// As [`StoreInner::finish`], for a sequence on each of several shards.
+    pub(crate) fn finish_on(
+        &self,
+        ends: &[(u8, u64)],
+        options: &WriteOptions,
+        deadline: Option<Duration>,
+    ) -> Result<()> {
+        if options.durability.unwrap_or(self.durability) == Durability::Buffered {
+            return Ok(());
+        }
+        let logs = ends.iter().map(|(shard, end)| (&self.shards[usize::from(*shard)].log, *end));
+        logs.filter(|(log, end)| log.durable() < *end).for_each(|(log, _)| log.note_waiter());
+        self.await_writes(self.role.replicas.demand().as_deref(), ends, deadline)
+    }
+
     /// As [`StoreInner::finish`], for the last of many writes to each shard. The log goes on streaming.
     pub(crate) fn finish_all(
         &self,
@@ -147,4 +188,15 @@ impl StoreInner {
             Vec::from_iter(written.filter_map(|(shard, last)| Some((shard as u8, (*last)?))));
         self.await_writes(self.role.replicas.demand().as_deref(), &written, deadline)
     }
+}
+
+/// Releases the locks of a write over several shards, and then does what the writer owes to each.
+pub(crate) fn release_all(guards: Vec<ShardGuard<'_>>, policy: WaitPolicy) -> Result<()> {
+    let owed = guards.into_iter().map(|guard| (guard.shard(), guard.over(), guard.finish()));
+    let owed = owed.filter(|(_, over, behind)| over.is_some() || behind.is_some());
+    for (shard, over, behind) in Vec::from_iter(owed) {
+        over.into_iter().for_each(|table| _ = shard.make_room(table, policy));
+        behind.map_or(Ok(()), |behind| shard.wait(behind, 0, policy))?;
+    }
+    Ok(())
 }

@@ -1,7 +1,8 @@
 //! The catalogue: the list of a store's tables, and the logging of changes to it.
 //!
-//! Every shard logs each change, under the same number. A change is acknowledged once it is durable on all shards. If
-//! recovery finds a change on only some shards, it completes the change before the store is used.
+//! Every shard logs each change, under the same number. A change is acknowledged once it is durable on all shards. With
+//! waves, a crash leaves it on all shards or on none. Without them, and on followers, recovery may find a change on only
+//! some shards, and completes it before the store is used.
 
 mod copy;
 mod guards;
@@ -23,7 +24,8 @@ use slotcask_format::mutants;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::{Ddl, DdlAction, Placement, TableKind, TableSchema};
 use slotcask_shard::{
-    Bar, EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, is_on_shard, small_bytes,
+    Bar, EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, is_on_shard, log_ddl,
+    small_bytes,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,7 +76,11 @@ impl StoreInner {
 
     /// Sets the required feature that a new table stands for, if any. Call it before the creation is logged.
     fn require_for(&self, schema: &TableSchema) -> Result<()> {
-        let Some(feature) = Feature::of_schema(schema).map(|it| it.bit) else { return Ok(()) };
+        Feature::of_schema(schema).map_or(Ok(()), |feature| self.require(feature.bit))
+    }
+
+    /// Sets a required feature, durably.
+    pub(super) fn require(&self, feature: u64) -> Result<()> {
         if self.role.has(feature) {
             return Ok(());
         }
@@ -117,7 +123,7 @@ impl StoreInner {
         self.create_with(schema, true, &mut |_| {})
     }
 
-    /// As [`StoreInner::create`], for calls that open a table or create it. In a store with one shard, the table
+    /// As [`StoreInner::create`], for calls that open a table or create it. With one shard or waves, the table
     /// becomes durable with the next flush, so no later than its first row. `logged` is called with the table's id
     /// before any wait, so the callback's writes become durable together with the table.
     pub(crate) fn create_soon(
@@ -297,8 +303,8 @@ impl StoreInner {
         self.change_with(catalogue, ddl, new, true, &mut |_| {})
     }
 
-    /// Like [`StoreInner::change`]. If `awaits` is false, a store with one shard does not wait for durability. A store
-    /// with several shards must always wait, because recovery can complete only the newest change. For `logged`, see
+    /// Like [`StoreInner::change`]. If `awaits` is false, a store with one shard or waves does not wait for durability.
+    /// Any other must always wait, because recovery can complete only the newest change. For `logged`, see
     /// [`StoreInner::create_soon`].
     fn change_with(
         &self,
@@ -309,18 +315,21 @@ impl StoreInner {
         logged: &mut dyn FnMut(u32),
     ) -> Result<()> {
         self.begin_epoch()?;
-        let (mut new, mut is_logged) = (new.into_iter(), false);
+        let (mut new, mut is_logged) = (new, false);
+        new.resize_with(self.shards.len(), || NewTable::Nothing);
+        let at_once = if self.is_in_waves() { self.shards.len() } else { 1 };
         let mut change = || -> Result<()> {
-            for shard in &self.shards {
-                shard.log_ddl(ddl, &mut new.next().unwrap_or(NewTable::Nothing))?;
+            let shards = Vec::from_iter(self.shards.iter().map(|shard| &**shard));
+            for (shards, new) in shards.chunks(at_once).zip(new.chunks_mut(at_once)) {
+                log_ddl(shards, ddl, new)?;
                 is_logged = true;
             }
             logged(ddl.table);
-            if !awaits && self.shards.len() == 1 {
+            if !awaits && self.shards.len() == at_once {
                 return Ok(());
             }
             // The other shards flush while this thread flushes the first one.
-            self.shards.iter().skip(1).for_each(|shard| shard.flush_soon());
+            self.shards.iter().skip(at_once).for_each(|shard| shard.flush_soon());
             for shard in &self.shards {
                 let last = shard.lock().last_sequence();
                 shard.wait_durable(last, None)?;

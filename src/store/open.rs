@@ -133,6 +133,7 @@ impl Store {
             *superblock
         };
         options.creation().compare(&superblock)?;
+        options.check_waves(superblock.features_required.get())?;
         // Reading works without a lock file and with a changed inode number. Copies may lie on read-only media, and
         // some file systems renumber files at each mount.
         options.promote &=
@@ -288,7 +289,10 @@ impl Store {
             read_only: options.read_only,
             is_restricted: options.read_only || options.is_guarded,
             hash_seed: context.hash_seed,
-            batch_len_max: context.log.batch_len_max(),
+            batch_len_max: match shard_count == 1 || options.independent_shards {
+                true => context.log.batch_len_max(),
+                false => context.log.wave_len_max(shard_count as usize),
+            },
             timer,
             shelves,
             shards,
@@ -316,6 +320,7 @@ impl Store {
             proxy: None,
             env,
         };
+        inner.resume_waves();
         let created = inner.recovery.created;
         for shard in &inner.shards {
             inner.recovery.warnings.extend(settle_log(shard, created)?);

@@ -7,6 +7,7 @@ use parking_lot::{Mutex, RwLock};
 use slotcask_format::history::History;
 use slotcask_format::superblock::FEATURE_COPY;
 use slotcask_replication::durable::{DurableCursor, DurableEnd};
+use slotcask_replication::store::OlderFollowers;
 use slotcask_shard::{Error, Result};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -35,6 +36,8 @@ pub(crate) struct Role {
     pub durable: Mutex<Vec<Arc<DurableCursor>>>,
     /// Followers that writes wait for.
     pub replicas: Replicas,
+    /// One for each `Leader` that was started.
+    pub older_followers: Mutex<Vec<OlderFollowers>>,
 }
 
 impl Role {

@@ -1,13 +1,12 @@
 //! Detects conflicts while a transaction's closure runs, so that the closure never sees an inconsistent state.
 //!
-//! After each read, a short transaction compares all its reads, if the shard was written meanwhile. A long transaction
-//! would do quadratic work that way. It compares each read once and adds it to a read set on the shard, where writers
-//! flag a conflict. Only a read set needs the shard lock.
+//! After each read, a short transaction compares all its reads, if one of its shards was written meanwhile. A long
+//! transaction would do quadratic work that way. It compares each read once and adds it to a read set on its shard, where
+//! writers flag a conflict. Only read sets need the shard locks.
 
+use crate::batch::Batch;
 use crate::reads::Read;
-use slotcask_log::Guard;
-use slotcask_shard::{ReadSetId, Shard, ShardState, between_writes};
-use std::iter::once;
+use slotcask_shard::{ReadSetId, Shard, ShardGuard, between_writes};
 use std::sync::Arc;
 
 /// Maximum number of keys that a transaction compares repeatedly.
@@ -16,11 +15,14 @@ const COMPARED_MAX: usize = 32;
 /// The state of a transaction's conflict checks.
 #[derive(Debug, Default)]
 pub(super) struct Conflicts {
-    /// Last sequence of the shard when all reads were known to hold.
-    pub compared: u64,
+    /// Sum of the last sequences of the shards when all reads were known to hold. Sequences only grow, so the sum shows
+    /// every change.
+    compared: Option<u64>,
     /// The earliest expiry time of the values that were read, in milliseconds since 1970.
     expires_ms: Option<u64>,
-    read_set: Option<OpenReadSet>,
+    read_sets: Vec<OpenReadSet>,
+    /// Number of the transaction's reads that the sets contain.
+    listed: usize,
 }
 
 /// A read set on a shard. Dropping it takes the shard lock.
@@ -28,8 +30,6 @@ pub(super) struct Conflicts {
 struct OpenReadSet {
     shard: Arc<Shard>,
     id: ReadSetId,
-    /// Number of the transaction's reads that the set contains.
-    len: usize,
 }
 
 impl Drop for OpenReadSet {
@@ -45,57 +45,76 @@ impl Conflicts {
         self.expires_ms = self.expires_ms.into_iter().chain(expires_ms).min();
     }
 
-    /// Returns whether writers flag conflicts in a read set, which needs the shard lock.
-    pub(super) const fn has_read_set(&self) -> bool {
-        self.read_set.is_some()
+    /// Notes that the transaction has new shards, which it has not read yet.
+    #[inline]
+    pub(super) fn note_shards(&mut self, batch: &Batch, are_first: bool) {
+        self.compared = are_first.then(|| last_of(batch));
     }
 
-    /// Returns whether all reads belong to one state of the shard.
-    pub(super) fn are_consistent(
-        &mut self,
-        shard: &Arc<Shard>,
-        reads: &[Read],
-        now_ms: impl FnOnce() -> u64,
-    ) -> bool {
-        let last = || shard.log.changes().sequence();
-        if between_writes(once(&**shard), last) == self.compared {
+    /// Returns whether writers flag conflicts in read sets, which need the shard locks.
+    pub(super) const fn has_read_set(&self) -> bool {
+        !self.read_sets.is_empty()
+    }
+
+    /// Returns whether all reads belong to one state of the shards of `batch`.
+    pub(super) fn are_consistent(&mut self, batch: &Batch, reads: &[Read]) -> bool {
+        let last = || last_of(batch);
+        if Some(between_writes(batch.shards(), last)) == self.compared {
             return true;
         }
-        if self.read_set.is_none()
-            && reads.iter().map(Read::key_count).sum::<usize>() <= COMPARED_MAX
+        if !self.has_read_set() && reads.iter().map(Read::key_count).sum::<usize>() <= COMPARED_MAX
         {
-            let compared = between_writes(once(&**shard), || Read::all_hold(reads).then(last));
-            return compared.inspect(|compared| self.compared = *compared).is_some();
+            self.compared = between_writes(batch.shards(), || Read::all_hold(reads).then(last));
+            return self.compared.is_some();
         }
-        let mut guard = shard.lock();
-        if !self.hold(reads, &guard, now_ms) {
+        let mut guards = Vec::from_iter(batch.shards().map(Shard::lock));
+        if !self.hold(reads, &guards, || batch.store().now_ms()) {
             return false;
         }
-        self.compared = last();
-        if self.read_set.is_none() {
-            let (shard, id) = (Arc::clone(shard), guard.open_read_set());
-            self.read_set = Some(OpenReadSet { shard, id, len: 0 });
+        self.compared = Some(last());
+        for guard in &mut guards {
+            let number = usize::from(guard.shard().number);
+            let id = self.read_set_on(guard).unwrap_or_else(|| {
+                let (shard, id) =
+                    (Arc::clone(&batch.store().shards[number]), guard.open_read_set());
+                self.read_sets.push(OpenReadSet { shard, id });
+                id
+            });
+            if let Some(set) = guard.state().read_set(id) {
+                reads[self.listed..].iter().for_each(|read| read.add_to(set, number));
+            }
         }
-        if let Some(open) = &mut self.read_set
-            && let Some(set) = guard.state().read_set(open.id)
-        {
-            reads[open.len..].iter().for_each(|read| read.add_to(set));
-            open.len = reads.len();
-        }
+        self.listed = reads.len();
         true
     }
 
-    /// Returns whether all reads would have the same result now.
+    fn read_set_on(&self, guard: &ShardGuard<'_>) -> Option<ReadSetId> {
+        let open = self.read_sets.iter().find(|open| open.shard.number == guard.shard().number);
+        open.map(|open| open.id)
+    }
+
+    /// Returns whether all reads would have the same result now. `guards` are the locks of all their shards.
+    #[inline]
     pub(super) fn hold(
         &self,
         reads: &[Read],
-        guard: &Guard<'_, ShardState>,
+        guards: &[ShardGuard<'_>],
         now_ms: impl FnOnce() -> u64,
     ) -> bool {
-        let shard = guard.state_ref();
-        let Some(open) = &self.read_set else { return Read::all_hold_in(reads, shard) };
-        shard.reads_hold(open.id)
+        if !self.has_read_set() {
+            return Read::all_hold_in(reads, guards);
+        }
+        let holds = |guard: &ShardGuard<'_>| {
+            self.read_set_on(guard).is_none_or(|id| guard.state_ref().reads_hold(id))
+        };
+        guards.iter().all(holds)
             && self.expires_ms.is_none_or(|expires_ms| expires_ms > now_ms())
-            && Read::all_hold_in(&reads[open.len..], shard)
+            && Read::all_hold_in(&reads[self.listed..], guards)
     }
+}
+
+/// The sum of the last sequences of a batch's shards.
+#[inline]
+fn last_of(batch: &Batch) -> u64 {
+    batch.shards().map(|shard| shard.log.changes().sequence()).fold(0, u64::wrapping_add)
 }

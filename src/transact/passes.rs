@@ -74,14 +74,14 @@ impl TransactionBackend {
         let (now_ms, refused) = (|| self.batch.store().now_ms(), Cell::new(None));
         let has_pass = |table: &TableHead| passes.tables.iter().any(|(it, _)| it.id() == table.id);
         let is_committed = unguarded(|| {
-            self.batch.commit_if(&self.options, deadline, |guard| {
+            self.batch.commit_if(&self.options, deadline, |guards| {
                 if let Some(table) = self.batch.tables().find(|it| it.is_barred() && !has_pass(it))
                 {
                     refused.set(Some(table.refusal()));
                     return false;
                 }
                 passes.tables.iter().all(|(table, bar)| table.head().bar() == *bar)
-                    && self.conflicts.hold(reads, guard, now_ms)
+                    && self.conflicts.hold(reads, guards, now_ms)
             })
         })?;
         refused.take().map_or(Ok(is_committed), Err)

@@ -59,7 +59,7 @@ impl TransactionBackend {
         Ok(Scanned { parts, ..scanned }.into())
     }
 
-    /// Adds the shards of a table to the transaction. Keys on several shards are refused, as in a batch.
+    /// Adds the shards of a table to the transaction.
     pub(crate) fn join_all(
         &mut self,
         store: &StoreHandle,

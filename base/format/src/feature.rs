@@ -104,6 +104,12 @@ impl Feature {
         file: Some("upgraded-hash-slots"),
         ..Self::new("hash_slots", 1024)
     };
+    /// The shards flush in waves, whose flushes end with a position. Only stores with several shards have it.
+    pub const WAVES: Self = Self {
+        protocol: 12,
+        refusal: "the shards of the leader's store flush in waves, which the release of this follower does not know: update the follower",
+        ..Self::new("waves", 2048)
+    };
 
     /// All features, oldest first. A member that reports one also knows those before it.
     pub const ALL: &[Self] = &[
@@ -119,6 +125,7 @@ impl Feature {
         Self::LARGE_TABLES,
         Self::FIELD_EXPIRY,
         Self::HASH_SLOTS,
+        Self::WAVES,
     ];
 
     /// A feature that concerns only the files of one store.

@@ -6,12 +6,14 @@
 //!    Stale sectors of an earlier flush therefore cannot pass as the body of a new header.
 //!  - `durable_sequence` is the watermark: the last sequence known to be durable when the flush was
 //!    written.
+//!  - A flush of a wave ends with the wave's position: the last sequence of every shard in that wave or an earlier one.
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
 use crate::record::RecordHeader;
+use crate::superblock::SHARD_COUNT_MAX;
 use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
 
@@ -47,12 +49,18 @@ layout! {
         count: U32 = "records",
         length: U32 = "bytes of records, without padding",
         epoch: U32 = "epoch of the writer",
-        reserved: U32 = "zero",
+        wave_shards: U32 = "shards in the position of the wave, which follows the records as one u64 for each; 0 outside of waves",
         durable_sequence: U64 = "watermark: highest sequence known to be durable",
         manifest_sequence: U64 = "highest manifest record known to be durable",
         previous: U64 = "checksum of the flush header before this one",
         time_floor_ms: U64 = "time of the writer, by which values vanish: milliseconds since 1970, never going back",
     }
+}
+
+/// Bytes of the position of a wave in a store with this many shards.
+#[must_use]
+pub const fn position_len(shards: usize) -> usize {
+    shards * size_of::<u64>()
 }
 
 /// Seed of the flushes of one segment.
@@ -65,7 +73,21 @@ impl FlushHeader {
     /// Bytes that the flush takes on disk, padding included.
     #[must_use]
     pub fn size(&self) -> usize {
-        round_up(Self::SIZE + self.length.get() as usize)
+        round_up(Self::SIZE + self.length.get() as usize + self.position_len())
+    }
+
+    /// Bytes of the wave's position, which follows the records.
+    #[must_use]
+    pub fn position_len(&self) -> usize {
+        position_len(self.wave_shards.get() as usize)
+    }
+
+    /// The position of the flush's wave; `None` outside of waves. `body` is everything after the header.
+    #[must_use]
+    pub fn position(&self, body: &[u8]) -> Option<Vec<u64>> {
+        let bytes = body.get(self.length.get() as usize..)?.get(..self.position_len())?;
+        let position = bytes.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word));
+        (!bytes.is_empty()).then(|| position.collect())
     }
 
     /// Returns the sequence after the last record. Saturates at `u64::MAX`, which happens only for
@@ -107,8 +129,10 @@ impl FlushHeader {
                 found: u64::from(self.flags.get()),
             });
         }
-        if self.reserved.get() != 0 {
-            return Some(Reason::Reserved { what: "flush header" });
+        let max = if self.count.get() == 0 { 0 } else { SHARD_COUNT_MAX };
+        if self.wave_shards.get() > max {
+            let (found, max) = (self.wave_shards.get().into(), max.into());
+            return Some(Reason::Range { what: "shards of a wave", found, max });
         }
         if self.generation.get() != generation {
             return Some(Reason::Mismatch {

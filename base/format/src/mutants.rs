@@ -25,6 +25,30 @@ pub const LARGE: &[(&str, &str)] = &[
     ("check_skips_layers", "`check` does not read layer files"),
 ];
 
+/// Planted bugs of waves, each with its effect.
+pub const WAVES: &[(&str, &str)] = &[
+    ("batch_spans_waves", "the parts of a batch are in different waves"),
+    ("full_buffer_keeps_wave", "a full flush does not end its wave"),
+    ("write_ignores_counter", "a write joins the open flush of a wave that has ended"),
+    (
+        "wave_skips_open_flushes",
+        "a wave that a full flush has ended lacks the open flushes of other shards",
+    ),
+    ("position_names_only_parts", "the position of a wave leaves out the shards without a part"),
+    (
+        "part_is_durable_alone",
+        "a part counts as durable before the other parts of its wave are synced",
+    ),
+    ("opening_keeps_partial_wave", "an opening keeps the parts of an incomplete wave"),
+    (
+        "manifest_counts_own_restart",
+        "a manifest counts a restart flush before the other shards have written theirs",
+    ),
+    ("failure_spares_other_shards", "the other shards of a failed wave go on accepting writes"),
+    ("parts_have_own_times", "the parts of a wave have different times"),
+    ("catalogue_joins_wave", "a change of the catalogue follows other records of its wave"),
+];
+
 /// Planted bugs of the durable core, the fixed tables and the order of keys, each with its effect.
 pub const CORE: &[(&str, &str)] = &[
     ("ack_before_sync", "a flush is acknowledged before its sync"),
@@ -551,6 +575,7 @@ pub const LISTS: &[&[(&str, &str)]] = &[
     ARCHIVE,
     LARGE,
     GROUPS,
+    WAVES,
 ];
 
 /// Whether this build contains the planted bugs.

@@ -85,6 +85,12 @@ pub enum RecordKind {
 }
 
 impl RecordKind {
+    /// Returns whether records of this kind change the catalogue.
+    #[must_use]
+    pub const fn is_ddl(self) -> bool {
+        matches!(self, Self::CreateTable | Self::DropTable | Self::ClearTable)
+    }
+
     /// The kind with this number.
     #[must_use]
     pub const fn from_u8(kind: u8) -> Option<Self> {

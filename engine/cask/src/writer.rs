@@ -137,7 +137,7 @@ impl DataWriter {
             count: U32::new(self.count),
             length: U32::new((self.used - FlushHeader::SIZE) as u32),
             epoch: U32::new(self.epoch_max),
-            reserved: U32::ZERO,
+            wave_shards: U32::ZERO,
             durable_sequence: U64::new(self.sequence_min - 1),
             manifest_sequence: U64::ZERO,
             previous: U64::new(self.previous),

@@ -5,6 +5,7 @@ use crate::history::write_history;
 use crate::look::{TEMPORARIES, entries_of, is_of_creation};
 use crate::superblock::{lock_identity, write_superblock};
 use slotcask_format::StoreId;
+use slotcask_format::feature::Feature;
 use slotcask_format::file_name::{HISTORY, shard_dir};
 use slotcask_format::superblock::{
     FEATURE_COPY, FEATURE_TORN_PAGE_PROTECTION, FEATURES_NEW, Superblock,
@@ -80,6 +81,9 @@ pub fn create(env: &Env, root: &Path, creation: &Creation) -> Result<Superblock>
     if creation.torn_page_protection == Some(true) {
         superblock.features_required =
             U64::new(superblock.features_required.get() | FEATURE_TORN_PAGE_PROTECTION);
+    }
+    if shards > 1 && !creation.lacks_waves {
+        superblock.features_required |= Feature::WAVES.bit;
     }
     superblock.shard_count = U32::new(shards);
     superblock.shard_prefix_bits = U32::new(creation.shard_prefix_bits.unwrap_or(0));

@@ -39,6 +39,8 @@ pub struct Creation {
     pub segment_size: Option<u64>,
     /// Write pages to the double-write area first.
     pub torn_page_protection: Option<bool>,
+    /// Several shards begin without waves.
+    pub lacks_waves: bool,
     /// Source, if the store is created as a copy.
     pub origin: Option<Arc<Origin>>,
 }

@@ -246,9 +246,16 @@ impl Commit {
             state.poison.get_or_insert_with(|| cause.clone());
             self.poisoned.store(true, Ordering::Release);
         }
+        self.wake_all();
+        self.wake_futures(|_, _| true);
+    }
+
+    /// Wakes the writers of both queues.
+    pub(crate) fn wake_all(&self) {
+        // A writer that has missed the news holds this lock until it sleeps.
+        drop(self.state.lock());
         self.rows[0].notify_all();
         self.rows[1].notify_all();
-        self.wake_futures(|_, _| true);
     }
 
     /// Wakes `waker` when `sequence` is durable or the log fails. Returns false, without registering, if either has

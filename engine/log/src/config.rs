@@ -3,7 +3,7 @@
 use slotcask_format::BLOCK_SIZE;
 use slotcask_format::checksum::{Seed, StoreId};
 use slotcask_format::file_name::shard_dir;
-use slotcask_format::flush::{BATCH_LEN_MAX, FlushHeader};
+use slotcask_format::flush::{BATCH_LEN_MAX, FlushHeader, position_len};
 use slotcask_format::record::record_seed;
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
 use std::path::{Path, PathBuf};
@@ -93,6 +93,13 @@ impl LogConfig {
     pub fn batch_len_max(&self) -> usize {
         let segment = (self.segment_size - SEGMENT_DATA_OFFSET) as usize - FlushHeader::SIZE;
         segment.min(BATCH_LEN_MAX)
+    }
+
+    /// As [`LogConfig::batch_len_max`], beside the position of a wave of this many shards. On the wire, their number
+    /// precedes the position.
+    #[must_use]
+    pub fn wave_len_max(&self, shards: usize) -> usize {
+        self.batch_len_max() - position_len(shards + 1)
     }
 
     /// Size of a flush while the log streams; `None` if the segments are too small for that.

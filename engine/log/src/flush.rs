@@ -1,62 +1,120 @@
 //! Writes and syncs flushes. Only the thread that holds the flush role calls this, so one flush is in flight at a time.
 
+use crate::commit::Commit;
 use crate::open_flush::OpenFlush;
-use crate::shard::ShardLog;
+use crate::shard::{ShardLog, Writer};
 use slotcask_format::FORMAT_VERSION;
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::flush::{FLUSH_MAGIC, FlushHeader, flush_seed};
 use slotcask_format::mutants;
 use slotcask_io::IoError;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use zerocopy::little_endian::{U16, U32, U64};
+
+/// A flush that is written, but not synced.
+pub(crate) struct Sent {
+    /// Checksum of its header.
+    checksum: u64,
+    /// When the write began, on the monotonic clock.
+    started: Duration,
+}
 
 impl<S> ShardLog<S> {
     /// Writes and syncs the oldest queued flush, or else the open flush. No-op if there is neither.
-    /// The caller holds the flush role. A failure poisons the shard.
+    /// The caller holds the log's own flush role. A failure poisons the shard.
     pub(crate) fn flush_once(&self) {
-        if self.commit.is_poisoned() {
+        if self.commit.is_poisoned() || self.waves.get().is_some() {
             return;
         }
-        let Some(flight) = self.take_flush() else { return };
-        let last = flight.last_sequence();
-        if mutants::active("ack_before_sync") && last > self.durable() {
-            self.commit.advance(last);
+        if let Some(flight) = self.take_flush() {
+            self.flush_alone(flight);
         }
-        let started = self.env.clock.monotonic();
-        match self.write_flush(&flight) {
-            Ok(checksum) => {
-                let end = flight.offset + flight.size() as u64;
-                {
-                    let mut written = self.written.lock();
-                    written.flushes += 1;
-                    written.bytes += flight.size() as u64;
-                    written.lasts.insert(flight.generation, (end, checksum));
-                }
-                self.files.set_flushed(flight.generation, end);
-                if !mutants::active("reader_serves_unsynced") {
-                    self.keep_recent(&flight);
-                }
-                if last > self.durable() {
-                    self.commit.advance(last);
-                    self.hooks.call(last);
-                }
-                let elapsed = self.env.clock.monotonic().saturating_sub(started);
-                metrics::histogram!("slotcask_flush_seconds").record(elapsed.as_secs_f64());
-                metrics::histogram!("slotcask_flush_bytes").record(flight.size() as f64);
-            }
+    }
+
+    /// Writes and syncs a flush that needs no other one to be durable.
+    pub(crate) fn flush_alone(&self, flight: OpenFlush) {
+        let last = flight.last_sequence();
+        if mutants::active("ack_before_sync") {
+            self.advance(last);
+        }
+        let written = self.write_flush(&flight, self.now_ms());
+        if self.sync_flush(&flight, written) {
+            self.advance(last);
+            self.release_flush(flight);
+        }
+    }
+
+    /// Makes the records up to `last` count as durable.
+    pub(crate) fn advance(&self, last: u64) {
+        if last > self.durable() {
+            self.commit.advance(last);
+            self.hooks.call(last);
+        }
+    }
+
+    /// Syncs a flush that [`ShardLog::write_flush`] has written. Poisons the shard, and returns false, if either fails.
+    pub(crate) fn sync_flush(&self, flight: &OpenFlush, written: Result<Sent, IoError>) -> bool {
+        let synced = written.and_then(|sent| match mutants::active("skip_log_sync") {
+            true => Ok(sent),
+            false => match flight.file.sync() {
+                Err(_) if mutants::active("retry_failed_sync") => flight.file.sync().map(|()| sent),
+                result => result.map(|()| sent),
+            },
+        });
+        let Sent { checksum, started } = match synced {
+            Ok(sent) => sent,
             Err(error) => {
+                // Errors must name the segment. The open file still has the name that it had as a spare.
+                let path = self.ident.dir.join(ShardFile::Segment(flight.generation).name());
                 // Keep the flush's memory image: its records are already visible to readers, and
                 // may not be on disk.
-                self.poison(error.to_string());
+                self.poison(IoError { path, ..error }.to_string());
                 if mutants::active("image_of_failed_flush_goes") {
-                    self.files.images().remove(flight.into_image());
+                    self.files.images().remove(flight.image());
                 }
-                return;
+                return false;
             }
+        };
+        let end = flight.offset + flight.size() as u64;
+        {
+            let mut written = self.written.lock();
+            written.flushes += 1;
+            written.bytes += flight.size() as u64;
+            written.lasts.insert(flight.generation, (end, checksum));
         }
+        self.files.set_flushed(flight.generation, end);
+        if !mutants::active("reader_serves_unsynced") {
+            self.keep_recent(flight);
+        }
+        let elapsed = self.env.clock.monotonic().saturating_sub(started);
+        metrics::histogram!("slotcask_flush_seconds").record(elapsed.as_secs_f64());
+        metrics::histogram!("slotcask_flush_bytes").record(flight.size() as f64);
+        true
+    }
+
+    /// Hands the memory of a synced flush to the cache.
+    pub(crate) fn release_flush(&self, flight: OpenFlush) {
         self.locked.lock().writer.is_writing = false;
         let cacheable = flight.cacheable;
         self.files.images().note_written(flight.into_image(), cacheable);
+    }
+
+    /// Runs `work` if the flush role is free, and returns whether it ran. `work` gets the function that writes the next
+    /// flush or wave, and the waiters of that role.
+    pub(crate) fn try_lead(&self, work: impl FnOnce(&dyn Fn(), &Commit)) -> bool {
+        if let Some(waves) = self.waves.get() {
+            return waves.try_lead(self, work);
+        }
+        let mut led = false;
+        self.commit.try_lead(|| {
+            // Waves begin only under this role.
+            if self.waves.get().is_none() {
+                led = true;
+                work(&|| self.flush_once(), &self.commit);
+            }
+        });
+        led
     }
 
     /// Keeps a copy of the flush in memory while the log has readers.
@@ -71,17 +129,25 @@ impl<S> ShardLog<S> {
     /// Flushes all records that were appended before the call. Returns false if another thread is flushing.
     pub fn flush_background(&self) -> bool {
         let last = self.lock().last_sequence();
-        let led = self.commit.try_lead(|| {
+        let led = self.try_lead(|flush, waiters| {
             loop {
-                self.flush_once();
+                flush();
                 if self.commit.is_poisoned() || (self.durable() >= last && !self.has_queued()) {
                     break;
                 }
-                self.commit.wake_flushed();
+                waiters.wake_flushed();
             }
         });
-        self.files.images().settle();
+        self.settle_images();
         led
+    }
+
+    /// Lets the caches take the flushes that this thread has written. The caller holds no lock and no role.
+    pub(crate) fn settle_images(&self) {
+        match self.waves.get() {
+            Some(waves) => waves.members().for_each(|member| member.log().files.images().settle()),
+            None => self.files.images().settle(),
+        }
     }
 
     /// The last sequence of the oldest full flush that waits in the queue.
@@ -115,19 +181,18 @@ impl<S> ShardLog<S> {
             writer.close_gather();
             writer.stream.interrupt(self.config.stream_size());
         }
-        let open = writer.queue.pop_front()?;
-        writer.queued_bytes -= open.size();
+        let open = writer.take_queued()?;
         // Called under the shard lock, so that a writer whose record is in this flush never waits for the next one.
         self.commit.begin(open.last_sequence());
-        writer.is_writing = true;
         Some(open)
     }
 
-    /// Writes and syncs one flush; returns the checksum of its header.
-    fn write_flush(&self, flight: &OpenFlush) -> Result<u64, IoError> {
-        // Never contended: only the holder of the flush role locks it.
+    /// Writes one flush at the time `now_ms`, without a sync.
+    pub(crate) fn write_flush(&self, flight: &OpenFlush, now_ms: u64) -> Result<Sent, IoError> {
+        let started = self.env.clock.monotonic();
+        // Never contended: one flush is in flight at a time.
         let mut chain = self.chain.lock();
-        chain.time_floor_ms = chain.time_floor_ms.max(self.now_ms());
+        chain.time_floor_ms = chain.time_floor_ms.max(now_ms);
         let time_ms = chain.repeated_ms.take().unwrap_or(chain.time_floor_ms);
         let seed = flush_seed(self.ident.store, self.ident.shard, flight.generation);
         // Capped, because [`crate::Guard::skip_to`] marks skipped sequences as durable at once, while an older flush
@@ -145,7 +210,7 @@ impl<S> ShardLog<S> {
             count: U32::new(flight.count),
             length: U32::new(flight.payload_len() as u32),
             epoch: U32::new(flight.epoch),
-            reserved: U32::ZERO,
+            wave_shards: U32::new(flight.wave_shards as u32),
             durable_sequence: U64::new(watermark),
             manifest_sequence: U64::new(self.manifest_sequence.load(Ordering::Acquire)),
             previous: U64::new(chain.previous),
@@ -156,24 +221,22 @@ impl<S> ShardLog<S> {
             header.seal(seed, body);
             header
         });
-        // Errors must name the segment. The open file still has the name that it had as a spare.
         if mutants::active("reader_serves_unsynced") {
             self.keep_recent(flight);
         }
-        let named = |error: IoError| {
-            let name = ShardFile::Segment(flight.generation).name();
-            IoError { path: self.ident.dir.join(name), ..error }
-        };
-        let write = |bytes: &[u8]| flight.file.write_at(flight.offset, bytes);
-        flight.with_bytes(len, write).map_err(named)?;
+        flight.with_bytes(len, |bytes| flight.file.write_at(flight.offset, bytes))?;
         chain.filled.note(flight.offset + len as u64);
-        if !mutants::active("skip_log_sync") {
-            match flight.file.sync() {
-                Err(_) if mutants::active("retry_failed_sync") => flight.file.sync()?,
-                result => result.map_err(named)?,
-            }
-        }
         chain.previous = header.checksum.get();
-        Ok(chain.previous)
+        Ok(Sent { checksum: chain.previous, started })
+    }
+}
+
+impl Writer {
+    /// Takes the oldest queued flush, in order to write it.
+    pub(crate) fn take_queued(&mut self) -> Option<OpenFlush> {
+        let open = self.queue.pop_front()?;
+        self.queued_bytes -= open.size();
+        self.is_writing = true;
+        Some(open)
     }
 }

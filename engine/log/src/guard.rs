@@ -5,7 +5,7 @@ use crate::error::{Cause, Refusal};
 use crate::open_flush::{OpenFlush, Place};
 use crate::shard::{Locked, ShardLog, Writer};
 use parking_lot::MutexGuard;
-use slotcask_format::flush::{FLUSH_IDLE, FlushHeader};
+use slotcask_format::flush::{FLUSH_IDLE, FlushHeader, position_len};
 use slotcask_format::mutants;
 use slotcask_format::record::{Record, RecordKind};
 use slotcask_format::round_up;
@@ -107,7 +107,7 @@ impl<S> Guard<'_, S> {
     /// that case.
     ///
     /// # Panics
-    /// Panics if `size` exceeds [`crate::LogConfig::batch_len_max`]; callers check that first.
+    /// Panics if `size` exceeds [`Guard::batch_len_max`]; callers check that first.
     #[inline]
     pub fn reserve(&mut self, size: usize, urgency: Urgency) -> Result<(), Refusal> {
         if self.log.commit.is_poisoned() {
@@ -115,6 +115,7 @@ impl<S> Guard<'_, S> {
         }
         if let Some(open) = &self.locked.writer.open_flush
             && open.fits(size, self.locked.writer.flush_size)
+            && self.locked.writer.is_current(open)
         {
             return Ok(());
         }
@@ -125,9 +126,19 @@ impl<S> Guard<'_, S> {
     #[inline]
     #[must_use]
     pub fn has_room(&self, size: usize, len: usize) -> bool {
-        let Writer { open_flush, flush_size, .. } = &self.locked.writer;
+        let writer = &self.locked.writer;
+        let fits = |open: &OpenFlush| open.fits(size, len.min(writer.flush_size));
         !self.log.commit.is_poisoned()
-            && open_flush.as_ref().is_some_and(|open| open.fits(size, len.min(*flush_size)))
+            && writer.open_flush.as_ref().is_some_and(|open| fits(open) && writer.is_current(open))
+    }
+
+    /// Maximum bytes of records in one flush.
+    #[must_use]
+    pub fn batch_len_max(&self) -> usize {
+        match self.locked.writer.wave_shards() {
+            0 => self.log.config.batch_len_max(),
+            shards => self.log.config.wave_len_max(shards),
+        }
     }
 
     /// Generation and offset of the next record. The caller must have reserved room for it.
@@ -198,15 +209,20 @@ impl<S> Guard<'_, S> {
     #[cold]
     fn reserve_slowly(&mut self, size: usize, urgency: Urgency) -> Result<(), Refusal> {
         let config = &self.log.config;
-        assert!(size <= config.batch_len_max(), "{size} bytes were not refused by name");
+        assert!(size <= self.batch_len_max(), "{size} bytes were not refused by name");
+        let is_pinned = self.is_pinned();
         let writer = &mut self.locked.writer;
+        if is_pinned {
+            let fits = writer.open_flush.as_mut().is_some_and(|open| open.fits_grown(size));
+            return if fits { Ok(()) } else { Err(Refusal::QueueFull) };
+        }
         if std::mem::take(&mut writer.is_resting) {
             self.log.kick();
         }
         if writer.queued_bytes >= config.queue_size_max {
             return Err(Refusal::QueueFull);
         }
-        let whole = FlushHeader::SIZE + size;
+        let whole = FlushHeader::SIZE + size + position_len(writer.wave_shards());
         let needed = round_up(whole);
         // The flush must fit in the spare segment, because the next opening may have to rewrite it
         // there.
@@ -214,10 +230,12 @@ impl<S> Guard<'_, S> {
             return Err(writer.want(needed));
         }
         // A batch larger than the usual flush size gets a flush of its own.
+        let wave = writer.current_wave();
         if let Some(open) = &mut writer.open_flush
             && open.count == 0
             && open.fits_grown(size)
         {
+            open.wave = wave;
             return Ok(());
         }
         // Size that the open flush would have if it were closed now.
@@ -238,18 +256,28 @@ impl<S> Guard<'_, S> {
             }
         }
         let is_cacheable = writer.open_flush.as_ref().is_none_or(OpenFlush::is_cacheable);
+        // A small flush whose wave another thread has ended is no sign of load, and that thread sees to the wave.
+        let is_overtaken = closing < config.gather_size / 2
+            && writer.open_flush.as_ref().is_some_and(|open| open.count > 0 && open.wave != wave);
+        if is_overtaken {
+            writer.stream.interrupt(config.stream_size());
+        }
         writer.close_gather();
         if rolls {
             writer.roll(self.log);
         }
-        writer.flush_size = self.log.next_flush_size(writer, closing, is_cacheable);
+        let filled = if is_overtaken { 0 } else { closing };
+        writer.flush_size = self.log.next_flush_size(writer, filled, is_cacheable);
         self.log.note_fill(writer);
         let size = writer.flush_size.max(needed);
-        writer.open_flush = Some(writer.begin_flush(size, writer.flush_max()));
-        if let Some(on_full) = self.log.on_full.get().filter(|_| !writer.queue.is_empty()) {
+        let mut open = writer.begin_flush(size, writer.flush_max());
+        open.reserve_position(writer.wave_shards());
+        writer.open_flush = Some(open);
+        let has_full = !writer.queue.is_empty() && !is_overtaken;
+        if let Some(on_full) = self.log.on_full.get().filter(|_| has_full) {
             on_full();
         }
-        if !writer.queue.is_empty() || rolls || writer.grows_soon() {
+        if has_full || rolls || writer.grows_soon() {
             self.log.kick();
         }
         Ok(())
@@ -330,6 +358,7 @@ impl<S> Guard<'_, S> {
     /// Panics if any record is not yet durable, or if `next` is below the next sequence.
     pub fn skip_to(&mut self, next: u64) -> bool {
         let writer = &mut self.locked.writer;
+        debug_assert!(writer.wave.is_none(), "only unfinished copies skip, and they flush alone");
         assert!(next >= writer.next_sequence && self.log.durable() + 1 == writer.next_sequence);
         if writer.prepared.len() < 2 {
             return false;
@@ -385,12 +414,17 @@ pub struct Append<'a> {
 }
 
 impl Writer {
-    /// Moves the open flush to the queue. The next flush begins after it.
+    /// Moves the open flush to the queue, and ends its wave. The next flush begins after it.
     pub(crate) fn close_gather(&mut self) {
         let Some(open) = self.open_flush.take() else { return };
         if open.count == 0 && open.flags == 0 {
             self.files.images().remove(open.into_image());
             return;
+        }
+        if let Some(wave) = &self.wave
+            && !mutants::active("full_buffer_keeps_wave")
+        {
+            wave.counter.end(open.wave);
         }
         let size = open.size();
         self.place.offset += size as u64;
@@ -416,7 +450,9 @@ impl Writer {
     /// Begins a flush at the current end of the log, in a buffer of `size` bytes.
     pub(crate) fn begin_flush(&self, size: usize, size_max: usize) -> OpenFlush {
         let (images, sequence) = (self.files.images(), self.next_sequence);
-        OpenFlush::begin(images, size, &self.place, size_max, sequence, self.epoch)
+        let mut open = OpenFlush::begin(images, size, &self.place, size_max, sequence, self.epoch);
+        open.wave = self.current_wave();
+        open
     }
 }
 

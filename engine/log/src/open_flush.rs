@@ -4,7 +4,7 @@ use crate::growth::usable;
 use crate::images::{Image, Images};
 use crate::segments::Prepared;
 use slotcask_format::checksum::Seed;
-use slotcask_format::flush::FlushHeader;
+use slotcask_format::flush::{FlushHeader, position_len};
 use slotcask_format::record::Record;
 use slotcask_format::round_up;
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
@@ -18,6 +18,7 @@ use zerocopy::{FromBytes, IntoBytes};
 #[derive(Debug)]
 pub(crate) struct OpenFlush {
     image: Arc<Image>,
+    /// Bytes of header, records and position.
     used: usize,
     limit: usize,
     capacity: usize,
@@ -33,6 +34,10 @@ pub(crate) struct OpenFlush {
     /// Copies of [`Place::len`] and [`Place::filled`].
     pub file_len: u64,
     pub filled: u64,
+    /// Number of the wave that the flush is a part of; 0 outside of waves.
+    pub wave: u64,
+    /// Number of shards for whose position the flush has room.
+    pub wave_shards: usize,
 }
 
 /// The place in the log where a flush is written.
@@ -94,7 +99,24 @@ impl OpenFlush {
             cacheable: 0,
             file_len: place.len,
             filled: place.filled,
+            wave: 0,
+            wave_shards: 0,
         }
+    }
+
+    /// Reserves room for the position of a wave, so that the wave can always end.
+    pub(crate) fn reserve_position(&mut self, shards: usize) {
+        self.wave_shards = shards;
+        self.used += position_len(shards);
+    }
+
+    /// Ends the flush with the position of its wave, if it has room for one.
+    pub(crate) fn append_position(&self, position: &[u64]) {
+        self.image.append(|room| {
+            let words = room[..position_len(self.wave_shards)].as_chunks_mut().0;
+            words.iter_mut().zip(position).for_each(|(word, last)| *word = last.to_le_bytes());
+            position_len(self.wave_shards)
+        });
     }
 
     /// True when `size` more bytes fit, in the segment and in a flush of at most `cap` bytes.
@@ -136,7 +158,7 @@ impl OpenFlush {
     /// Offset of the next record in the segment.
     #[inline]
     pub(crate) fn end_offset(&self) -> u64 {
-        self.offset + self.used as u64
+        self.offset + (self.used - position_len(self.wave_shards)) as u64
     }
 
     pub(crate) fn last_sequence(&self) -> u64 {
@@ -150,7 +172,7 @@ impl OpenFlush {
 
     /// Bytes of records.
     pub(crate) fn payload_len(&self) -> usize {
-        self.used - FlushHeader::SIZE
+        self.used - FlushHeader::SIZE - position_len(self.wave_shards)
     }
 
     /// True if reads will look for most of the records in the log's memory.
@@ -177,13 +199,17 @@ impl OpenFlush {
         self.image.with_bytes(|bytes, _| write(&bytes[..len]))
     }
 
-    /// Passes the header and the records of a sealed flush to `read`.
+    /// Passes the header of a sealed flush to `read`, and its body without padding.
     pub(crate) fn with_records(&self, read: impl FnOnce(FlushHeader, &[u8])) {
         self.image.with_bytes(|bytes, used| {
             let (header, _) =
                 FlushHeader::read_from_prefix(bytes).expect("a flush begins with its header");
             read(header, &bytes[FlushHeader::SIZE..used]);
         });
+    }
+
+    pub(crate) fn image(&self) -> Arc<Image> {
+        Arc::clone(&self.image)
     }
 
     pub(crate) fn into_image(self) -> Arc<Image> {

@@ -409,9 +409,9 @@ impl<S> ShardLog<S> {
                 return Err(LogError::Poisoned { cause });
             }
             let mut empty = false;
-            let led = self.commit.try_lead(|| {
+            let led = self.try_lead(|flush, _| {
                 empty = !self.has_unflushed();
-                self.flush_once();
+                flush();
             });
             match led {
                 true if empty => break,
@@ -506,9 +506,9 @@ impl<S> ShardLog<S> {
         }
         let mut previous = 0;
         // Take the flush role, which also waits for a flush that another thread is writing.
-        while !self.commit.try_lead(|| {
+        while !self.try_lead(|flush, _| {
             while self.has_unflushed() && !self.commit.is_poisoned() {
-                self.flush_once();
+                flush();
             }
             previous = self.chain.lock().previous;
         }) {

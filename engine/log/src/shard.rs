@@ -14,6 +14,7 @@ use crate::open_flush::{OpenFlush, Place};
 use crate::reader::{Holds, Hooks, Recent, SequenceMap};
 use crate::segments::{Maintenance, Prepared};
 use crate::stream::Stream;
+use crate::wave::{Membership, Waves};
 use crossbeam::utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard};
 use slotcask_format::checksum::Seed;
@@ -79,6 +80,8 @@ pub struct ShardLog<S> {
     /// The guards that keep segments beyond the history limit.
     pub(crate) keeps: Arc<Keeps>,
     pub(crate) retained: crate::retention::Retained,
+    /// Set once the log flushes in waves. They then have the flush role, and `commit` only keeps the durable cursor.
+    pub(crate) waves: OnceLock<Arc<Waves<S>>>,
 }
 
 /// The data that the shard lock protects.
@@ -127,6 +130,8 @@ pub(crate) struct Writer {
     pub wanted: usize,
     /// Number of times that room was made for writers.
     pub made: u64,
+    /// Set once the log flushes in waves.
+    pub wave: Option<Membership>,
 }
 
 /// Data of the previous flush that the next header needs. Only the holder of the flush role locks it.
@@ -255,11 +260,13 @@ impl<S> ShardLog<S> {
         self.commit.poison_cause()
     }
 
-    /// Poisons the shard: from now on, writes and waits for sequences that are not yet durable fail with `cause`.
+    /// Poisons the shard: from now on, writes and waits for sequences that are not yet durable fail with `cause`. With
+    /// waves, this holds for all shards.
     pub fn poison(&self, cause: impl Into<Cause>) {
         let cause = cause.into();
         if !slotcask_format::mutants::active("poison_forgets") {
             self.commit.poison(&cause);
+            self.waves.get().inspect(|waves| waves.poison(&cause));
             // Logged last, because a subscriber may panic.
             tracing::error!(shard = self.ident.shard, %cause, "shard poisoned: reopen the store after fixing the cause");
         }
@@ -272,8 +279,14 @@ impl<S> ShardLog<S> {
     /// [`LogError::Poisoned`] when the log has failed, [`LogError::TimedOut`] when the deadline has passed.
     pub fn wait_durable(&self, sequence: u64, deadline: Option<Duration>) -> Result<()> {
         let now = || self.env.clock.monotonic();
-        let waited = self.commit.wait(sequence, deadline, now, || self.flush_once());
-        self.files.images().settle();
+        let waited = match self.waves.get() {
+            Some(waves) => waves.wait(self, sequence, deadline),
+            None => {
+                let waited = self.commit.wait(sequence, deadline, now, || self.flush_once());
+                self.files.images().settle();
+                waited
+            }
+        };
         waited.map_err(|error| match error {
             WaitError::Poisoned(cause) => LogError::Poisoned { cause },
             WaitError::TimedOut => LogError::TimedOut,
@@ -283,7 +296,10 @@ impl<S> ShardLog<S> {
     /// Returns whether another thread will probably make the accepted `sequence` durable soon.
     #[must_use]
     pub fn is_flush_coming(&self, sequence: u64) -> bool {
-        self.commit.is_flush_coming(sequence)
+        match self.waves.get() {
+            Some(waves) => waves.is_flush_coming(self, sequence),
+            None => self.commit.is_flush_coming(sequence),
+        }
     }
 
     /// Wakes `waker` when `sequence` is durable or the log fails. Returns false, without registering, if either has

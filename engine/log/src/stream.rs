@@ -49,6 +49,11 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
+    /// Counts a flush that was well filled when another shard ended its wave.
+    pub(crate) const fn count(&mut self, size: usize) {
+        self.run += size as u64;
+    }
+
     /// Notes that a flush is written before it is full.
     pub(crate) fn interrupt(&mut self, large: Option<usize>) {
         self.goes_on = large.is_some_and(|large| self.run >= large as u64);

@@ -1,6 +1,6 @@
-//! Changes the catalogue on one shard: logs the change, applies it, and removes files of dropped tables.
+//! Changes the catalogue of shards: logs the change, applies it, and removes files of dropped tables.
 
-use crate::apply::WaitPolicy;
+use crate::apply::{WaitPolicy, in_one_wave};
 use crate::error::{Error, Result};
 use crate::shard::Shard;
 use crate::state::NewTable;
@@ -9,50 +9,55 @@ use slotcask_format::record::{RecordKind, SLOT_NONE, record_size};
 use slotcask_format::schema::{Ddl, DdlAction};
 use slotcask_log::{Append, Urgency};
 
+/// Logs and applies `ddl` on all these shards, which ascend, or on none. No checkpoint can run in the meantime. `new` has
+/// the slots or the keydir of a new table for each shard. Returns the sequence on the last shard.
+///
+/// With waves, the change of several shards begins a wave. A follower's shards then all reach it before any passes it.
+///
+/// # Errors
+/// Fails like a write if a log has no room.
+pub fn log_ddl(shards: &[&Shard], ddl: &Ddl, new: &mut [NewTable]) -> Result<u64> {
+    let (value, kind) = (ddl.encode(), ddl.action.record_kind());
+    let urgency = if kind == RecordKind::CreateTable { Urgency::Normal } else { Urgency::Reserve };
+    let (table, slot, flags) = (ddl.table, SLOT_NONE, 0);
+    let record = Append { table, slot, kind, flags, extension: &[], key: &[], value: &value };
+    let is_lost = ddl.action == DdlAction::Drop && mutants::active("drop_not_logged");
+    loop {
+        let upkeeps = Vec::from_iter(shards.iter().map(|shard| shard.upkeep.lock()));
+        let mut guards = Vec::from_iter(shards.iter().map(|shard| shard.lock()));
+        if guards.iter().any(|guard| guard.state_ref().closed) {
+            return Err(Error::Closed);
+        }
+        if shards.len() > 1 && !mutants::active("catalogue_joins_wave") {
+            guards.iter_mut().for_each(|guard| guard.split_flush());
+        }
+        let reserved = in_one_wave(&mut guards, |_, guard| {
+            guard.reserve(record_size(0, 0, value.len()), urgency)?;
+            Ok(true)
+        });
+        let Err((at, blocked)) = reserved else {
+            let mut sequence = 0;
+            for (guard, new) in guards.iter_mut().zip(new) {
+                sequence = if is_lost { guard.last_sequence() } else { guard.append(record) };
+                let (number, new) =
+                    (guard.shard().number, std::mem::replace(new, NewTable::Nothing));
+                guard.state().apply(number, ddl, sequence, new);
+            }
+            return Ok(sequence);
+        };
+        let made = guards[at].made();
+        drop((guards, upkeeps));
+        shards[at].wait(blocked, made, WaitPolicy::Until(None))?;
+    }
+}
+
 impl Shard {
-    /// Logs and applies `ddl`, and returns its sequence. No checkpoint can run in the meantime. `new` contains the
-    /// slots or the keydir of a new table.
+    /// As [`log_ddl`], for this shard alone.
     ///
     /// # Errors
     /// Fails like a write if the log has no room.
     pub fn log_ddl(&self, ddl: &Ddl, new: &mut NewTable) -> Result<u64> {
-        let value = ddl.encode();
-        let kind = ddl.action.record_kind();
-        let urgency =
-            if kind == RecordKind::CreateTable { Urgency::Normal } else { Urgency::Reserve };
-        loop {
-            let (blocked, made) = {
-                let upkeep = self.upkeep.lock();
-                let mut guard = self.lock();
-                if guard.state().closed {
-                    return Err(Error::Closed);
-                }
-                match guard.reserve(record_size(0, 0, value.len()), urgency) {
-                    Ok(()) => {
-                        let append = Append {
-                            table: ddl.table,
-                            slot: SLOT_NONE,
-                            kind,
-                            flags: 0,
-                            extension: &[],
-                            key: &[],
-                            value: &value,
-                        };
-                        let dropped =
-                            ddl.action == DdlAction::Drop && mutants::active("drop_not_logged");
-                        let sequence =
-                            if dropped { guard.last_sequence() } else { guard.append(append) };
-                        let new = std::mem::replace(new, NewTable::Nothing);
-                        guard.state().apply(self.number, ddl, sequence, new);
-                        drop(guard);
-                        drop(upkeep);
-                        return Ok(sequence);
-                    }
-                    Err(refusal) => (refusal.into(), guard.made()),
-                }
-            };
-            self.wait(blocked, made, WaitPolicy::Until(None))?;
-        }
+        log_ddl(&[self], ddl, std::slice::from_mut(new))
     }
 
     /// Removes a dropped table from the manifest, and then deletes its files.

@@ -387,16 +387,25 @@ pub enum Error {
         /// The last position that both histories share.
         common: Position,
     },
-    /// A batch contains keys of more than one shard.
+    /// A batch contains keys of more than one shard, and the shards are independent.
     #[error(
-        "a batch is atomic on one shard, and its keys lie on shards {first} and {second}; copy the store to one shard \
-         (`slotcask reshard DIR TO --shards 1`), pin the tables to one shard, or give the keys a common prefix (shard_prefix_bits)"
+        "the keys of a batch lie on shards {first} and {second}, and the store was opened with independent_shards; leave that \
+         option out, pin the tables to one shard, or give the keys a common prefix (shard_prefix_bits)"
     )]
     BatchOverShards {
         /// Shard of the first key.
         first: u32,
         /// Shard of another key in the batch.
         second: u32,
+    },
+    /// The first write over several shards would lock out a connected follower. Nothing was written.
+    #[error(
+        "a write over several shards needs waves, which the release of the follower at {follower} does not know: update that \
+         follower first"
+    )]
+    OlderFollower {
+        /// Address of the follower's connection.
+        follower: String,
     },
     /// A batch does not fit in one flush.
     #[error(

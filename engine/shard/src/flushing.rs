@@ -5,12 +5,38 @@
 //! | a writer waits for it | that writer |
 //! | it is full | the flusher once the log has streamed, and before that the shard's thread |
 //! | the flush interval has passed, or a future waits for it | the flusher while the log streams, and otherwise the shard's thread |
+//!
+//! With [waves](slotcask_log::wave), that thread writes the part of its own shard. Each other part goes to the part writer
+//! of its shard.
 
 use crate::error::{Error, Result};
 use crate::shard::Shard;
+use crate::state::ShardState;
 use slotcask_format::mutants;
+use slotcask_log::ShardLog;
+use slotcask_log::wave::{Member, Waves};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+/// Makes all shards of a store flush in waves from now on. The caller holds no shard lock.
+pub fn begin_waves(shards: &[Arc<Shard>]) {
+    Waves::begin(&Vec::from_iter(
+        shards.iter().map(|shard| Arc::clone(shard) as Arc<dyn Member<_>>),
+    ));
+}
+
+impl Member<ShardState> for Shard {
+    fn log(&self) -> &ShardLog<ShardState> {
+        &self.log
+    }
+
+    fn call_writer(&self) -> bool {
+        let is_running = self.part_writer.is_running() || self.part_writer.start();
+        self.part_writer.bell.ring();
+        is_running
+    }
+}
 
 impl Shard {
     /// Flushes all accepted records, or hands that job to the flusher.

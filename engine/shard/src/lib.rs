@@ -1,6 +1,6 @@
 //! A shard of a store at run time: its log, tables, thread, upkeep, merges, expiry and recovery.
 //!
-//! Shards are independent of each other and of table handles. A writer takes the lock of a
+//! Shards know no table handles, and meet only in the waves of their logs. A writer takes the lock of a
 //! [`Shard`], appends a record, and updates the tables. If the write cannot proceed, the writer
 //! gets a [`WriteBlocked`], releases the lock and waits.
 //!
@@ -65,17 +65,20 @@ mod witness;
 mod worker;
 
 pub use apply::{
-    Absent, Change, Hashed, HashedKey, KeyRange, LoadFile, LoadPlan, Paged, RangeRemoval, Row,
-    ShardGuard, Step, TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end, without_disk_waits,
+    Absent, Blocked, Change, Hashed, HashedKey, KeyRange, LoadFile, LoadPlan, Paged, RangeRemoval,
+    Row, ShardGuard, Step, TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end,
+    without_disk_waits, write_spanning,
 };
 pub use bar::{Bar, is_unguarded, unguarded};
 pub use between_writes::between_writes;
 pub use catalogue::{Catalogue, CatalogueEntry, is_on_shard};
+pub use change::log_ddl;
 pub use clock_mark::{ClockMark, ClockMarks};
 pub use context::{Budgets, ShardContext, index_hash, small_bytes};
 pub use deadlines::SlotPlace;
 pub use error::{Error, Result};
 pub use expiry::LeasedKey;
+pub use flushing::begin_waves;
 pub use history::share_history;
 pub use image::{Image, Place};
 pub use large::{Lack, LargeLoad, LargeState, LargeWork, row_of, span_of};
@@ -85,7 +88,7 @@ pub use opening::{
     LEAD_ADVICE, TIME_AHEAD_MS, latest, open_shards, serve_shard, settle_log, time_ahead, time_of,
 };
 pub use record_reader::RecordReader;
-pub use recover::{OpenedShard, Redo};
+pub use recover::{OpenedShard, Redo, open_log};
 pub use report::{RecoveryReport, ShardRecovery};
 pub use role::ShardRole;
 pub use scan_lengths::ScanLength;

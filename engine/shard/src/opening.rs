@@ -12,16 +12,19 @@
 
 use crate::batch_mark::BatchMark;
 use crate::context::{ShardContext, threads_within_limits};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::large::LargeWork;
 use crate::log_memory::EvictToCache;
 use crate::merge::backlog::Backlog;
-use crate::recover::{OpenedShard, complete_ddl_in_memory, read_shard, start_shard};
+use crate::recover::{
+    OpenedShard, complete_ddl_in_memory, open_log, read_shard, start_shard, sweep_tables,
+};
 use crate::shard::{Shard, ShardOptions, Upkeep};
 use crate::timer::Timer;
 use parking_lot::Mutex;
 use slotcask_format::file_name::MERGE_RESERVE;
 use slotcask_io::{Process, side_by_side};
+use slotcask_log::recovery::agree;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -34,7 +37,11 @@ pub fn open_shards(
     taken: impl FnOnce() -> Result<()>,
 ) -> Result<Vec<OpenedShard>> {
     let numbers: Vec<u8> = (0..count as u8).collect();
-    let mut read = on_each(context, numbers, read_shard)?;
+    let open = |number: &u8| open_log(context, *number);
+    let mut logs = numbers.iter().map(open).collect::<Result<Vec<_>>>()?;
+    agree(&mut Vec::from_iter(logs.iter_mut().map(Some)), &context.history)
+        .map_err(|error| Error::of_log(error, 0))?;
+    let mut read = on_each(context, numbers.into_iter().zip(logs).collect(), read_shard)?;
     taken()?;
     if context.read_only {
         complete_ddl_in_memory(context, &mut read)?;
@@ -44,7 +51,9 @@ pub fn open_shards(
         true => latest(floors()),
         false => u64::try_from(time_of(context, floors()).as_millis()).unwrap_or(u64::MAX),
     };
-    on_each(context, read, |context, shard| start_shard(context, shard, now_ms))
+    let mut opened = on_each(context, read, |context, shard| start_shard(context, shard, now_ms))?;
+    opened.iter_mut().try_for_each(|shard| sweep_tables(context, shard))?;
+    Ok(opened)
 }
 
 /// Returns the starting time of an opened store: the wall clock or the latest time recorded by a
@@ -131,6 +140,7 @@ pub fn serve_shard(
         huge_pages: context.huge_pages,
         bell: Arc::default(),
         flusher: Default::default(),
+        part_writer: Default::default(),
         flush_handed: AtomicBool::new(false),
         copier: Default::default(),
         desk: Arc::default(),

@@ -1,6 +1,6 @@
 //! Opens a shard.
 //!
-//! 1. The manifest is read.
+//! 1. The manifest is read. With waves, the logs of all shards agree on their last wave.
 //! 2. Slot files are read in pieces, directly into the memory of the tables; each piece is verified while the
 //!    next one is read.
 //! 3. The log is scanned, and its records are replayed on slots and keydirs. Opening fails on any damage that is not
@@ -38,6 +38,7 @@ use slotcask_format::file_name::LARGE_RESERVE;
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, TableState};
+use slotcask_format::mutants;
 use slotcask_format::record::Record;
 use slotcask_format::schema::{Ddl, TableKind, TableSchema};
 use slotcask_io::DirEntry;
@@ -66,6 +67,8 @@ pub struct OpenedShard {
     pub parts: BTreeMap<u32, Arc<Part>>,
     /// What they share, the layer files in the manifest, and the bytes of their reserve.
     pub(crate) layer_files: (Arc<Home>, BTreeMap<u64, Arc<LayerFile>>, u64),
+    /// The tables of which the opening has found slot files.
+    slot_files: BTreeSet<u32>,
     /// Reads the records of cask tables.
     pub shelf: Arc<RecordReader>,
     /// Latest time that the shard has recorded, milliseconds since 1970.
@@ -129,21 +132,31 @@ pub struct ReadShard {
     large: LargeRedo,
 }
 
+/// Lists the files of a shard's log, and reads its manifest.
+///
+/// # Errors
+/// [`Error::Corrupt`] when a file is missing or does not match its name.
+pub fn open_log(context: &ShardContext, number: u8) -> Result<Opening> {
+    let mut opening = Opening::read(&context.env, &context.ident(number), &context.log)
+        .map_err(|error| Error::of_log(error, number.into()))?;
+    let cuts = context.history.epochs.iter();
+    opening.end_with(cuts.map(|epoch| (epoch.number, epoch.cuts[usize::from(number)])).collect());
+    Ok(opening)
+}
+
 /// Reads a shard, and decides whether it is valid.
-pub fn read_shard(context: &ShardContext, number: u8) -> Result<ReadShard> {
+pub fn read_shard(
+    context: &ShardContext,
+    (number, mut opening): (u8, Opening),
+) -> Result<ReadShard> {
     slotcask_io::check_memory("the buffers of an opening", BUFFERS_SIZE)?;
-    let shard = u32::from(number);
-    let of_log = |error| Error::of_log(error, shard);
-    let ident = context.ident(number);
-    let mut opening = Opening::read(&context.env, &ident, &context.log).map_err(of_log)?;
+    let (shard, ident) = (u32::from(number), context.ident(number));
     let clean = opening.state().clean.is_some();
     let mut report = ShardRecovery {
         shard,
         manifest_truncated: opening.manifest().torn,
         ..ShardRecovery::default()
     };
-    let cuts = context.history.epochs.iter();
-    opening.end_with(cuts.map(|epoch| (epoch.number, epoch.cuts[usize::from(number)])).collect());
     let mut redo = Redo::load(context, number, &opening)?;
     let scan = opening.scan(redo.scan_from, &mut redo)?;
     context.known_log(number, &scan)?;
@@ -238,20 +251,13 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
     let mut files = Arc::new(Files::default());
     let witness = context.read_only.then(|| ManifestWitness::of(context, number, &opening));
     let found = context.read_only.then(|| figures_of(context, &opening, &state, &report));
-    let mut reserved = 0;
+    let (mut reserved, mut slot_files) = (0, BTreeSet::new());
     let log = if context.read_only {
         for (generation, file, first) in opening.segment_files() {
             files.insert(generation, file, first..=report.last_sequence);
         }
         None
     } else {
-        let keep: BTreeSet<u32> = state
-            .tables
-            .iter()
-            .flatten()
-            .filter(|table| !table.is_small())
-            .map(|table| table.table())
-            .collect();
         let log = opening
             .start_with(state, &mut |state, record, generation, offset| {
                 moved((context, &cache), number, state, record, (generation, offset));
@@ -261,7 +267,10 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
         let entries = context.env.disk.list(&ident.dir)?;
         large.sweep(&entries)?;
         reserved = entries.iter().find(|it| it.name == LARGE_RESERVE).map_or(0, |it| it.stat.len);
-        sweep_tables(context, &log, (&entries, &keep))?;
+        if mutants::active("manifest_counts_own_restart") {
+            log.commit_state(|_| {}).map_err(of_log)?;
+        }
+        slot_files = tables_with_files(&entries);
         files = log.files().clone();
         let cask_ident = context.cask_ident(number);
         for (state, hint) in &rebuilt {
@@ -301,6 +310,7 @@ pub fn start_shard(context: &ShardContext, read: ReadShard, now_ms: u64) -> Resu
         keydirs,
         parts,
         layer_files: (large.home, large.listed, reserved),
+        slot_files,
         shelf,
         time_floor_ms,
         schemas,
@@ -352,21 +362,24 @@ fn fill_report(report: &mut ShardRecovery, scan: &ScanReport) {
     report.rows = rows;
 }
 
+fn tables_with_files(entries: &[DirEntry]) -> BTreeSet<u32> {
+    let table = |entry: &DirEntry| match ShardFile::parse(&entry.name)? {
+        ShardFile::Slots(table) | ShardFile::Map(table) => Some(table),
+        _ => None,
+    };
+    entries.iter().filter_map(table).collect()
+}
+
 /// Deletes the files of tables that were dropped, whose creation was never logged, or that a crash
-/// reverted to small tables. The manifest is updated first.
-fn sweep_tables(
-    context: &ShardContext,
-    log: &ShardLog<ShardState>,
-    (entries, keep): (&[DirEntry], &BTreeSet<u32>),
-) -> Result<()> {
+/// reverted to small tables. The manifest is updated first. It then counts the restart flush as durable, so all shards
+/// must have written theirs.
+pub fn sweep_tables(context: &ShardContext, shard: &mut OpenedShard) -> Result<()> {
+    let (Some(log), mut gone) = (&shard.log, std::mem::take(&mut shard.slot_files)) else {
+        return Ok(());
+    };
     let dir = &log.ident().dir;
-    let mut gone = BTreeSet::new();
-    for entry in entries {
-        if let Some(ShardFile::Slots(table) | ShardFile::Map(table)) = ShardFile::parse(&entry.name)
-            && !keep.contains(&table)
-        {
-            gone.insert(table);
-        }
+    for table in log.lock().state_ref().tables.iter().flatten().filter(|it| !it.is_small()) {
+        gone.remove(&table.table());
     }
     if gone.is_empty() {
         return Ok(());

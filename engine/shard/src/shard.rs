@@ -72,6 +72,8 @@ pub struct Shard {
     pub(crate) bell: Arc<Wakeup>,
     /// The thread that writes the flushes of a stream.
     pub(crate) flusher: Helper,
+    /// Writes the parts of waves that a thread of another shard has ended.
+    pub(crate) part_writer: Helper,
     /// The flusher must also write the open flush.
     pub(crate) flush_handed: AtomicBool,
     /// The thread that copies the records of merges, and the merge that it has.

@@ -1,7 +1,7 @@
 //! The threads of a shard.
 //!
-//! The shard's thread runs the upkeep that is due. Three [helpers](crate::helper) join it under load: one writes the
-//! flushes of a stream, one copies the records of merges, and one merges the layers of large tables.
+//! The shard's thread runs the upkeep that is due. Four [helpers](crate::helper) join it under load: one writes the
+//! flushes of a stream, one the parts of waves, one copies the records of merges, and one merges the layers of large tables.
 //! In stores opened with `background(false)`, `Store::poll`
 //! and the writers do all of this work. The threads use the kernel's batch scheduling policy, so that their wake-ups do
 //! not preempt writers.
@@ -33,6 +33,8 @@ impl Worker {
     /// Starts the thread of `shard`. `batch` selects the kernel's batch scheduling policy.
     pub fn start(shard: &Arc<Shard>, batch: bool) -> Result<Self> {
         allow(shard, |shard| &shard.flusher, ("flush", batch), Shard::flush_stream);
+        // Writers wait for this thread, so its wake-ups may preempt others.
+        allow(shard, |shard| &shard.part_writer, ("wave", false), |shard| shard.log.write_part());
         allow(shard, |shard| &shard.copier, ("merge", batch), Shard::copy_lent);
         allow(
             shard,
@@ -54,6 +56,7 @@ impl Worker {
     pub fn stop_alone(self) {
         self.shard.bell.stop();
         self.shard.flusher.stop();
+        self.shard.part_writer.stop();
         self.shard.copier.stop();
         self.shard.large.merger.stop();
     }
@@ -64,10 +67,15 @@ impl Worker {
         self.shard.bell.stop();
         // The shard's thread ends first, because it hands work to the others.
         join(thread);
-        [&self.shard.flusher, &self.shard.copier, &self.shard.large.merger]
-            .into_iter()
-            .filter_map(Helper::stop)
-            .for_each(join);
+        [
+            &self.shard.flusher,
+            &self.shard.part_writer,
+            &self.shard.copier,
+            &self.shard.large.merger,
+        ]
+        .into_iter()
+        .filter_map(Helper::stop)
+        .for_each(join);
     }
 }
 

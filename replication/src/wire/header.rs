@@ -11,7 +11,7 @@ use zerocopy::little_endian::{U16, U32};
 /// The first bytes of each frame.
 pub const FRAME_MAGIC: u32 = u32::from_le_bytes(*b"SCRP");
 /// Highest protocol version that this build supports.
-pub const PROTOCOL_VERSION: u16 = 11;
+pub const PROTOCOL_VERSION: u16 = 12;
 /// First version in which the leader sends without being asked, within the window of the follower.
 pub const STREAM_VERSION: u16 = 11;
 /// First version whose followers may copy a store with the required feature `redis_types`.

@@ -459,7 +459,7 @@ pub fn flush() -> Vec<u8> {
         count: U32::new(3),
         length: U32::new(records.len() as u32),
         epoch: U32::new(3),
-        reserved: U32::ZERO,
+        wave_shards: U32::ZERO,
         durable_sequence: U64::new(100),
         manifest_sequence: U64::new(9),
         previous: U64::new(0x0123_4567_89ab_cdef),

@@ -221,7 +221,7 @@ impl Image {
                 each(offset, size, &record, self.is_marked(at));
                 at += size;
             }
-            flush = end;
+            flush = end + header.position_len();
         }
     }
 }

@@ -1,11 +1,13 @@
 //! The position of one reader in the log, and the steps that advance it.
 
+use crate::config::LogConfig;
 use crate::error::{LogError, Result};
 use crate::reader::batches::next_unit;
 use crate::reader::source::Source;
 use crate::reader::window::Window;
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::flush::{FlushHeader, flush_seed};
+use slotcask_format::record::take_apart;
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
 use slotcask_format::{BLOCK_SIZE, Reason, mutants};
 use std::sync::Arc;
@@ -20,7 +22,7 @@ pub struct Gone {
 }
 
 /// Consecutive durable records: whole batches of a single epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Run {
     /// Sequence of the first record.
@@ -34,6 +36,9 @@ pub struct Run {
     pub time_floor_ms: u64,
     /// Highest durable sequence when the run was read. The reader has caught up when `last` equals it.
     pub end: u64,
+    /// The position of the wave that ends with these records: the last sequence of every shard. Only for
+    /// [`Cursor::by_wave`], and only for flushes of waves.
+    pub position: Option<Arc<[u64]>>,
 }
 
 /// A reader's position in the log of a shard. Valid only for the log that created it.
@@ -45,6 +50,8 @@ pub struct Cursor {
     window: Option<Window>,
     /// Never put records of two flushes into one run.
     by_flush: bool,
+    /// Never split the part of a wave.
+    by_wave: bool,
     /// Keeps recent flushes in memory while the cursor exists.
     _interest: Arc<()>,
 }
@@ -77,13 +84,21 @@ enum Step {
 
 impl Cursor {
     pub(crate) fn new(next: u64, interest: Arc<()>) -> Self {
-        Self { next, at: None, window: None, by_flush: false, _interest: interest }
+        Self { next, at: None, window: None, by_flush: false, by_wave: false, _interest: interest }
     }
 
     /// Makes each run end with its flush, so that [`Run::time_floor_ms`] applies to all of its records.
     #[must_use]
     pub const fn by_flush(mut self) -> Self {
         self.by_flush = true;
+        self
+    }
+
+    /// Makes each run in waves end with a part, whatever its size, and name that wave's position. Such a run fits into one
+    /// flush, and has a change of the catalogue only as its first record.
+    #[must_use]
+    pub const fn by_wave(mut self) -> Self {
+        self.by_wave = true;
         self
     }
 
@@ -119,7 +134,7 @@ impl Cursor {
         if let Some(flush) = source.recent(self.next) {
             self.window = None;
             let mut at = self.at_flush(&flush.header);
-            return self.take(source, &flush.header, &flush.records, &mut at, draft);
+            return self.take(source, &flush.header, &flush.body, &mut at, draft);
         }
         let generation = source.find(self.next)?;
         let result = self.step_on_disk(source, generation, draft);
@@ -179,8 +194,7 @@ impl Cursor {
         if window.checked != Some(at.offset) && !header.body_is_valid(seed, body) {
             return Err(corrupt(Reason::Checksum { what: "flush" }));
         }
-        let records = &body[..header.length.get() as usize];
-        let step = self.take(source, &header, records, &mut at, draft)?;
+        let step = self.take(source, &header, body, &mut at, draft)?;
         window.checked = Some(header.offset.get());
         self.window = held;
         Ok(step)
@@ -191,15 +205,21 @@ impl Cursor {
         &mut self,
         source: &dyn Source,
         header: &FlushHeader,
-        records: &[u8],
+        body: &[u8],
         at: &mut At,
         draft: &mut Draft<'_>,
     ) -> Result<Step> {
-        let seed = source.ident().record_seed();
+        let (seed, records) = (source.ident().record_seed(), &body[..header.length.get() as usize]);
+        let position = self.by_wave.then(|| header.position(body)).flatten().map(Arc::from);
+        if !draft.takes(source, records, position.as_deref()) {
+            self.at = Some(*at);
+            return Ok(Step::Full);
+        }
         loop {
             let unit = next_unit(seed, records, at.within)
                 .map_err(|reason| corrupt(source, *at, &reason))?;
             let Some(unit) = unit else {
+                draft.run.iter_mut().for_each(|run| run.position.clone_from(&position));
                 at.offset += header.size() as u64;
                 at.within = 0;
                 self.at = Some(*at);
@@ -212,8 +232,9 @@ impl Cursor {
                     epoch: unit.epoch,
                     time_floor_ms: header.time_floor_ms.get(),
                     end: 0,
+                    position: None,
                 };
-                if !draft.add(run, &records[unit.bytes.clone()]) {
+                if !draft.add(run, &records[unit.bytes.clone()], position.is_some()) {
                     self.at = Some(*at);
                     return Ok(Step::Full);
                 }
@@ -225,15 +246,26 @@ impl Cursor {
 }
 
 impl Draft<'_> {
-    /// Adds a batch. Returns false if it belongs to the next run.
-    fn add(&mut self, batch: Run, bytes: &[u8]) -> bool {
+    /// Returns whether the run may go on with a flush of these records, and with this position of its wave.
+    fn takes(&self, source: &dyn Source, records: &[u8], position: Option<&[u64]>) -> bool {
+        let Some(run) = self.run.as_ref().filter(|_| !records.is_empty()) else { return true };
+        let Some(position) = position else { return run.position.is_none() };
+        let max = LogConfig::new(source.segment_size(), 1).wave_len_max(position.len());
+        let changes_catalogue = take_apart(records).is_ok_and(|(first, _)| first.kind.is_ddl());
+        run.position.is_some()
+            && self.len + records.len() <= self.max.min(max)
+            && !changes_catalogue
+    }
+
+    /// Adds a batch, which may be of a flush that the run takes whole. Returns false if it belongs to the next run.
+    fn add(&mut self, batch: Run, bytes: &[u8], is_taken: bool) -> bool {
         if let Some(run) = &self.run {
             let is_other = run.epoch != batch.epoch && !mutants::active("reader_crosses_epoch");
-            if is_other || self.len + bytes.len() > self.max {
+            if is_other || !is_taken && self.len + bytes.len() > self.max {
                 return false;
             }
         }
-        let first = self.run.map_or(batch.first, |run| run.first);
+        let first = self.run.as_ref().map_or(batch.first, |run| run.first);
         self.run = Some(Run { first, ..batch });
         self.len += bytes.len();
         self.out.extend_from_slice(bytes);

@@ -40,7 +40,7 @@ impl<S> ShardLog<S> {
     #[must_use]
     pub fn is_at_hand(&self, from: u64, max: usize) -> bool {
         let is_all = |flush: Arc<Flush>| {
-            flush.header.next_sequence() > self.durable() && flush.records.len() <= max
+            flush.header.next_sequence() > self.durable() && flush.body.len() <= max
         };
         Source::recent(self, from).is_some_and(is_all)
     }

@@ -12,7 +12,8 @@ const RECENT_SIZE: usize = 4 << 20;
 #[derive(Debug)]
 pub(crate) struct Flush {
     pub header: FlushHeader,
-    pub records: Vec<u8>,
+    /// The records, and the position of their wave.
+    pub body: Vec<u8>,
 }
 
 /// Copies of consecutive flushes, oldest first. Keeping the original buffers instead would take 512
@@ -43,18 +44,18 @@ impl Recent {
 
     /// Adds the next flush. Called before its records are marked durable, so that a reader finds
     /// every newly durable record here.
-    pub(crate) fn add(&self, header: FlushHeader, records: &[u8]) {
-        if records.is_empty() {
+    pub(crate) fn add(&self, header: FlushHeader, body: &[u8]) {
+        if body.is_empty() {
             return;
         }
         // Copied before taking the lock.
-        let flush = Arc::new(Flush { header, records: records.to_vec() });
+        let flush = Arc::new(Flush { header, body: body.to_vec() });
         let mut kept = self.kept.lock();
-        kept.size += records.len();
+        kept.size += body.len();
         kept.flushes.push_back(flush);
         while kept.size > RECENT_SIZE {
             let Some(oldest) = kept.flushes.pop_front() else { break };
-            kept.size -= oldest.records.len();
+            kept.size -= oldest.body.len();
         }
     }
 

@@ -9,7 +9,9 @@ mod opening;
 pub mod rows;
 mod scan;
 mod start;
+mod waves;
 
 pub use opening::{FIRST_MANIFEST, Opening};
 pub use rows::{Decision, Facts, ROWS, Row};
 pub use scan::{LogVisitor, ScanReport};
+pub use waves::agree;

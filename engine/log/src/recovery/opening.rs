@@ -54,6 +54,10 @@ pub struct Opening {
     /// The store's epochs, each as its number and the last sequence before it.
     pub(crate) cuts: Vec<(u32, u64)>,
     pub(crate) keeps_time: bool,
+    /// First sequence of the last flush, if the other logs lack parts of its wave.
+    pub(crate) dropped: Option<u64>,
+    /// The last sequence of every shard before the store's newest epoch.
+    pub(crate) before_epoch: Vec<u64>,
 }
 
 /// Generation of a new store's first manifest. Each opening for writing creates the next generation.
@@ -226,6 +230,8 @@ impl Opening {
             end: None,
             cuts: Vec::new(),
             keeps_time: false,
+            dropped: None,
+            before_epoch: Vec::new(),
             manifest,
         };
         opening.find_history(&generations);

@@ -10,6 +10,7 @@ mod blame;
 use crate::error::LogError;
 use crate::recovery::opening::Opening;
 use crate::recovery::rows::{Decision, Facts, Row};
+use crate::recovery::waves::Tail;
 use slotcask_format::block::SECTOR_SIZE;
 use slotcask_format::checksum::Seed;
 use slotcask_format::file_name::ShardFile;
@@ -72,8 +73,8 @@ pub trait LogVisitor {
 pub struct ScanReport {
     /// The row of the recovery table that matched.
     pub row: &'static Row,
-    /// The events that the scan encountered: `rotated`, `restart`, `void`, `empty-segment` or
-    /// `cut-off`.
+    /// The events that the scan encountered: `rotated`, `restart`, `void`, `empty-segment`,
+    /// `cut-off` or `partial-wave`.
     pub passed: Vec<&'static str>,
     /// Last sequence accepted.
     pub last_sequence: u64,
@@ -146,6 +147,8 @@ struct Walk<'a, V: LogVisitor> {
     buf: Option<AlignedBuf>,
     /// Later epochs of the store's history discard the end of the log.
     is_cut_off: bool,
+    /// If set, the walk only collects the end of the log from its newest segment.
+    tail: Option<Tail>,
 }
 
 /// The point at which later openings restarted the log. Older flushes after this point are void.
@@ -204,51 +207,7 @@ impl Opening {
         redo_from: u64,
         visitor: &mut V,
     ) -> Result<ScanReport, V::Error> {
-        let state = self.state();
-        let floor = state.floor_sequence;
-        let mut walk = Walk {
-            record_seed: self.ident.record_seed(),
-            redo_from,
-            next: floor,
-            previous: None,
-            manifest_named: self.manifest_named,
-            end: ScanEnd {
-                last_sequence: floor - 1,
-                watermark: if mutants::active("tail_forgets_manifest") {
-                    0
-                } else {
-                    state.durable_sequence
-                },
-                previous: state.floor_previous,
-                time_floor_ms: state.time_floor_ms,
-                epoch: state.epoch,
-                empty_tail: None,
-                pending: Vec::new(),
-                placed: Vec::new(),
-                before_newest: 0,
-                ends: BTreeMap::new(),
-            },
-            report: ScanReport {
-                row: Facts::default().row(),
-                passed: Vec::new(),
-                last_sequence: 0,
-                watermark: 0,
-                flushes: 0,
-                records: 0,
-                truncated_flushes: 0,
-                truncated_bytes: 0,
-                time_floor_ms: 0,
-                epoch: 0,
-            },
-            facts: Facts::default(),
-            void: Vec::new(),
-            stop: None,
-            gaps: Vec::new(),
-            buf: None,
-            is_cut_off: false,
-            opening: &*self,
-            visitor,
-        };
+        let mut walk = self.walk(redo_from, visitor);
         walk.run()?;
         let is_cut_off = walk.is_cut_off;
         walk.decide();
@@ -297,6 +256,72 @@ impl Opening {
         Ok(report)
     }
 
+    /// Finds the end of the log, and the waves of its last flushes. Reads only the newest segment that has a flush,
+    /// because that flush proves all earlier ones. Damage is left to [`Opening::scan`].
+    pub(crate) fn tail(&self) -> Result<Tail, LogError> {
+        struct Nothing;
+        impl LogVisitor for Nothing {
+            type Error = LogError;
+            fn record(&mut self, _: &Record<'_>) -> Result<(), LogError> {
+                Ok(())
+            }
+        }
+        let mut nothing = Nothing;
+        let mut walk = Walk { tail: Some(Tail::default()), ..self.walk(u64::MAX, &mut nothing) };
+        walk.run()?;
+        let ScanEnd { last_sequence: last, watermark, .. } = walk.end;
+        Ok(Tail { last, watermark, ..walk.tail.unwrap_or_default() })
+    }
+
+    fn walk<'a, V: LogVisitor>(&'a self, redo_from: u64, visitor: &'a mut V) -> Walk<'a, V> {
+        let state = self.state();
+        let floor = state.floor_sequence;
+        Walk {
+            record_seed: self.ident.record_seed(),
+            redo_from,
+            next: floor,
+            previous: None,
+            manifest_named: self.manifest_named,
+            end: ScanEnd {
+                last_sequence: floor - 1,
+                watermark: if mutants::active("tail_forgets_manifest") {
+                    0
+                } else {
+                    state.durable_sequence
+                },
+                previous: state.floor_previous,
+                time_floor_ms: state.time_floor_ms,
+                epoch: state.epoch,
+                empty_tail: None,
+                pending: Vec::new(),
+                placed: Vec::new(),
+                before_newest: 0,
+                ends: BTreeMap::new(),
+            },
+            report: ScanReport {
+                row: Facts::default().row(),
+                passed: Vec::new(),
+                last_sequence: 0,
+                watermark: 0,
+                flushes: 0,
+                records: 0,
+                truncated_flushes: 0,
+                truncated_bytes: 0,
+                time_floor_ms: 0,
+                epoch: 0,
+            },
+            facts: Facts::default(),
+            void: Vec::new(),
+            stop: None,
+            gaps: Vec::new(),
+            buf: None,
+            is_cut_off: false,
+            tail: None,
+            opening: self,
+            visitor,
+        }
+    }
+
     /// Describes the end of a log whose last segment is full.
     fn end_of_file(&self, end: &ScanEnd) -> (PathBuf, u64, String) {
         let last = end.placed.last().and_then(|(generation, _)| {
@@ -323,6 +348,13 @@ impl<V: LogVisitor> Walk<'_, V> {
                 Some((header, _)) => limits[at + 1].and(header),
                 None => limits[at + 1].clone(),
             };
+        }
+        if self.tail.is_some() {
+            let newest = firsts.iter().enumerate().rev().find_map(|(at, it)| Some((at, (*it)?.0)));
+            let Some((at, first)) = newest else { return Ok(()) };
+            self.next = first.first_sequence.get();
+            self.end.last_sequence = self.next - 1;
+            return self.segment(at, &Limit::NONE).map(drop);
         }
         let mut open_end: Vec<(usize, u64)> = Vec::new();
         for at in 0..count {
@@ -549,6 +581,12 @@ impl<V: LogVisitor> Walk<'_, V> {
                 let reason = "a later opening replaced the log from the middle of this flush on";
                 return Err(LogError::corrupt(path, offset, reason).into());
             }
+            if header.count.get() > 0 && self.opening.dropped == Some(self.next) {
+                self.report.passed.push("partial-wave");
+                let what = "parts of its wave on other shards";
+                let reason = Reason::Mismatch { what, expected: 1, found: 0 };
+                return Ok(Some(SegmentEnd::At(offset, reason)));
+            }
             self.accept(at, &header, &flush[FlushHeader::SIZE..])?;
             *next += header.size() as u64;
         }
@@ -588,6 +626,7 @@ impl<V: LogVisitor> Walk<'_, V> {
         let segment = &self.opening.segments[at];
         let last = header.next_sequence() - 1;
         self.visitor.flush(&segment.path, header)?;
+        self.tail.iter_mut().for_each(|tail| tail.add(header, body));
         if last >= self.redo_from && header.count.get() > 0 {
             self.records(at, header, body)?;
         }

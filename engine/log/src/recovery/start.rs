@@ -70,7 +70,8 @@ impl Opening {
         }
         let mut maintenance = self.fresh_manifest()?;
         self.collect(&mut maintenance)?;
-        let repeated = end.pending.iter().map(|flush| flush.header.length.get() as usize).sum();
+        let body_len = |header: FlushHeader| header.length.get() as usize + header.position_len();
+        let repeated = end.pending.iter().map(|flush| body_len(flush.header)).sum();
         let step = self.config.step_for(repeated).min(self.config.segment_size);
         let first = self.first_segment(&mut maintenance, step)?;
         let (redo, keeps_time) = (maintenance.state.redo_sequence, self.keeps_time);
@@ -78,7 +79,7 @@ impl Opening {
         if keeps_time {
             log.set_time(|| 0);
         }
-        log.write_restart(&end, moved)?;
+        log.write_restart((&end, &self.before_epoch), moved)?;
         tracing::debug!(shard = log.ident.shard, last = end.last_sequence, redo, "log started");
         Ok(log)
     }
@@ -334,6 +335,7 @@ impl Opening {
             step,
             wanted: 0,
             made: 0,
+            wave: None,
         };
         let keeps = Arc::new(Keeps::new(self.env.clock.clone()));
         if !self.config.history_time.is_zero() {
@@ -373,6 +375,7 @@ impl Opening {
             holds: Arc::default(),
             hooks: Hooks::default(),
             keeps,
+            waves: OnceLock::new(),
         };
         log.note_fill(&log.locked.lock().writer);
         log
@@ -381,9 +384,17 @@ impl Opening {
 
 impl<S> ShardLog<S> {
     /// Writes the restart, the first flush of an opening. It rewrites any records above the
-    /// watermark.
-    fn write_restart(&self, end: &ScanEnd, moved: &mut Moved<'_, S>) -> Result<()> {
-        let records = pending_records(&end.pending)?;
+    /// watermark, with the position of their wave: the next opening may have to drop them.
+    fn write_restart(
+        &self,
+        (end, before_epoch): (&ScanEnd, &[u64]),
+        moved: &mut Moved<'_, S>,
+    ) -> Result<()> {
+        let (records, mut position) = pending_records(&end.pending)?;
+        if before_epoch.get(usize::from(self.ident.shard)) >= Some(&end.last_sequence) {
+            // The epoch may have discarded the end of the wave.
+            position.iter_mut().zip(before_epoch).for_each(|(last, cut)| *last = *cut.min(last));
+        }
         {
             let mut locked = self.locked.lock();
             let Locked { writer, state } = &mut *locked;
@@ -392,6 +403,7 @@ impl<S> ShardLog<S> {
             let mut open = writer.begin_flush(size, size_max);
             open.flags = FLUSH_RESTART;
             if !mutants::active("append_to_found_segment") && !records.is_empty() {
+                open.reserve_position(position.len());
                 if !open.fits_grown(records.len()) {
                     let path = self.ident.dir.clone();
                     return Err(crate::error::LogError::corrupt(
@@ -416,6 +428,7 @@ impl<S> ShardLog<S> {
                     writer.next_sequence += 1;
                     rest = &rest[size..];
                 }
+                open.append_position(&position);
             }
             writer.open_flush = Some(open);
             writer.close_gather();
@@ -430,15 +443,16 @@ impl<S> ShardLog<S> {
     }
 }
 
-/// Encoded records of the flushes that are not proven to be durable.
-fn pending_records(pending: &[Pending]) -> Result<Vec<u8>> {
-    let mut records = Vec::new();
+/// Encoded records of the flushes that are not proven to be durable, and the position of their wave if they have one.
+fn pending_records(pending: &[Pending]) -> Result<(Vec<u8>, Vec<u64>)> {
+    let (mut records, mut position) = (Vec::new(), Vec::new());
     for pending in pending {
         slotcask_io::check_memory("a batch in the log", 2 * pending.header.size() as u64)?;
         let mut bytes = AlignedBuf::zeroed(pending.header.size());
         pending.file.read_at(pending.header.offset.get(), &mut bytes)?;
         let len = pending.header.length.get() as usize;
         records.extend_from_slice(&bytes[FlushHeader::SIZE..FlushHeader::SIZE + len]);
+        position = pending.header.position(&bytes[FlushHeader::SIZE..]).unwrap_or_default();
     }
-    Ok(records)
+    Ok((records, position))
 }

@@ -13,6 +13,9 @@ use std::hash::{Hash, Hasher};
 /// sequence.
 pub type Step<'a> = (Option<HashedKey<'a>>, Change<'a>);
 
+/// The changes of a batch with their rows.
+pub(super) type Planned<'a> = Vec<(Row<'a>, &'a Change<'a>)>;
+
 /// The record that a batch logs when it removes a missing key from a fixed table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Absent {
@@ -43,10 +46,23 @@ impl ShardGuard<'_> {
     /// Returns [`WriteBlocked`] if the batch must wait or is refused. Nothing has changed in that
     /// case.
     pub fn write_batch(&mut self, steps: &[Step<'_>], absent: Absent) -> Result<u64, WriteBlocked> {
+        self.admit_batch(steps, 0)?;
+        let planned = self.plan_batch(steps, absent)?;
+        Ok(self.apply_all(&planned))
+    }
+
+    /// Finds memory and room in the log for a batch, and for `more` bytes of other records.
+    #[inline(always)]
+    pub(super) fn admit_batch(
+        &mut self,
+        steps: &[Step<'_>],
+        more: usize,
+    ) -> Result<(), WriteBlocked> {
         // Removals free space, so they may use the reserved last segment.
         let has_puts = steps.iter().any(|(_, change)| change.kind == RecordKind::Put);
         let urgency = if has_puts { Urgency::Normal } else { Urgency::Reserve };
-        self.admit(steps.iter().map(|(_, change)| change.size).sum(), urgency, |guard| {
+        let size = steps.iter().map(|(_, change)| change.size).sum::<usize>() + more;
+        self.admit(size, urgency, |guard| {
             let puts = steps.iter().filter(|(_, change)| change.kind == RecordKind::Put);
             let rows = puts.filter_map(|(key, _)| guard.find((*key)?).ok());
             rows.filter(|row| row.is_absent()).count() as u64
@@ -59,19 +75,33 @@ impl ShardGuard<'_> {
         {
             self.admit_large(has_puts)?;
         }
+        Ok(())
+    }
+
+    /// Finds the rows of a batch, and reserves slots for the new ones.
+    #[inline(always)]
+    pub(super) fn plan_batch<'a>(
+        &mut self,
+        steps: &'a [Step<'a>],
+        absent: Absent,
+    ) -> Result<Planned<'a>, WriteBlocked> {
         let mut planned = Vec::with_capacity(steps.len());
         if let Err(blocked) = self.plan(steps, absent, &mut planned) {
-            // Release the slots in reverse order, which restores the free list.
-            for (row, _) in planned.into_iter().rev() {
-                if let Row::Fixed(at, _, None) = row
-                    && let Some(table) = self.state().table(at.table)
-                {
-                    table.unreserve(at.slot);
-                }
-            }
+            self.unplan(planned);
             return Err(blocked);
         }
-        Ok(self.apply_all(&planned))
+        Ok(planned)
+    }
+
+    /// Releases the slots of a plan in reverse order, which restores the free list.
+    pub(super) fn unplan(&mut self, planned: Planned<'_>) {
+        for (row, _) in planned.into_iter().rev() {
+            if let Row::Fixed(at, _, None) = row
+                && let Some(table) = self.state().table(at.table)
+            {
+                table.unreserve(at.slot);
+            }
+        }
     }
 
     /// Finds or reserves the row of each change. Each change sees the effect of the earlier changes in the batch.
@@ -79,7 +109,7 @@ impl ShardGuard<'_> {
         &mut self,
         steps: &'a [Step<'a>],
         absent: Absent,
-        planned: &mut Vec<(Row<'a>, &'a Change<'a>)>,
+        planned: &mut Planned<'a>,
     ) -> Result<(), WriteBlocked> {
         // Rows of fixed tables after the changes planned so far.
         let mut changed: HashMap<SlotKey<'a>, Row<'a>, ByHash> = HashMap::default();
@@ -123,6 +153,14 @@ impl ShardGuard<'_> {
     fn apply_all(&mut self, planned: &[(Row<'_>, &Change<'_>)]) -> u64 {
         let mark = (planned.len() > 1).then_some(&self.shard.batch_mark);
         mark.inspect(|mark| mark.advance());
+        self.apply_planned(planned);
+        mark.inspect(|mark| mark.advance());
+        self.last_sequence()
+    }
+
+    /// As [`ShardGuard::apply_all`], for a caller that marks the batch.
+    #[inline(always)]
+    pub(super) fn apply_planned(&mut self, planned: &[(Row<'_>, &Change<'_>)]) {
         let mut next = 0;
         while let Some((row, change)) = planned.get(next) {
             if next > 0 && mutants::active("split_batch") {
@@ -136,8 +174,6 @@ impl ShardGuard<'_> {
             }
             next += count.max(1);
         }
-        mark.inspect(|mark| mark.advance());
-        self.last_sequence()
     }
 
     /// Removes keys as one batch, and returns the last sequence. The caller found the rows under the same lock.

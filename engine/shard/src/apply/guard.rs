@@ -63,7 +63,14 @@ impl Shard {
     }
 }
 
-impl ShardGuard<'_> {
+impl<'a> ShardGuard<'a> {
+    /// The locked shard.
+    #[inline]
+    #[must_use]
+    pub const fn shard(&self) -> &'a Shard {
+        self.shard
+    }
+
     /// Returns the table that this writer pushed over its cache limits, if any. The writer must
     /// release the lock and then call [`Shard::make_room`].
     #[inline]

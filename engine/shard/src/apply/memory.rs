@@ -88,6 +88,14 @@ impl ShardGuard<'_> {
         urgency: Urgency,
         new_rows: impl FnOnce(&Self) -> u64,
     ) -> Result<(), WriteBlocked> {
+        if self.is_pinned() {
+            // The whole part of the wave was admitted.
+            return Ok(self.reserve(size, urgency)?);
+        }
+        if size > self.batch_len_max() {
+            // Only a batch of a leader without waves can be this large.
+            return Err(Error::BatchTooLarge { found: size, max: self.batch_len_max() }.into());
+        }
         if self.position() + size as u64 >= self.state_ref().memory.due {
             self.check_memory(size);
         }

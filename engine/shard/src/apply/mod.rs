@@ -25,6 +25,7 @@ mod posted;
 mod previous;
 mod range;
 mod run;
+mod spanning;
 mod turns;
 mod wait;
 
@@ -36,6 +37,7 @@ pub use load::{LoadFile, LoadPlan};
 pub use posted::Turn;
 pub use range::{KeyRange, RangeRemoval, TableRef, prefix_end};
 pub use run::{Hashed, Paged};
+pub use spanning::{Blocked, write_spanning};
 pub use wait::{WaitPolicy, WriteBlocked, without_disk_waits};
 
 pub(crate) use brake::Brake;
@@ -43,3 +45,4 @@ pub(crate) use keydir::{follow_key, follow_range_delete, follow_record};
 pub(crate) use memory::{CHECK_BYTES, growth_for};
 pub(crate) use posted::Posts;
 pub(crate) use range::EXPIRED;
+pub(crate) use spanning::in_one_wave;

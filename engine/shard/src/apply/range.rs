@@ -163,8 +163,7 @@ impl ShardGuard<'_> {
         range: &KeyRange,
     ) -> std::result::Result<RangeRemoval, WriteBlocked> {
         let (head, order) = self.order_of(table)?;
-        let max = range
-            .count_max(self.shard.log.config().batch_len_max(), matches!(table, TableRef::Cask(_)));
+        let max = range.count_max(self.batch_len_max(), matches!(table, TableRef::Cask(_)));
         let Some(found) = range.keys(order, max) else {
             let (table, shard) = (head.schema.name.clone(), self.shard.id());
             return Err(WriteBlocked::Error(Error::RangeTooLarge { table, shard, max }));
@@ -203,7 +202,7 @@ impl ShardGuard<'_> {
         range: &mut KeyRange,
     ) -> std::result::Result<(RangeRemoval, bool), WriteBlocked> {
         let (_, order) = self.order_of(table)?;
-        let record_max = self.shard.log.config().batch_len_max();
+        let record_max = self.batch_len_max();
         let is_cask = matches!(table, TableRef::Cask(_));
         let found = range.first_keys(order, PART_MAX.min(range.count_max(record_max, is_cask)) + 1);
         // The part ends before one of these keys, which takes room in the record.

@@ -9,6 +9,7 @@ use crate::error::{Error, Result};
 use crate::expiry::leased::Found;
 use crate::shard::Shard;
 use slotcask_format::record::{RecordKind, record_size};
+use slotcask_format::superblock::SHARD_COUNT_MAX;
 use slotcask_format::{LeaseId, mutants};
 
 /// Number of attempts to remove all keys at once despite concurrent writes. From this attempt on, each attempt removes
@@ -103,7 +104,7 @@ impl Shard {
 
     /// Truncates the list to the keys that fit in one flush. Returns true if all fit.
     fn cut(&self, rows: &mut Vec<(Row<'_>, &[u8])>) -> bool {
-        let (all, max) = (rows.len(), self.log.config().batch_len_max());
+        let (all, max) = (rows.len(), self.log.config().wave_len_max(SHARD_COUNT_MAX as usize));
         let mut size = 0;
         let fits = rows.iter().take_while(|(_, key)| {
             size += record_size(0, key.len(), 0);

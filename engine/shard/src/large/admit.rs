@@ -61,6 +61,10 @@ impl ShardGuard<'_> {
 
     #[cold]
     fn check_large(&mut self, has_puts: bool) -> std::result::Result<(), Lack> {
+        if self.is_pinned() {
+            // The whole part of the wave was admitted.
+            return Ok(());
+        }
         let (shard, is_queue_full) = (self.shard, self.is_queue_full());
         let (work, large) = (&shard.large, &mut self.state().large);
         let (limit, mut pressure) = (work.home.settings.sizes.memtable, 0.0_f64);
