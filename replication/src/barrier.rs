@@ -14,6 +14,8 @@ pub enum Barrier {
     Epoch(Arc<Epoch>),
     /// A change of the catalogue, by its number.
     Catalogue(u64),
+    /// The staged runs of a shard lack parts of their waves. The store decides on this one.
+    Wave,
 }
 
 /// A shard's durable progress.
@@ -105,6 +107,7 @@ impl Barriers {
     fn passage(&mut self, barrier: &Barrier) -> Passage {
         self.release();
         match barrier {
+            Barrier::Wave => Passage::Closed,
             Barrier::Epoch(epoch) if epoch.number <= self.epoch => Passage::Open,
             Barrier::Epoch(epoch) => {
                 let all = self.reached.iter().all(|shard| shard.epoch >= epoch.number);
@@ -130,7 +133,7 @@ impl Barriers {
         let mut lowest = u64::MAX;
         for waiting in &self.waiting {
             match waiting {
-                None => return,
+                None | Some(Barrier::Wave) => return,
                 Some(Barrier::Epoch(epoch)) => {
                     let all = self.reached.iter().all(|shard| shard.epoch >= epoch.number);
                     if all || epoch.number <= self.epoch {

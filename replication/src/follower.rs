@@ -7,11 +7,13 @@
 //!    only on request: while it has more records, the follower asks before it syncs.
 //!  - The follower grants room only for records that it has applied, so that its window limits those that wait.
 //!  - A shard applies nothing beyond a barrier before all shards have reached it.
+//!  - Records of a wave count as applied only when all shards have applied their parts.
 
 mod events;
 mod fork;
 mod image;
 mod steps;
+mod waves;
 mod window;
 
 pub use events::{FollowerEffect, FollowerEvent, FollowerLimits, Own};
@@ -102,6 +104,13 @@ pub struct FollowerSession {
     /// Epochs that the leader has announced and that have not begun here.
     epochs: VecDeque<Arc<Epoch>>,
     pieces: VecDeque<Piece>,
+    /// The last sequence and the bytes of each run that the store holds back, and the sum of these bytes.
+    staged: VecDeque<(u64, usize)>,
+    staged_len: usize,
+    /// The shard has applied staged records, and owes the Ack for them.
+    is_behind: bool,
+    /// The leader's last frame, while the staged runs before it wait for the other shards.
+    farewell: Option<ErrorFrame>,
     image: Image,
     /// Node id of the leader, if it can resume an interrupted image.
     resumes: Option<[u8; 16]>,
@@ -152,6 +161,10 @@ impl FollowerSession {
             passed: 0,
             epochs: VecDeque::new(),
             pieces: VecDeque::new(),
+            staged: VecDeque::new(),
+            staged_len: 0,
+            is_behind: false,
+            farewell: None,
             image: Image::None,
             resumes: None,
             first: None,
@@ -261,7 +274,7 @@ impl FollowerSession {
                 self.receive(Expects::Answer)
             }
             (Expects::SyncedBehindAsk, FollowerEvent::Synced(durable)) => {
-                self.held.durable = durable;
+                (self.held.durable, self.is_behind) = (durable, true);
                 if self.window.streams { self.proceed() } else { self.receive(Expects::Answer) }
             }
             (Expects::Answer, FollowerEvent::Frame(Frame::SlotBatch(batch))) => {
@@ -289,6 +302,16 @@ impl FollowerSession {
                 self.held.durable = durable;
                 self.proceed()
             }
+            (Expects::Passed(_), FollowerEvent::Applied(last)) => self.applied_staged(last),
+            (Expects::Passed(_), FollowerEvent::Passed(false)) if self.farewell.is_some() => {
+                Err(SessionEnd::Told(self.farewell.take().expect("it was just seen")))
+            }
+            (Expects::Answer, FollowerEvent::Frame(Frame::Error(error)))
+                if !self.staged.is_empty() =>
+            {
+                self.farewell = Some(error);
+                self.proceed()
+            }
             (Expects::Passed(barrier), FollowerEvent::Passed(true)) => {
                 self.is_barred = false;
                 match barrier {
@@ -297,6 +320,7 @@ impl FollowerSession {
                         self.epochs.pop_front();
                     }
                     Barrier::Catalogue(number) => self.passed = number,
+                    Barrier::Wave => {}
                 }
                 self.proceed()
             }

@@ -407,9 +407,9 @@ impl LeaderSession {
     }
 
     fn send_run(&mut self, run: Run, flags: u16) -> Result<LeaderEffect, SessionEnd> {
-        let Run { epoch, first, last, time_ms, records } = run;
+        let Run { epoch, first, last, time_ms, position, records } = run;
         let batch = SlotBatch::default();
-        self.batch(SlotBatch { first, last, epoch, flags, time_ms, records, ..batch })
+        self.batch(SlotBatch { first, last, epoch, flags, time_ms, position, records, ..batch })
     }
 
     fn heartbeat(&mut self, ack: Ack) -> Result<LeaderEffect, SessionEnd> {
@@ -442,11 +442,11 @@ impl LeaderSession {
                 self.batch(SlotBatch { last, flags, place, records, ..SlotBatch::default() })
             }
             ImagePart::Log(run) => self.send_run(run, BATCH_IMAGE_LOG | BATCH_MORE | resumed),
-            ImagePart::Complete { sequence, catalogue } => {
+            ImagePart::Complete { sequence, catalogue, position } => {
                 self.image = None;
                 (self.sent, self.after) = (sequence, sequence);
                 let (last, flags) = (sequence, BATCH_IMAGE_COMPLETE | resumed);
-                self.batch(SlotBatch { last, flags, catalogue, ..SlotBatch::default() })
+                self.batch(SlotBatch { last, flags, catalogue, position, ..SlotBatch::default() })
             }
         }
     }

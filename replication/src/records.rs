@@ -21,18 +21,26 @@ pub struct Piece {
 pub type Cut = (usize, u64, u64);
 
 /// Verifies that `run` continues the log after the sequence `after`, and splits it before each batch that changes the
-/// catalogue.
+/// catalogue. In waves, such a change begins its run, and becomes a piece of its own without a position.
 ///
 /// # Errors
 /// The first violated rule.
 pub fn split(seed: Seed, run: Run, after: u64) -> Result<VecDeque<Piece>, Reason> {
-    let cuts = check_run(seed, &run, after)?;
-    let Run { epoch, mut last, mut records, time_ms, .. } = run;
+    let mut cuts = check_run(seed, &run, after)?;
+    if !run.position.is_empty() {
+        equal("pieces of a wave", 1, cuts.len() as u64)?;
+        if cuts[0].2 != 0 && run.first < run.last {
+            cuts.push((decode(seed, &run.records)?.1, run.first + 1, 0));
+        }
+    }
+    let Run { epoch, mut last, mut records, time_ms, mut position, .. } = run;
     let mut pieces = VecDeque::with_capacity(cuts.len());
     for (offset, first, catalogue) in cuts.into_iter().rev() {
         let records =
             if offset == 0 { std::mem::take(&mut records) } else { records.split_off(offset) };
-        pieces.push_front(Piece { catalogue, run: Run { epoch, first, last, time_ms, records } });
+        let position = if catalogue == 0 { std::mem::take(&mut position) } else { Vec::new() };
+        let run = Run { epoch, first, last, time_ms, position, records };
+        pieces.push_front(Piece { catalogue, run });
         last = first - 1;
     }
     Ok(pieces)

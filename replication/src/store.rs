@@ -41,6 +41,8 @@ pub struct Run {
     /// The leader's time when it flushed the last record, in milliseconds since 1970. Values with an expiry up to this
     /// time have expired on the leader.
     pub time_ms: u64,
+    /// The last sequence of every shard in the wave that ends with these records. Empty without waves.
+    pub position: Vec<u64>,
     /// Encoded records, each padded to a multiple of 8 bytes.
     pub records: Vec<u8>,
 }
@@ -88,7 +90,22 @@ pub enum ImagePart {
         sequence: u64,
         /// Newest catalogue change up to S1, 0 for none.
         catalogue: u64,
+        /// The position of a wave that includes S1. Empty without waves.
+        position: Vec<u64>,
     },
+}
+
+/// Staged records that a shard has applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Applied {
+    /// Last applied sequence.
+    pub last: u64,
+    /// Number of records.
+    pub records: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// Time of the last run that is applied whole, or 0; see [`Run::time_ms`].
+    pub time_ms: u64,
 }
 
 /// An open image.
@@ -303,6 +320,30 @@ pub trait FollowerStore: Send + Sync {
     /// # Errors
     /// Errors of the store.
     fn apply(&self, shard: u8, run: Run) -> Result<()>;
+
+    /// As [`FollowerStore::apply`], for a run with a position. The store holds it back until all shards have their parts
+    /// of its waves. It continues the staged runs, fits into one flush, and does not change the catalogue.
+    ///
+    /// # Errors
+    /// Errors of the store.
+    fn stage(&self, shard: u8, run: Run) -> Result<()> {
+        self.apply(shard, run)
+    }
+
+    /// Applies the staged waves that are whole, on all shards. Returns what `shard` has gained since the last call, or
+    /// `None` if it gains nothing within the time.
+    ///
+    /// # Errors
+    /// Errors of the store.
+    fn apply_staged(&self, shard: u8, _within: Duration) -> Result<Option<Applied>> {
+        Ok(Some(Applied { last: self.held(shard).applied, ..Applied::default() }))
+    }
+
+    /// Discards the staged runs of `shard`. Its progress then stays as it is.
+    fn unstage(&self, _shard: u8) {}
+
+    /// Ends the waits in [`FollowerStore::apply_staged`], and all later ones.
+    fn stop_waiting(&self) {}
 
     /// Receives the leader's state from an answer, before the answer's records are applied. The state is from `since`
     /// or later, by the follower's monotonic clock.

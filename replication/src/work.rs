@@ -1,5 +1,6 @@
 //! The store operations of sessions. The caller handles the remaining effects: frames and waits.
 
+use crate::barrier::Barrier;
 use crate::decision::{Facts, holds};
 use crate::durable::{DurableCursor, DurableEnd};
 use crate::end::SessionEnd;
@@ -196,6 +197,9 @@ impl FollowerWork {
     /// For the other effects: [`FollowerEffect::Receive`], [`FollowerEffect::Send`] and [`FollowerEffect::End`].
     pub fn perform(&self, shard: u8, effect: FollowerEffect) -> FollowerEvent {
         let store = &*self.store;
+        if let FollowerEffect::Look = effect {
+            store.unstage(shard);
+        }
         match effect {
             FollowerEffect::Look => FollowerEvent::Own(Own {
                 follower: store.follower(),
@@ -210,7 +214,14 @@ impl FollowerWork {
                 let joined = self.joint.join(store, shard, &info.identity);
                 joined.map_or_else(FollowerEvent::Ended, |()| FollowerEvent::Done)
             }
-            FollowerEffect::Apply(run) => done(store.apply(shard, run)),
+            FollowerEffect::Apply(run) if run.position.is_empty() => done(store.apply(shard, run)),
+            FollowerEffect::Apply(run) => done(store.stage(shard, run)),
+            FollowerEffect::Pass { barrier: Barrier::Wave, within, .. } => {
+                answer(store.apply_staged(shard, within), |applied| {
+                    applied
+                        .map_or(FollowerEvent::Passed(false), |it| FollowerEvent::Applied(it.last))
+                })
+            }
             FollowerEffect::Heard(time_ms) => {
                 store.heard(shard, time_ms);
                 FollowerEvent::Done
@@ -246,11 +257,13 @@ impl FollowerWork {
 
     /// Reports the end of the session of `shard`.
     pub fn leave(&self, shard: u8) {
+        self.store.unstage(shard);
         self.joint.leave(shard);
     }
 
     /// Wakes all shards that wait for others.
     pub fn stop(&self) {
+        self.store.stop_waiting();
         self.joint.stop();
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::archive::reading::Archive;
 use crate::archive::replay::{after, description_of};
-use crate::copy::is_ddl;
 use slotcask_archive::{Error, LineId, Piece, Plan, Result, Span, Time};
 use slotcask_format::range_delete::RangeDelete;
 use slotcask_format::record::{FLAG_LZ4, Record, RecordKind, deadline_of, is_evicted, take_apart};
@@ -158,7 +157,7 @@ impl Records {
         while !rest.is_empty() {
             let (record, size) = take_apart(rest)?;
             rest = &rest[size..];
-            if is_ddl(record.kind) {
+            if record.kind.is_ddl() {
                 self.change_catalogue(Ddl::decode(record.value)?, visit);
             } else if let Some(kind) = row_change(&record, &mut self.unpacked)? {
                 visit(self.names.get(&record.table).map_or("", String::as_str), kind);

@@ -6,7 +6,7 @@
 
 use crate::archive::restore::Replay;
 use crate::archive::source::PIECE;
-use crate::copy::{Sequences, begin_copy, is_ddl};
+use crate::copy::{Sequences, begin_copy};
 use crate::options::Options;
 use crate::store::Store;
 use slotcask_archive::{Description, Error, Kind, Piece, PieceKind, Result};
@@ -223,7 +223,7 @@ pub(super) fn after(mut records: &[u8], last: u64) -> std::result::Result<&[u8],
 fn note_changes(mut records: &[u8], changes: &mut Changes) -> std::result::Result<(), Reason> {
     while !records.is_empty() {
         let (record, size) = take_apart(records)?;
-        if is_ddl(record.kind) {
+        if record.kind.is_ddl() {
             changes
                 .entry(Ddl::decode(record.value)?.number)
                 .or_insert_with(|| records[..size].to_vec());

@@ -7,12 +7,16 @@ use crate::store::{Store, StoreHandle, finds_tables_by_name};
 use crate::write::WriteTable;
 use slotcask_format::record::{
     FLAG_BATCH, FLAG_BATCH_LAST, FLAG_LZ4, Record, RecordKind, deadline_of, decode, is_evicted,
+    record_size,
 };
 use slotcask_format::{Reason, mutants};
-use slotcask_shard::{Absent, Change, Error, Result, Step, TableRef, WaitPolicy};
+use slotcask_shard::{
+    Absent, Change, Error, Result, ShardGuard, Step, TableRef, WaitPolicy, WriteBlocked,
+};
 use slotcask_shard::{row_of, span_of};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::Range;
 
 /// How applied records get their sequences.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +34,7 @@ pub(crate) enum Sequences {
 }
 
 /// Tables of a shard by id; `None` for records without effect.
-type Tables = BTreeMap<u32, Option<AnyTable>>;
+pub(super) type Tables = BTreeMap<u32, Option<AnyTable>>;
 
 impl Store {
     /// Applies whole batches to a shard of a copy. They are durable after the next sync of the shard's log.
@@ -62,7 +66,7 @@ impl Store {
             }
             rest = &rest[size..];
             batch.push(record);
-            if record.flags & FLAG_BATCH != 0 && record.flags & FLAG_BATCH_LAST == 0 {
+            if is_open(&record) {
                 continue;
             }
             let next = inner.shards[shard].lock().next_sequence();
@@ -71,16 +75,12 @@ impl Store {
                 return Err(corrupt(Reason::Mismatch { what, expected: next, found }));
             }
             match record.kind {
-                kind if is_ddl(kind) => {
+                kind if kind.is_ddl() => {
                     tables.clear();
                     inner.apply_ddl(shard, &record)?;
                 }
                 _ => {
-                    for record in batch.iter().filter(|record| has_table(record)) {
-                        if let Entry::Vacant(entry) = tables.entry(record.table) {
-                            entry.insert(inner.table_of(shard, record, sequences)?);
-                        }
-                    }
+                    inner.find_tables(shard, &batch, sequences, &mut tables)?;
                     match (tables.get(&record.table), sequences) {
                         (Some(Some(AnyTable::Large(table))), Sequences::Own)
                             if record.kind == RecordKind::Put && record.flags == 0 =>
@@ -125,66 +125,139 @@ impl Store {
         tables: &Tables,
         delay_ms: u64,
     ) -> Result<()> {
-        let inner = &self.inner;
-        let damaged = |reason: Reason| inner.bad_record(shard, reason);
-        let table_of = |record: &Record<'_>| {
-            tables.get(&record.table).filter(|_| has_table(record)).and_then(Option::as_ref)
-        };
-        let tables: Vec<Option<&AnyTable>> = batch.iter().map(table_of).collect();
-        for (record, _) in
-            batch.iter().zip(&tables).filter(|(_, it)| matches!(it, Some(AnyTable::Large(_))))
-        {
-            if record.kind == RecordKind::RangeDelete {
-                span_of(record).map(drop)
-            } else {
-                row_of(record).map(drop)
-            }
-            .map_err(damaged)?;
-        }
-        // Decompress before taking the lock, so that a batch cannot fail half-way.
-        let mut unpacked = Vec::with_capacity(batch.len());
-        for record in batch {
-            let mut value = Vec::new();
-            let is_packed = record.flags & FLAG_LZ4 != 0;
-            if is_packed {
-                slotcask_cask::decompress(record.value, &mut value).map_err(damaged)?;
-            }
-            unpacked.push(is_packed.then_some(value));
-        }
-        let steps = batch.iter().zip(&tables).zip(&unpacked).map(|((record, table), unpacked)| {
-            let key = table.map(|table| any!(table, table => table.locate(record.key).1));
-            (key, change_of(record, unpacked.as_deref(), delay_ms))
-        });
-        let steps: Vec<Step<'_>> = steps.collect();
-        let epoch = batch.iter().map(|record| record.epoch).max().unwrap_or(0);
-        inner.accept(shard, WaitPolicy::Until(None), |guard| {
-            if guard.epoch() < epoch {
-                guard.set_epoch(epoch);
-            }
-            match (batch, &tables[..]) {
-                ([record], [table]) if record.kind == RecordKind::RangeDelete => {
-                    let table = match table {
-                        Some(AnyTable::Fixed(table)) => Some(TableRef::Fixed(&table.shared)),
-                        Some(AnyTable::Cask(table)) => Some(TableRef::Cask(&table.shared)),
-                        Some(AnyTable::Large(table)) => {
-                            return guard
-                                .clear_range(&table.shared, &span_of(record).map_err(damaged)?)
-                                .map(drop);
-                        }
-                        None => None,
-                    };
-                    guard.repeat_range_delete(table, record)
-                }
-                ([record], _) if record.kind == RecordKind::Skip && record.table != 0 => {
-                    guard.log_unnamed(record.table)
-                }
-                _ => guard.write_batch(&steps, Absent::Skipped).map(drop),
-            }
+        let checked = Checked::new(&self.inner, shard, batch, tables)?;
+        let steps = checked.steps(delay_ms);
+        self.inner.accept(shard, WaitPolicy::Until(None), |guard| {
+            checked.set_epoch(guard);
+            checked.write(guard, &steps, 0..batch.len())
         })
     }
 }
 
+/// Whole batches of a shard that no longer can fail for their content.
+pub(super) struct Checked<'a> {
+    records: &'a [Record<'a>],
+    /// By record: its table, and its value if that was compressed.
+    tables: Vec<Option<&'a AnyTable>>,
+    unpacked: Vec<Option<Vec<u8>>>,
+}
+
+impl<'a> Checked<'a> {
+    /// Checks and decompresses records before the lock is taken, so that a batch cannot fail half-way.
+    pub(super) fn new(
+        store: &StoreHandle,
+        shard: usize,
+        records: &'a [Record<'a>],
+        tables: &'a Tables,
+    ) -> Result<Self> {
+        let table_of = |record: &Record<'_>| {
+            tables.get(&record.table).filter(|_| has_table(record)).and_then(Option::as_ref)
+        };
+        let tables: Vec<Option<&AnyTable>> = records.iter().map(table_of).collect();
+        let unpack = |(record, table): (&Record<'_>, &Option<&AnyTable>)| {
+            match (table, record.kind) {
+                (Some(AnyTable::Large(_)), RecordKind::RangeDelete) => span_of(record).map(drop)?,
+                (Some(AnyTable::Large(_)), _) => row_of(record).map(drop)?,
+                _ => {}
+            }
+            let mut value = Vec::new();
+            let is_packed = record.flags & FLAG_LZ4 != 0;
+            if is_packed {
+                slotcask_cask::decompress(record.value, &mut value)?;
+            }
+            Ok(is_packed.then_some(value))
+        };
+        let unpacked: std::result::Result<_, Reason> =
+            records.iter().zip(&tables).map(unpack).collect();
+        let unpacked = unpacked.map_err(|reason| store.bad_record(shard, reason))?;
+        Ok(Self { records, tables, unpacked })
+    }
+
+    /// One step for each record. Values expire `delay_ms` later.
+    pub(super) fn steps(&self, delay_ms: u64) -> Vec<Step<'_>> {
+        let all = self.records.iter().zip(&self.tables).zip(&self.unpacked);
+        let steps = all.map(|((record, table), unpacked)| {
+            let table = table.filter(|_| record.kind != RecordKind::RangeDelete);
+            let key = table.map(|table| any!(table, table => table.locate(record.key).1));
+            (key, change_of(record, unpacked.as_deref(), delay_ms))
+        });
+        steps.collect()
+    }
+
+    /// What the range deletes need besides their steps: bytes of log, and whether they change a large table.
+    pub(super) fn beyond_steps(&self) -> (usize, bool) {
+        let all = self.records.iter().zip(&self.tables);
+        let ranges = all.filter(|(record, _)| record.kind == RecordKind::RangeDelete);
+        ranges.fold((0, false), |(len, has_large), (record, table)| {
+            let more = record.size() - record_size(0, record.key.len(), 0);
+            (len + more, has_large || matches!(table, Some(AnyTable::Large(_))))
+        })
+    }
+
+    /// Makes the shard log in the epoch of the records.
+    pub(super) fn set_epoch(&self, guard: &mut ShardGuard<'_>) {
+        let epoch = self.records.iter().map(|record| record.epoch).max().unwrap_or(0);
+        if guard.epoch() < epoch {
+            guard.set_epoch(epoch);
+        }
+    }
+
+    /// The indexes of the records of each batch.
+    pub(super) fn batches(&self) -> impl Iterator<Item = Range<usize>> {
+        let ends = self.records.iter().enumerate().filter(|(_, record)| !is_open(record));
+        ends.scan(0, |first, (last, _)| Some(std::mem::replace(first, last + 1)..last + 1))
+    }
+
+    /// Applies one batch. `steps` are those of all records.
+    pub(super) fn write(
+        &self,
+        guard: &mut ShardGuard<'_>,
+        steps: &[Step<'_>],
+        batch: Range<usize>,
+    ) -> std::result::Result<(), WriteBlocked> {
+        match (&self.records[batch.clone()], &self.tables[batch.clone()]) {
+            ([record], [table]) if record.kind == RecordKind::RangeDelete => {
+                let table = match table {
+                    Some(AnyTable::Fixed(table)) => Some(TableRef::Fixed(&table.shared)),
+                    Some(AnyTable::Cask(table)) => Some(TableRef::Cask(&table.shared)),
+                    Some(AnyTable::Large(table)) => {
+                        let span = span_of(record).expect("the span was checked");
+                        return guard.clear_range(&table.shared, &span).map(drop);
+                    }
+                    None => None,
+                };
+                guard.repeat_range_delete(table, record)
+            }
+            ([record], _) if record.kind == RecordKind::Skip && record.table != 0 => {
+                guard.log_unnamed(record.table)
+            }
+            _ => guard.write_batch(&steps[batch], Absent::Skipped).map(drop),
+        }
+    }
+}
+
+/// Returns whether the batch of this record goes on after it.
+pub(super) const fn is_open(record: &Record<'_>) -> bool {
+    record.flags & FLAG_BATCH != 0 && record.flags & FLAG_BATCH_LAST == 0
+}
+
 impl StoreHandle {
+    /// Adds the tables of these records to `tables`.
+    pub(super) fn find_tables(
+        &self,
+        shard: usize,
+        records: &[Record<'_>],
+        sequences: Sequences,
+        tables: &mut Tables,
+    ) -> Result<()> {
+        for record in records.iter().filter(|record| has_table(record)) {
+            if let Entry::Vacant(entry) = tables.entry(record.table) {
+                entry.insert(self.table_of(shard, record, sequences)?);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the table of a record; `None` if the record has no effect. A missing table is an error, because the
     /// copy would silently lack its rows.
     fn table_of(
@@ -206,11 +279,6 @@ impl StoreHandle {
             }
         }))
     }
-}
-
-/// Returns whether records of this kind change the catalogue.
-pub(crate) const fn is_ddl(kind: RecordKind) -> bool {
-    matches!(kind, RecordKind::CreateTable | RecordKind::DropTable | RecordKind::ClearTable)
 }
 
 /// Returns false for records that only occupy a sequence.

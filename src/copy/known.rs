@@ -1,7 +1,6 @@
 //! Skips records that an interrupted copy already has.
 
 use crate::cask::CaskTable;
-use crate::copy::apply::is_ddl;
 use crate::store::{NamedTable, Store};
 use crate::table::Table;
 use slotcask_format::record::{Record, RecordKind, decode};
@@ -21,7 +20,7 @@ impl Store {
         while !rest.is_empty() {
             let (record, size) =
                 decode(seed, rest).map_err(|it| self.inner.bad_record(shard, it))?;
-            if is_ddl(record.kind) {
+            if record.kind.is_ddl() {
                 table_last = table_last.max(record.table);
             }
             if record.table <= table_last && !self.has(shard, &record) {

@@ -31,10 +31,10 @@ mod target;
 mod time;
 #[cfg(feature = "replication")]
 mod unfinished;
+#[cfg(feature = "replication")]
+mod waves;
 
 pub(crate) use apply::Sequences;
-#[cfg(feature = "archive")]
-pub(crate) use apply::is_ddl;
 pub use backup::BackupReport;
 pub(crate) use backup::begin_copy;
 #[cfg(feature = "replication")]

@@ -1,6 +1,5 @@
 //! Sends the image of a shard: its live records, and then the log that was written meanwhile.
 
-use crate::copy::apply::is_ddl;
 use crate::copy::holds::CopyHolds;
 use crate::copy::place::Reached;
 use crate::copy::source::{Reader, of_store};
@@ -71,7 +70,8 @@ impl ImageSource for Sending {
             }
         }
         self.hold.0.finish(self.hold.1, self.last);
-        Ok(ImagePart::Complete { sequence: self.last, catalogue: self.catalogue })
+        let position = self.reader.shard.log.wave_position().unwrap_or_default().to_vec();
+        Ok(ImagePart::Complete { sequence: self.last, catalogue: self.catalogue, position })
     }
 }
 
@@ -120,7 +120,7 @@ impl Sending {
         let seed = self.reader.shard.log.ident().record_seed();
         let (mut rest, mut newest) = (records, 0);
         while let Ok((record, size)) = decode(seed, rest) {
-            if is_ddl(record.kind) {
+            if record.kind.is_ddl() {
                 newest = Ddl::decode(record.value).map_or(newest, |ddl| ddl.number.max(newest));
             }
             rest = &rest[size..];

@@ -248,7 +248,7 @@ impl LogReader for Reader {
         let log = &self.shard.log;
         let cursor = match self.place.take() {
             Some((at, cursor)) if at == after => Ok(cursor),
-            _ => log.cursor(after + 1),
+            _ => log.cursor(after + 1).map(Cursor::by_wave),
         };
         let mut cursor = match cursor {
             Ok(cursor) => cursor,
@@ -263,7 +263,9 @@ impl LogReader for Reader {
             Ok(Some(run)) => {
                 self.place = Some((run.last, cursor));
                 let (epoch, first, last) = (run.epoch, run.first, run.last);
-                Ok(Read::Run(Run { epoch, first, last, time_ms: run.time_floor_ms, records }))
+                let (time_ms, position) =
+                    (run.time_floor_ms, run.position.unwrap_or_default().to_vec());
+                Ok(Read::Run(Run { epoch, first, last, time_ms, position, records }))
             }
             Err(LogError::Gone(gone)) => Ok(Read::Gone { oldest: gone.oldest.saturating_sub(1) }),
             Err(error) => Err(of_store(&Error::of_log(error, self.shard.id()))),

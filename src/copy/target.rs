@@ -3,6 +3,7 @@
 use crate::copy::apply::Sequences;
 use crate::copy::source::of_store;
 use crate::copy::time::LeaderTime;
+use crate::copy::waves::Staged;
 use crate::copy::{give_away, marks};
 use crate::options::{Durability, Options};
 use crate::store::Store;
@@ -16,7 +17,7 @@ use slotcask_format::superblock::SEGMENT_COUNT_MIN;
 use slotcask_io::Env;
 use slotcask_replication::position::{FollowerId, StoreIdentity};
 use slotcask_replication::store::{
-    FollowerStore, Held, ImageEnd, ImagePart, LeaderReport, Result, Run, StoreError,
+    Applied, FollowerStore, Held, ImageEnd, ImagePart, LeaderReport, Result, Run, StoreError,
 };
 use slotcask_replication::wire::ImageMark;
 use slotcask_shard::Error;
@@ -39,6 +40,7 @@ pub struct ReplicaWriter {
     pub(super) state: Mutex<State>,
     turned: Condvar,
     time: LeaderTime,
+    staged: Staged,
 }
 
 #[derive(Default)]
@@ -50,6 +52,20 @@ pub(super) struct State {
     turn: Option<CopyOutcome>,
     /// The leader's epoch at which its history diverged from this copy's.
     parted: Option<Epoch>,
+    /// In a new copy: the newest wave of which a shard has records. The copy is complete only when all have reached it.
+    ahead: Vec<u64>,
+}
+
+impl State {
+    fn raise_ahead(&mut self, position: &[u64]) {
+        self.ahead.resize(position.len(), 0);
+        self.ahead.iter_mut().zip(position).for_each(|(ahead, last)| *ahead = *last.max(ahead));
+    }
+
+    fn has_all_images(&self) -> bool {
+        let is_whole = |copy: &ShardCopy| copy.part == ShardProgress::Whole;
+        self.shards.iter().all(is_whole) || mutants::active("copy_at_first_shard")
+    }
 }
 
 /// Progress of a shard.
@@ -115,7 +131,18 @@ impl ReplicaWriter {
         });
         let (state, beside, turned) = (Mutex::default(), Mutex::default(), Condvar::new());
         let time = LeaderTime::default();
-        Self { env, root, options, follower, is_new: true, beside, state, turned, time }
+        Self {
+            env,
+            root,
+            options,
+            follower,
+            is_new: true,
+            beside,
+            state,
+            turned,
+            time,
+            staged: Staged::default(),
+        }
     }
 
     /// Creates the writer for an existing copy. `beside` is the directory of an unfinished newer copy, which is removed
@@ -244,6 +271,28 @@ impl ReplicaWriter {
         store.ok_or_else(|| StoreError::Unavailable("there is no copy yet".into()))
     }
 
+    /// Notes that a shard of a new copy is about to get records of a wave without the other shards.
+    fn go_ahead(&self, store: &Store, position: &[u64]) -> slotcask_shard::Result<()> {
+        if position.is_empty() {
+            return Ok(());
+        }
+        self.state.lock().raise_ahead(position);
+        store.inner.require_waves()
+    }
+
+    /// Ends a new copy if it is a state of the leader: all images are installed, and no wave is incomplete.
+    fn complete_if_whole(&self, store: &Store) {
+        let is_complete = self.is_new && {
+            let (state, shards) = (self.state.lock(), store.inner.shards.iter());
+            let mut ends = shards.map(|shard| shard.log.changes().sequence()).zip(&state.ahead);
+            let is_at_wave = ends.all(|(last, ahead)| last >= *ahead);
+            state.has_all_images() && (is_at_wave || mutants::active("copy_ends_within_wave"))
+        };
+        if is_complete {
+            self.turn(CopyOutcome::Complete);
+        }
+    }
+
     fn part(&self, shard: u8) -> ShardProgress {
         let state = self.state.lock();
         state.shards.get(usize::from(shard)).map(|copy| copy.part.clone()).unwrap_or_default()
@@ -320,6 +369,7 @@ impl ReplicaWriter {
                 bytes = records.len() as u64;
             }
             ImagePart::Log(run) => {
+                self.go_ahead(&store, &run.position)?;
                 self.state.lock().shards[at].has_log = true;
                 self.end_live(&store, shard, run.first - 1)?;
                 store.inner.know_epoch(run.epoch)?;
@@ -332,7 +382,10 @@ impl ReplicaWriter {
                 }
                 applied?;
             }
-            ImagePart::Complete { sequence, .. } => self.end_live(&store, shard, sequence)?,
+            ImagePart::Complete { sequence, position, .. } => {
+                self.go_ahead(&store, &position)?;
+                self.end_live(&store, shard, sequence)?;
+            }
         }
         self.mark(at, mark, bytes)
     }
@@ -435,7 +488,46 @@ impl FollowerStore for ReplicaWriter {
         if self.is_new {
             failed(store.inner.know_epoch(run.epoch))?;
         }
-        failed(store.apply(usize::from(shard), &run.records, Sequences::Same))
+        failed(store.apply(usize::from(shard), &run.records, Sequences::Same))?;
+        self.staged.note(&store, usize::from(shard), None);
+        self.complete_if_whole(&store);
+        Ok(())
+    }
+
+    fn stage(&self, shard: u8, run: Run) -> Result<()> {
+        let (store, at) = (self.accepted()?, usize::from(shard));
+        self.goes_on(shard, 0);
+        failed(store.inner.require_waves())?;
+        // A shard of a new copy does not wait for the images of others, so that the leader need not keep its log.
+        let goes_ahead = self.is_new && {
+            failed(store.inner.know_epoch(run.epoch))?;
+            let mut state = self.state.lock();
+            (!state.has_all_images()).then(|| state.raise_ahead(&run.position)).is_some()
+        };
+        if !goes_ahead {
+            self.staged.push(&store, at, run);
+            return Ok(());
+        }
+        let (last, records, bytes) = (run.last, run.last + 1 - run.first, run.records.len() as u64);
+        self.apply(shard, run)?;
+        self.staged.note(&store, at, Some(Applied { last, records, bytes, time_ms: 0 }));
+        Ok(())
+    }
+
+    fn apply_staged(&self, shard: u8, within: Duration) -> Result<Option<Applied>> {
+        let store = self.store()?;
+        let applied = failed(self.staged.apply(&store, usize::from(shard), within))?;
+        applied.inspect(|applied| self.goes_on(shard, applied.time_ms));
+        self.complete_if_whole(&store);
+        Ok(applied)
+    }
+
+    fn unstage(&self, shard: u8) {
+        self.staged.clear(usize::from(shard));
+    }
+
+    fn stop_waiting(&self) {
+        self.staged.stop();
     }
 
     fn sync(&self, shard: u8) -> Result<u64> {
@@ -508,13 +600,7 @@ impl FollowerStore for ReplicaWriter {
             return Err(StoreError::Unavailable(reason.into()));
         }
         self.set(shard, ShardProgress::Whole);
-        let is_whole = |part: &ShardProgress| {
-            *part == ShardProgress::Whole || mutants::active("copy_at_first_shard")
-        };
-        let is_complete = self.state.lock().shards.iter().all(|copy| is_whole(&copy.part));
-        if is_complete && self.is_new {
-            self.turn(CopyOutcome::Complete);
-        }
+        self.complete_if_whole(&self.store()?);
         Ok(())
     }
 

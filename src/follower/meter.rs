@@ -7,7 +7,7 @@ use slotcask_io::{Clock, Env};
 use slotcask_replication::client::ShardStatus;
 use slotcask_replication::position::{FollowerId, StoreIdentity};
 use slotcask_replication::store::{
-    FollowerStore, Held, ImageEnd, ImagePart, LeaderReport, Result, Run,
+    Applied, FollowerStore, Held, ImageEnd, ImagePart, LeaderReport, Result, Run,
 };
 use slotcask_replication::wire::{ImageMark, Upstream};
 use std::sync::Arc;
@@ -348,6 +348,27 @@ impl FollowerStore for Metered {
         let time_ms = if self.target.is_new() { 0 } else { time_ms };
         self.meter.received(shard, (records, last), bytes, time_ms);
         Ok(())
+    }
+
+    fn stage(&self, shard: u8, run: Run) -> Result<()> {
+        self.target.stage(shard, run)
+    }
+
+    fn apply_staged(&self, shard: u8, within: Duration) -> Result<Option<Applied>> {
+        let applied = self.target.apply_staged(shard, within)?;
+        if let Some(Applied { last, records, bytes, time_ms }) = applied {
+            let time_ms = if self.target.is_new() { 0 } else { time_ms };
+            self.meter.received(shard, (records, last), bytes, time_ms);
+        }
+        Ok(applied)
+    }
+
+    fn unstage(&self, shard: u8) {
+        self.target.unstage(shard);
+    }
+
+    fn stop_waiting(&self) {
+        self.target.stop_waiting();
     }
 
     fn reported(&self, shard: u8, since: Duration, report: &LeaderReport) {

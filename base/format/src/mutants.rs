@@ -46,6 +46,12 @@ pub const WAVES: &[(&str, &str)] = &[
     ),
     ("failure_spares_other_shards", "the other shards of a failed wave go on accepting writes"),
     ("parts_have_own_times", "the parts of a wave have different times"),
+    (
+        "follower_applies_part_alone",
+        "a follower applies a part before it has the others of its wave",
+    ),
+    ("follower_splits_part", "a follower's own wave may end within a part of the leader's"),
+    ("copy_ends_within_wave", "a new copy is complete although its shards are at different waves"),
     ("catalogue_joins_wave", "a change of the catalogue follows other records of its wave"),
 ];
 

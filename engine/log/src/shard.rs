@@ -132,6 +132,8 @@ pub(crate) struct Writer {
     pub made: u64,
     /// Set once the log flushes in waves.
     pub wave: Option<Membership>,
+    /// See [`Guard::pin`].
+    pub is_pinned: bool,
 }
 
 /// Data of the previous flush that the next header needs. Only the holder of the flush role locks it.

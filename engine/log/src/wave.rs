@@ -60,7 +60,6 @@ pub struct Waves<S> {
 pub(crate) struct Membership {
     pub counter: Arc<WaveCounter>,
     shards: usize,
-    is_pinned: bool,
 }
 
 impl<S> Waves<S> {
@@ -129,10 +128,18 @@ impl<S> ShardLog<S> {
         self.waves.get().is_some()
     }
 
-    /// The last sequence of every shard in the last durable wave; `None` without waves.
+    /// The last sequence of every shard in the last durable wave; `None` without waves. Not for hooks and wakers.
     #[must_use]
     pub fn wave_position(&self) -> Option<Arc<[u64]>> {
-        Some(self.waves.get()?.position.lock().clone())
+        let (waves, durable) = (self.waves.get()?, self.durable());
+        loop {
+            // The position follows the durable cursors by a moment.
+            let position = waves.position.lock().clone();
+            if position[usize::from(self.ident.shard)] >= durable || self.commit.is_poisoned() {
+                return Some(position);
+            }
+            std::thread::yield_now();
+        }
     }
 }
 
@@ -146,15 +153,13 @@ impl<S> Guard<'_, S> {
     /// While the log is pinned, all records join the open flush, even if its wave has ended. That is safe under the
     /// lock that reserved their room, because the wave cannot take the flush. Unpin before releasing the lock.
     pub fn pin(&mut self, is_pinned: bool) {
-        if let Some(wave) = &mut self.locked.writer.wave {
-            wave.is_pinned = is_pinned;
-        }
+        self.locked.writer.is_pinned = is_pinned;
     }
 
     /// See [`Guard::pin`].
     #[must_use]
     pub fn is_pinned(&self) -> bool {
-        self.locked.writer.wave.as_ref().is_some_and(|wave| wave.is_pinned)
+        self.locked.writer.is_pinned
     }
 }
 

@@ -87,7 +87,7 @@ pub fn runs() -> Vec<Vec<u8>> {
 /// Records that a follower accepts are divided into pieces without loss.
 pub fn records(data: &[u8]) -> Outcome {
     let (last, records) = (FIRST + COUNT - 1, data.to_vec());
-    let run = Run { epoch: EPOCH, first: FIRST, last, time_ms: 0, records };
+    let run = Run { epoch: EPOCH, first: FIRST, last, records, ..Run::default() };
     match records::split(record_seed(STORE, SHARD), run, FIRST - 1) {
         Ok(pieces) => {
             let whole: Vec<u8> =

@@ -78,10 +78,10 @@ fn follow(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
         if let FollowerEffect::Receive(_) = effect {
             shared.state.lock().shards[usize::from(shard)].asked = Some(now());
         }
-        let is_step = matches!(
-            effect,
-            FollowerEffect::Apply(_) | FollowerEffect::ReceiveImage(..) | FollowerEffect::Heard(_)
-        );
+        let is_step = match &effect {
+            FollowerEffect::Apply(run) => run.position.is_empty(),
+            effect => matches!(effect, FollowerEffect::ReceiveImage(..) | FollowerEffect::Heard(_)),
+        };
         let event = match effect {
             FollowerEffect::End(end) => {
                 if end.final_sequence().is_some() {
@@ -95,7 +95,8 @@ fn follow(shared: &Arc<Shared>, shard: u8) -> (bool, SessionEnd) {
             }
             effect => perform(shared, shard, &mut channel, effect),
         };
-        let goes_on = is_step && matches!(event, FollowerEvent::Done);
+        let goes_on = is_step && matches!(event, FollowerEvent::Done)
+            || matches!(event, FollowerEvent::Applied(_));
         let at = now();
         let heard = matches!(event, FollowerEvent::Frame(_)).then_some(at);
         session.observe(at, channel.has_frame());

@@ -82,6 +82,8 @@ pub enum FollowerEvent {
     ImageBegun(Option<ImageMark>),
     /// For [`FollowerEffect::Pass`]: whether the shard may continue.
     Passed(bool),
+    /// For [`FollowerEffect::Pass`] at a wave: the store has applied the staged records up to this sequence.
+    Applied(u64),
     /// The store has failed.
     Failed(StoreError),
     /// The connection ended, or another external reason ends the session.
@@ -99,7 +101,7 @@ pub enum FollowerEffect {
     Receive(Duration),
     /// Check that all shards follow this leader. Create the store if there is none.
     Join(Box<ShardInfo>),
-    /// Append and apply records.
+    /// Append and apply records. A run with a position is only staged.
     Apply(Run),
     /// Report the leader's time to the store. The shard has all of the leader's records.
     Heard(u64),

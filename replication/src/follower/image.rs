@@ -35,8 +35,9 @@ impl FollowerSession {
 
     /// Handles a part of an image. `log` is the end of the log received so far, or 0 while live records arrive.
     pub(super) fn image_part(&mut self, batch: SlotBatch, log: u64) -> Step {
-        let SlotBatch { epoch, first, last, time_ms, records, catalogue, place, .. } = batch;
-        if batch.flags & BATCH_IMAGE != 0 {
+        let SlotBatch { last, catalogue, place, .. } = batch;
+        if batch.has(BATCH_IMAGE) {
+            let records = batch.records;
             if log != 0 && log != last {
                 let text = "live records of an image changed their end, or followed its log";
                 return Err(SessionEnd::Protocol(text.to_owned()));
@@ -46,8 +47,8 @@ impl FollowerSession {
             let mark = place.and_then(|place| self.mark(last, Some(place)));
             return self.take_part(ImagePart::Live { up_to: last, place, records }, mark);
         }
-        let part = if batch.flags & BATCH_IMAGE_LOG != 0 {
-            let run = Run { epoch, first, last, time_ms, records };
+        let (is_log, run) = (batch.has(BATCH_IMAGE_LOG), self.run_of(batch)?);
+        let part = if is_log {
             // Changes of the catalogue need no barrier here: all shards reach these changes before the image replaces
             // the shard.
             check_run(self.seed, &run, log).map_err(invalid)?;
@@ -59,7 +60,7 @@ impl FollowerSession {
                 return Err(SessionEnd::Protocol(text));
             }
             self.image = Image::Received(Held { applied: last, durable: last, catalogue });
-            ImagePart::Complete { sequence: last, catalogue }
+            ImagePart::Complete { sequence: last, catalogue, position: run.position }
         };
         let mark = self.mark(last, None);
         self.take_part(part, mark)
@@ -67,8 +68,7 @@ impl FollowerSession {
 
     /// Adds log records to a finished image, which ends at `held` and waits for other shards.
     pub(super) fn extend_image(&mut self, batch: SlotBatch, held: Held) -> Step {
-        let SlotBatch { epoch, first, last, time_ms, records, .. } = batch;
-        let run = Run { epoch, first, last, time_ms, records };
+        let (last, run) = (batch.last, self.run_of(batch)?);
         let cuts = check_run(self.seed, &run, held.applied).map_err(invalid)?;
         let catalogue = cuts.iter().map(|cut| cut.2).fold(held.catalogue, u64::max);
         self.image = Image::Received(Held { applied: last, durable: last, catalogue });

@@ -170,10 +170,10 @@ impl FollowerSession {
             Image::Resuming { log } if image => self.resumed(batch, log),
             Image::Finished(held) if !image => self.extend_image(batch, held),
             Image::None if !image => {
-                let SlotBatch { epoch, first, last, time_ms, records, .. } = batch;
-                let run = Run { epoch, first, last, time_ms, records };
+                let run = self.run_of(batch)?;
                 // At a barrier, earlier records still wait.
-                let after = self.pieces.back().map_or(self.held.applied, |piece| piece.run.last);
+                let taken = self.staged.back().map_or(self.held.applied, |(last, _)| *last);
+                let after = self.pieces.back().map_or(taken, |piece| piece.run.last);
                 self.pieces.extend(split(self.seed, run, after).map_err(invalid)?);
                 self.proceed()
             }
@@ -221,11 +221,17 @@ impl FollowerSession {
                 return self.ask();
             }
         };
+        if !self.staged.is_empty() {
+            return self.proceed_in_wave();
+        }
+        if let Some(error) = self.farewell.take_if(|_| self.pieces.is_empty()) {
+            return Err(SessionEnd::Told(error));
+        }
         if let Some(barrier) = self.barrier(at)? {
             if at.durable < at.applied {
                 return self.expect(Expects::Synced, FollowerEffect::Sync);
             }
-            if self.is_barred && self.has_frame {
+            if self.is_barred && self.has_frame && self.farewell.is_none() {
                 return self.receive(Expects::Answer);
             }
             let reached = self.reached(at, &barrier);
@@ -238,6 +244,9 @@ impl FollowerSession {
             return self.expect(Expects::ImageInstalled(held), FollowerEffect::InstallImage);
         }
         if let Some(Piece { catalogue, run }) = self.pieces.pop_front() {
+            if !run.position.is_empty() {
+                return self.stage(run);
+            }
             let expects = Expects::Applied { last: run.last, catalogue };
             return self.expect(expects, FollowerEffect::Apply(run));
         }
@@ -278,7 +287,7 @@ impl FollowerSession {
     /// shard reports them all at the first barrier, so that no other shard waits for it at the later barriers.
     fn reached(&self, at: Held, barrier: &Barrier) -> Reached {
         let catalogue = match barrier {
-            Barrier::Epoch(_) => at.catalogue,
+            Barrier::Epoch(_) | Barrier::Wave => at.catalogue,
             Barrier::Catalogue(number) => at.catalogue.max(*number),
         };
         let newest = self.begun(at.applied).last();
@@ -307,14 +316,18 @@ impl FollowerSession {
             let expects = if streams { Expects::Told } else { Expects::AskSent { sync } };
             return self.send_ack(Ack::introduction(held.applied, durable, port), expects);
         }
-        if streams && (self.has_frame || !sync && self.told == Some((held.applied, durable))) {
+        let is_told = self.told == Some((held.applied, durable));
+        if streams && self.staged.is_empty() && (self.has_frame || !sync && is_told) {
             return self.receive(Expects::Answer);
         }
         (self.told, self.owes_receipt) = (Some((held.applied, durable)), false);
-        let room = if streams { self.window.used(self.limits.window()) } else { self.limits.room };
+        let room = if streams { self.room() } else { self.limits.room };
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX).min(u32::MAX >> 1);
         let ack = Ack { applied: held.applied, durable, room, wait_ms };
-        self.send_ack(ack, Expects::AskSent { sync })
+        self.is_behind = false;
+        // A shard with staged runs must not wait for the leader, because the other shards may complete their waves.
+        let waits = sync || self.staged.is_empty();
+        self.send_ack(ack, if waits { Expects::AskSent { sync } } else { Expects::Told })
     }
 
     /// Asks for a heartbeat at once, and grants no room, while this shard waits for others.

@@ -129,7 +129,11 @@ impl ImageSource for MemoryImage {
             return Ok(ImagePart::Log(run));
         }
         let state = shard.content.state_at(inner.seed(self.shard), self.log);
-        Ok(ImagePart::Complete { sequence: self.log, catalogue: state.catalogue })
+        Ok(ImagePart::Complete {
+            sequence: self.log,
+            catalogue: state.catalogue,
+            position: Vec::new(),
+        })
     }
 }
 

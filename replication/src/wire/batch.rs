@@ -2,6 +2,9 @@
 
 use crate::wire::frame::front;
 use crate::wire::{ImagePlace, Upstream, UpstreamHeader};
+use slotcask_format::bytes::Reader;
+use slotcask_format::flush::position_len;
+use slotcask_format::superblock::SHARD_COUNT_MAX;
 use slotcask_format::{Reason, layout};
 use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
@@ -24,6 +27,8 @@ const BATCH_LEADERS: u16 = 64;
 const BATCH_UPSTREAM: u16 = 128;
 /// Writes wait until these records are applied, so the follower acknowledges them before its sync too.
 pub const BATCH_RECEIPT: u16 = 256;
+/// The position of a wave precedes the records. Set according to [`SlotBatch::position`].
+const BATCH_POSITION: u16 = 512;
 
 /// What a frame costs of a window besides its records, so that a window also limits the number of frames.
 const FRAME_COST: usize = 1024;
@@ -40,7 +45,7 @@ layout! {
         time_ms: U64 = "time of the leader when it flushed the last record; without records its time now, or 0 when the follower does not have all. What is due by then has expired. A leader that is a copy gives the time up to which the last record makes the follower complete, by the clock of the server that leads; 0 for unknown. Milliseconds since 1970",
         catalogue: U64 = "image complete: newest change of the catalogue in it; zero otherwise",
         epoch: U32 = "epoch of the records, one for all; 0 without records and for live records of an image",
-        flags: U16 = "1 more follows, 2 image: live records, 4 image: log, 8 image complete, 16 the place of live records stands before them, 32 the image goes on as the Resume asked, 64 the node ids of the servers that the leader follows stand in the place of records, the nearest first, 128 the state of a leader that is a copy stands before records and node ids, 256 acknowledge before the sync too",
+        flags: U16 = "1 more follows, 2 image: live records, 4 image: log, 8 image complete, 16 the place of live records stands before them, 32 the image goes on as the Resume asked, 64 the node ids of the servers that the leader follows stand in the place of records, the nearest first, 128 the state of a leader that is a copy stands before records and node ids, 256 acknowledge before the sync too, 512 the position of a wave stands directly before the records",
         acks: U16 = "in a stream: Acks and Resumes that the leader had received before it read its state, and that no earlier frame has counted. Zero before version 11",
     }
 }
@@ -74,6 +79,9 @@ pub struct SlotBatch {
     pub leaders: Vec<[u8; 16]>,
     /// State of the top leader, if the sender is itself a follower. Never set in an image.
     pub upstream: Option<Upstream>,
+    /// The last sequence of every shard in the wave that ends with these records, or that a complete image must reach.
+    /// Empty without waves.
+    pub position: Vec<u64>,
     /// Encoded records.
     pub records: Vec<u8>,
 }
@@ -117,6 +125,7 @@ impl SlotBatch {
         let place_flag = if self.place.is_some() { BATCH_PLACE } else { 0 };
         let leaders_flag = if self.leaders.is_empty() { 0 } else { BATCH_LEADERS };
         let upstream_flag = if self.upstream.is_some() { BATCH_UPSTREAM } else { 0 };
+        let position_flag = if self.position.is_empty() { 0 } else { BATCH_POSITION };
         let header = BatchHeader {
             first: U64::new(self.first),
             last: U64::new(self.last),
@@ -124,18 +133,22 @@ impl SlotBatch {
             time_ms: U64::new(self.time_ms),
             catalogue: U64::new(self.catalogue),
             epoch: U32::new(self.epoch),
-            flags: U16::new(self.flags | place_flag | leaders_flag | upstream_flag),
+            flags: U16::new(self.flags | place_flag | leaders_flag | upstream_flag | position_flag),
             acks: U16::new(self.acks),
         };
         let place = self.place.as_ref().map_or(&[][..], |place| &place.0);
         let upstream = self.upstream.as_ref().map_or(Vec::new(), Upstream::encode);
-        [header.as_bytes(), place, &upstream, self.leaders.as_flattened()].concat()
+        let mut bytes = [header.as_bytes(), place, &upstream, self.leaders.as_flattened()].concat();
+        let count = (!self.position.is_empty()).then_some(self.position.len() as u64);
+        bytes.extend(count.iter().chain(&self.position).flat_map(|word| word.to_le_bytes()));
+        bytes
     }
 
     pub(super) fn decode(mut payload: Vec<u8>) -> Result<Self, Reason> {
         let (header, _): (BatchHeader, _) = front(&payload)?;
         let has_upstream = header.flags.get() & BATCH_UPSTREAM != 0;
-        let flags = header.flags.get() & !BATCH_UPSTREAM;
+        let has_position = header.flags.get() & BATCH_POSITION != 0;
+        let flags = header.flags.get() & !(BATCH_UPSTREAM | BATCH_POSITION);
         // A batch has at most one of the remaining flags.
         let has_leaders = flags == BATCH_LEADERS;
         let additions = BATCH_MORE | BATCH_PLACE | BATCH_RESUMED | BATCH_RECEIPT;
@@ -166,7 +179,10 @@ impl SlotBatch {
         };
         let place_len = place.map_or(0, |_| ImagePlace::SIZE);
         let upstream_len = upstream.map_or(0, |_| UpstreamHeader::SIZE);
-        payload.drain(..BatchHeader::SIZE + place_len + upstream_len);
+        let mut front = BatchHeader::SIZE + place_len + upstream_len;
+        let position = if has_position { position(&payload[front..])? } else { Vec::new() };
+        front += if has_position { position_len(1 + position.len()) } else { 0 };
+        payload.drain(..front);
         let leaders = if has_leaders { nodes(&std::mem::take(&mut payload))? } else { Vec::new() };
         let batch = Self {
             first: header.first.get(),
@@ -180,12 +196,16 @@ impl SlotBatch {
             place,
             leaders,
             upstream,
+            position,
             records: payload,
         };
         let dense = !batch.records.is_empty() && kind != BATCH_IMAGE;
         if dense != (batch.first != 0) || dense != (batch.epoch != 0) {
             let (what, expected) = ("first sequence and epoch of a batch", u64::from(dense));
             return Err(Reason::Mismatch { what, expected, found: batch.first });
+        }
+        if has_position && !dense && kind != BATCH_IMAGE_COMPLETE {
+            return Err(Reason::Unknown { what: "batch flags", found: header.flags.get().into() });
         }
         if batch.first > batch.last {
             let (found, max) = (batch.first, batch.last);
@@ -197,6 +217,16 @@ impl SlotBatch {
         }
         Ok(batch)
     }
+}
+
+/// The position at the front of `bytes`: the number of shards, and a sequence for each.
+fn position(bytes: &[u8]) -> Result<Vec<u64>, Reason> {
+    let mut reader = Reader::new(bytes);
+    let (found, max) = (reader.u64()?, SHARD_COUNT_MAX.into());
+    if found == 0 || found > max {
+        return Err(Reason::Range { what: "shards of a wave", found, max });
+    }
+    (0..found).map(|_| reader.u64()).collect()
 }
 
 /// The node ids in a heartbeat.
@@ -224,6 +254,17 @@ mod tests {
         let image =
             SlotBatch { flags: BATCH_IMAGE, upstream: Some(upstream), ..SlotBatch::default() };
         assert!(SlotBatch::decode(image.encode_header()).is_err());
+    }
+
+    #[test]
+    fn records_name_the_position_of_their_wave() {
+        let records = SlotBatch { first: 3, last: 4, epoch: 1, ..SlotBatch::default() };
+        let batch = SlotBatch { position: vec![4, 9], records: vec![7; 48], ..records };
+        let header = batch.encode_header();
+        assert_eq!(SlotBatch::decode([&header[..], &batch.records].concat()), Ok(batch));
+        assert!(SlotBatch::decode(header[..header.len() - 1].to_vec()).is_err());
+        let heartbeat = SlotBatch { position: vec![4, 9], ..SlotBatch::default() };
+        assert!(SlotBatch::decode(heartbeat.encode_header()).is_err());
     }
 
     #[test]

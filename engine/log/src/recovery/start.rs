@@ -336,6 +336,7 @@ impl Opening {
             wanted: 0,
             made: 0,
             wave: None,
+            is_pinned: false,
         };
         let keeps = Arc::new(Keeps::new(self.env.clock.clone()));
         if !self.config.history_time.is_zero() {

@@ -38,7 +38,7 @@ impl<S> Waves<S> {
             for guard in &mut guards {
                 let (counter, shards) = (Arc::clone(&waves.counter), members.len());
                 guard.split_flush();
-                guard.locked.writer.wave = Some(Membership { counter, shards, is_pinned: false });
+                guard.locked.writer.wave = Some(Membership { counter, shards });
                 _ = guard.log.waves.set(Arc::clone(&waves));
             }
             drop(guards);
