@@ -161,7 +161,7 @@ impl Store {
         Ok(map)
     }
 
-    /// As [`Store::map`], but a new map is a cask table on shard 0, where transactions can use it with other such maps.
+    /// As [`Store::map`], but a new map is a cask table on shard 0, so that its writes need one lock and one sync.
     pub(crate) fn pinned_map<K: Key, V: Value>(&self, name: &str) -> Result<Map<K, V>> {
         self.open_map(name, Placement::Hashed, || {
             CaskOptions::new().ordered(true).pinned(0).schema(name)

@@ -76,7 +76,7 @@ impl Store {
     /// ```
     ///
     /// # Errors
-    /// As [`Store::transact`]; all keys must lie on shard 0. After an error, nothing is written, and the next call runs `f`;
+    /// As [`Store::transact`]. After an error, nothing is written, and the next call runs `f`;
     /// after [`Error::NotEnoughReplicas`], the next call only waits for the followers again.
     /// If `f` returns `Ok`, the migration is complete, also after a rollback.
     pub fn migrate(&self, name: &str, f: impl FnMut(&Transaction) -> Result<()>) -> Result<bool> {
@@ -133,7 +133,8 @@ impl Store {
         mut f: impl FnMut(O::Key, <O::Value as Value>::Item) -> std::result::Result<Option<Own<N>>, E>,
     ) -> std::result::Result<bool, E> {
         promoted!(self.inner, store => store.try_migrate_rows(name, old, new, f));
-        // On one shard, each step conflicts with the completion. On several, a late step could overwrite newer rows.
+        // In one transaction, each step conflicts with the completion. Without waves, a late step on several shards could
+        // overwrite newer rows.
         let turn = self.turn_of(name);
         let _turn = (self.shard_count() > 1).then(|| self.take_turn(&turn)).transpose()?;
         let freeze = || {
@@ -330,7 +331,10 @@ impl<R: Backing> Migrations<R> {
                 AsValue::<N::Value>::to_value(&value).map_err(|it| named(writer.refused(it)))?;
             Ok(Some(Row { key: AsKey::<N::Key>::to_bytes(&key), value, life: *life }))
         };
-        let run = |guard| Run { name, list, guard, old, new, writer }.finish(&mut convert);
+        let run = |guard| {
+            let is_whole = run::is_whole(&guard, name)?;
+            Run { name, list, guard, old, new, writer, is_whole }.finish(&mut convert)
+        };
         let has_completed = match (freeze().and_then(run), failure) {
             (Ok(has_completed), _) => has_completed,
             (Err(_), Some(failure)) => return Err(failure),

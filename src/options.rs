@@ -628,7 +628,7 @@ impl TableOptions {
         }
     }
 
-    /// Places all keys on one shard, so that a batch can contain any of them. If the store has no shard `shard`, the
+    /// Places all keys on one shard, so that a batch of them syncs only one log. If the store has no shard `shard`, the
     /// keys go to shard 0.
     #[must_use]
     pub const fn pinned(mut self, shard: u8) -> Self {

@@ -109,7 +109,7 @@ impl Read {
         match &self.0 {
             What::Slot { route, .. } if route.shard != shard => {}
             What::Record { route, .. } if route.shard != shard => {}
-            What::Large(read) if read.shard != shard => {}
+            What::Large(read) if read.parts().all(|(own, _)| *own != shard) => {}
             What::Slot { table, route, .. } => set.add_key(table.shared.id, route.hash),
             What::Record { table, route, .. } => set.add_key(table.shared.id, route.hash.stored),
             What::Keys(_) if mutants::active("transact_read_set_forgets_ranges") => {}

@@ -220,7 +220,7 @@ fn put_keeping<T: WriteTable>(
 /// A pair waiting to be stored, with its shard; `None` once it is stored.
 type Staged<'a> = Option<(usize, HashedKey<'a>, Change<'a>)>;
 
-/// Stores many pairs, then waits for the durability of all.
+/// Stores many pairs in their order, then waits for the durability of all.
 pub(crate) fn put_many<T: WriteTable, K: AsRef<[u8]>, V: AsRef<[u8]>>(
     table: &T,
     pairs: &[(K, V)],
@@ -267,34 +267,32 @@ pub(crate) fn put_many<T: WriteTable, K: AsRef<[u8]>, V: AsRef<[u8]>>(
     store.finish_all(&last, options, deadline)
 }
 
-/// Stores the pairs of a group that belong to `shard`. Returns the last sequence.
+/// Stores the next pairs of a group, as far as they belong to `shard`. Returns the last sequence.
 fn put_staged(
     guard: &mut ShardGuard<'_>,
     shard: usize,
     group: &mut [Staged<'_>; GROUP],
 ) -> std::result::Result<u64, WriteBlocked> {
-    if put_run(guard, shard, group)? {
-        group.iter_mut().for_each(|staged| _ = staged.take_if(|(at, ..)| *at == shard));
-    }
+    let is_stored = put_run(guard, shard, group)?;
     for staged in group {
-        if let Some((at, key, change)) = staged
-            && *at == shard
-        {
-            guard.write(guard.find(*key)?, change)?;
-            *staged = None;
+        match staged {
+            Some((at, ..)) if *at != shard => break,
+            Some((_, key, change)) if !is_stored => _ = guard.write(guard.find(*key)?, change)?,
+            _ => {}
         }
+        *staged = None;
     }
     Ok(guard.last_sequence())
 }
 
-/// Stores the pairs of a group that belong to `shard` as a run. Returns false if they must be stored one by one.
+/// Stores the next pairs of a group that belong to `shard` as a run. Returns false if they must be stored one by one.
 #[inline]
 fn put_run(
     guard: &mut ShardGuard<'_>,
     shard: usize,
     group: &[Staged<'_>; GROUP],
 ) -> std::result::Result<bool, WriteBlocked> {
-    let pairs = group.iter().flatten().filter(|(at, ..)| *at == shard);
+    let pairs = group.iter().flatten().take_while(|(at, ..)| *at == shard);
     let Some((_, key @ HashedKey::Cask(_, hash), change)) = pairs.clone().next() else {
         return Ok(false);
     };

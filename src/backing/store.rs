@@ -82,8 +82,8 @@ impl StoreHandle {
         let is_spread = table.schema.placement == Placement::Hashed;
         let reason = if is_cache && kind == GuardKind::Indexes {
             "has a size limit, and evictions would leave entries in its indexes; use a map without limits"
-        } else if is_spread && self.shard_count > 1 && kind == GuardKind::Indexes {
-            "lies on several shards; move it to one with `Store::migrate_in_place`, or copy the store to one shard (`slotcask reshard DIR TO --shards 1`)"
+        } else if is_spread && self.is_independent() && kind == GuardKind::Indexes {
+            "lies on several shards, which are independent; leave out `independent_shards`, or move it to one shard with `Store::migrate_in_place`"
         } else if kind.name_for(&table.schema.name).len() > TABLE_NAME_LEN_MAX {
             "has a name that leaves no room for the prefix of its guard; use a name of at most 237 bytes"
         } else {

@@ -11,7 +11,7 @@ impl Batch {
     /// Adds a shard to a batch whose first key lies on another one.
     #[inline(never)]
     pub(super) fn span(&mut self, first: usize, shard: usize) -> Result<()> {
-        if self.store.options.independent_shards && !self.store.is_in_waves() {
+        if self.store.is_independent() {
             return Err(Error::BatchOverShards { first: first as u32, second: shard as u32 });
         }
         if self.spanned.is_empty() {

@@ -105,6 +105,6 @@ impl Store {
             }
         }
         records.put_if_absent_with(&(self.id().0, id), types, &options)?;
-        if self.shard_count() > 1 { self.accepted(0)?.here().wait() } else { Ok(()) }
+        if self.inner.keeps_order() { Ok(()) } else { self.accepted(0)?.here().wait() }
     }
 }

@@ -1,5 +1,5 @@
 //! The usual put of a store, without the bookkeeping of a transaction: all indexes are built, neither the old nor the new
-//! value expires, and no other row has had the new unique keys. Any other put is left to `table`.
+//! value expires, the row lies on the shard of the indexes, and no other row has had the new unique keys. Any other put is left to `table`.
 
 use super::stored::{LIST, State};
 use super::table::{IndexedTable, Known};
@@ -37,6 +37,9 @@ impl<R: Backing> IndexedTable<R> {
             return Ok(false);
         }
         let (route, deadline) = (rows.route(row), store.deadline(options));
+        if route.shard != guard.route(LIST).shard {
+            return Ok(false);
+        }
         let (Some(list_at), found) = (list_place(&known, guard)?, rows.find(route, row)?) else {
             return Ok(false);
         };

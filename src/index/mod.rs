@@ -77,7 +77,8 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::map`]. [`Error::Options`] for an index that is declared twice, and for an
-    /// existing map that has a size limit or lies on several shards. A new map lies on shard 0.
+    /// existing map that has a size limit or lies on independent shards. A new map lies on shard 0, with
+    /// its indexes.
     pub fn indexed_map<K: Key + Debug + 'static, V: Value + 'static>(
         &self,
         name: &str,

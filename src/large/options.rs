@@ -27,7 +27,7 @@ impl LargeOptions {
         Self(CaskOptions::new().ordered(true).key_len_max(LARGE_KEY_LEN_MAX))
     }
 
-    /// Places all keys on one shard, so that a batch can contain any of them. If the store has no
+    /// Places all keys on one shard, so that a batch of them syncs only one log. If the store has no
     /// shard `shard`, the keys go to shard 0.
     #[must_use]
     pub const fn pinned(self, shard: u8) -> Self {

@@ -41,7 +41,7 @@ pub(super) fn span_of_prefix(prefix: &[u8]) -> KeySpan {
 }
 
 impl LargeRange {
-    pub(super) fn new(
+    pub(crate) fn new(
         table: &LargeTable,
         (views, now_ms): (Vec<View>, u64),
         span: KeySpan,
@@ -119,6 +119,12 @@ impl LargeRange {
     #[inline]
     pub fn next_ref(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         Ok(self.next_row()?.map(|row| (row.key, row.value.unwrap_or_default())))
+    }
+
+    /// As [`LargeRange::next_ref`]: the row, and the sequence of the table's last record on its shard.
+    pub(crate) fn next_seen(&mut self) -> Result<Option<(Row<'_>, u64)>> {
+        self.next_row()?;
+        Ok(self.cursors.last().map(|(cursor, at)| (cursor.row(), self.views[*at].sequence())))
     }
 
     /// The expiry time of the row that was returned last.

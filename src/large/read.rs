@@ -14,25 +14,29 @@ use slotcask_shard::{Error, KeySpan, ReadSet, Result};
 #[derive(Debug)]
 pub(crate) struct LargeRead {
     pub table: LargeTable,
-    pub shard: usize,
+    /// The first shard that was read, with the sequence of the table's last record there before the read.
+    pub part: (usize, u64),
+    /// The same for the other shards of a range.
+    pub others: Vec<(usize, u64)>,
     /// The keys that were read, with or without values.
     pub spans: Vec<KeySpan>,
     /// Number of rows that were found in them.
     pub rows: usize,
-    /// Sequence of the table's last record before the read.
-    pub sequence: u64,
     /// The earliest expiry time of the values that were found.
     pub expires_ms: Option<u64>,
 }
 
 impl LargeRead {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &(usize, u64)> {
+        std::iter::once(&self.part).chain(&self.others)
+    }
+
     /// Returns whether the read would have the same result now.
     pub(crate) fn holds(&self) -> bool {
         self.expires_ms.is_none_or(|at| at > self.table.store.now_ms())
-            && !self
-                .spans
-                .iter()
-                .any(|span| self.table.part(self.shard).has_changed(span, self.sequence))
+            && !self.parts().any(|(shard, sequence)| {
+                self.spans.iter().any(|span| self.table.part(*shard).has_changed(span, *sequence))
+            })
     }
 
     pub(crate) fn add_to(&self, set: &mut ReadSet) {
@@ -208,9 +212,9 @@ impl LargeTable {
         sequence: u64,
         f: impl FnOnce(&[u8]) -> T,
     ) -> Seen<T> {
-        let (table, shard) = (self.local(), self.shard_of(key));
+        let (table, part) = (self.local(), (self.shard_of(key), sequence));
         let (spans, expires_ms) = (vec![KeySpan::of_key(key)], found.and_then(|(_, at)| at));
-        let read = LargeRead { table, shard, spans, rows: 1, sequence, expires_ms }.into();
+        let read = LargeRead { table, part, others: Vec::new(), spans, rows: 1, expires_ms }.into();
         Seen { value: found.map(|(value, _)| f(value)), expires_ms, read }
     }
 }

@@ -4,7 +4,7 @@
 
 use super::read::{self, Row};
 use super::resume::{Compared, Comparison};
-use super::run::{Stored, left_out_key, left_out_of};
+use super::run::{Stored, left_out_key, left_out_of, whole_key};
 use super::{Own, StoreMap, begun, has_rows, is_frozen, maps_hash, maps_key, misspelt, refusal};
 use crate::backing::{Backing, GuardKind, ROWS_MAX, SOON};
 use crate::either::{AnyTable, MapTable};
@@ -47,7 +47,7 @@ impl Store {
     /// # Errors
     /// As [`Store::migrate_rows`] and [`Store::rename_table`]; errors of the functions that open the maps;
     /// [`Error::Options`] if one of them uses another name. After an error of a row or of `f`, the next call starts over. After
-    /// a crash, it resumes if `f` converts the copied rows as before, and the new map lies on one shard.
+    /// a crash, it resumes if `f` converts the copied rows as before.
     pub fn migrate_in_place<O: StoreMap, N: StoreMap>(
         &self,
         name: &str,
@@ -167,6 +167,11 @@ impl Store {
         }
         let guard = self.open_cask(&GuardKind::Migrated.name_for(old.name()))?;
         let (new, turn) = (AnyTable::new(&self.inner, self.named(&interim)?), self.turn_of(name));
+        // Without waves, such a run has copies beyond its cursor, which no comparison covers.
+        let is_spread = new.head().schema.placement == Placement::Hashed && self.shard_count() > 1;
+        if is_spread && !guard.contains(whole_key(name))? {
+            return Ok(false);
+        }
         let mut convert = |Row { key, value, .. }: &Row| {
             let _mark = ReentryGuard::set(Closure::Transaction);
             turn.1.fetch_add(1, Relaxed);
@@ -232,10 +237,8 @@ impl Store {
             Some(types) => types == (N::Key::type_name(), N::Value::value_name()),
             None => schema.kind != TableKind::Fixed || lens == N::Key::LEN.zip(N::Value::VALUE_LEN),
         };
-        // Such a run has copies beyond its cursor, which no comparison covers.
-        let is_spread = schema.placement == Placement::Hashed && self.shard_count() > 1;
         let has_kind = (schema.kind == TableKind::Large) == N::Table::IS_LARGE;
-        Ok(has_types && has_kind && !is_spread)
+        Ok(has_types && has_kind)
     }
 
     /// The progress of the migration `name` since `map` was frozen.

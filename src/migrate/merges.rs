@@ -1,7 +1,7 @@
 //! Notices rows that get the same key in the new map.
 //!
 //! A copy whose key is taken merges two rows, unless it meets its own earlier copy. That is possible only if a run begins
-//! with rows in the new map, or resumes one that spans shards. In such a run, a row with an equal value counts as that copy.
+//! with rows in the new map, or resumes one that spans shards without waves. In such a run, a row with an equal value counts as that copy.
 
 use super::read::Row;
 use super::run::{Copied, Run};

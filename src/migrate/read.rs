@@ -27,7 +27,7 @@ pub(super) struct Part {
 /// A position in an unordered table: a shard, its next slot, and a hash of the keys before that slot.
 type Slot = (u32, u32, u64);
 
-/// Reads up to `limit` rows after `position`. `transaction` is given if it lies on the only shard of the map.
+/// Reads up to `limit` rows after `position`. `transaction` is given if it can read all shards of the map.
 pub(super) fn part<S: Backing>(
     old: &S,
     transaction: Option<&Running<S>>,

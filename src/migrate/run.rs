@@ -1,7 +1,8 @@
 //! Copies the rows of a frozen map in steps.
 //!
 //! Three things must become durable in this order, also on followers: the copied rows, the cursor in the guard, and the
-//! name in the list of migrations. Those that lie on one shard commit together, and a barrier separates the others.
+//! name in the list of migrations. With waves they commit together. Without them, those that lie on one shard do, and a
+//! barrier separates the others:
 //!
 //! | the new map lies on | the guard lies on | a step commits |
 //! | --- | --- | --- |
@@ -43,6 +44,17 @@ pub(super) fn left_out_key(name: &str) -> String {
     format!("{name}\0left")
 }
 
+/// The key in the guard while all steps of the run were transactions over shards, so that no copy lies beyond the cursor.
+pub(super) fn whole_key(name: &str) -> String {
+    format!("{name}\0whole")
+}
+
+/// Returns whether the steps of a run can be transactions over all shards. A run that began without waves ends as it began.
+pub(super) fn is_whole<R: Backing>(guard: &R, name: &str) -> Outcome<bool, R> {
+    let has_waves = guard.placed().is_some_and(|it| it.store().is_in_waves());
+    Ok(has_waves && (!guard.has(name.as_bytes())? || guard.has(whole_key(name).as_bytes())?))
+}
+
 /// Reads [`Cursor::left_out`]. Earlier releases did not count, so any number is possible.
 pub(super) fn left_out_of(stored: Option<&[u8]>) -> u64 {
     stored.and_then(|it| it.try_into().ok()).map_or(u64::MAX, u64::from_le_bytes)
@@ -57,7 +69,7 @@ pub(super) type Copied = (Row, Vec<u8>);
 /// The result of a step's transaction.
 struct Step {
     cursor: Cursor,
-    /// The old rows that remain to be copied, because the new map lies on other shards than the guard.
+    /// The old rows that remain to be copied, because the transaction cannot reach the new map.
     left: Vec<Row>,
     is_first: bool,
     is_last: bool,
@@ -73,6 +85,8 @@ pub(super) struct Run<'a, R, S, T, W> {
     pub new: &'a T,
     /// Writes to `new` and to its indexes.
     pub writer: &'a W,
+    /// See [`is_whole`].
+    pub is_whole: bool,
 }
 
 impl<R, S, T, W> Run<'_, R, S, T, W>
@@ -317,6 +331,9 @@ where
     pub(super) fn save(&self, transaction: &Running<R>, cursor: &Cursor) -> Outcome<(), R> {
         let Cursor { witness, position, left_out } = cursor.clone();
         self.stage(transaction, left_out_key(self.name).as_bytes(), Some(&left_out.to_le_bytes()))?;
+        if self.is_whole {
+            self.stage(transaction, whole_key(self.name).as_bytes(), Some(&[]))?;
+        }
         let map = if position.is_some() { self.new.name() } else { "" };
         let stored = AsKey::<Stored>::to_bytes(&(map, witness, position.unwrap_or_default()));
         self.stage(transaction, self.name.as_bytes(), Some(&stored))
@@ -390,9 +407,10 @@ where
         self.new.as_cask().is_some_and(CaskTable::is_cache)
     }
 
-    /// Returns whether all rows of a table lie on the shard of the guard.
+    /// Returns whether a transaction can combine all rows of a table with the guard.
     pub(super) fn is_near(&self, table: &impl Backing) -> bool {
-        table.placed().map(|it| it.shard()) == self.guard.placed().map(|it| it.shard())
+        self.is_whole
+            || table.placed().map(|it| it.shard()) == self.guard.placed().map(|it| it.shard())
     }
 
     /// Returns whether rows, cursor and name commit together.

@@ -18,7 +18,7 @@ impl Store {
     /// Returns whether the store was opened with [`Options::independent_shards`], and has several shards.
     #[must_use]
     pub fn has_independent_shards(&self) -> bool {
-        self.inner.options.independent_shards && self.shard_count() > 1 && !self.has_waves()
+        self.inner.is_independent() && !self.has_waves()
     }
 
     /// Returns whether the shards flush together, in waves. Every crash and every follower then shows the writes of all
@@ -47,6 +47,16 @@ impl Options {
 }
 
 impl StoreInner {
+    /// Returns whether writes over several shards are refused.
+    pub(crate) fn is_independent(&self) -> bool {
+        self.options.independent_shards && self.shard_count > 1 && !self.is_in_waves()
+    }
+
+    /// Returns whether all writes survive a crash, and reach followers, in their order.
+    pub(crate) fn keeps_order(&self) -> bool {
+        self.shard_count == 1 || self.is_in_waves()
+    }
+
     /// Returns whether the logs flush in waves now.
     #[inline]
     pub(crate) fn is_in_waves(&self) -> bool {

@@ -1,9 +1,9 @@
 //! Range reads of large tables in transactions.
 
-use crate::large::{LargeRead, LargeTable};
+use crate::large::{LargeRange, LargeRead, LargeTable};
 use crate::reads::{Read, Seen};
 use crate::transact::{KeyWalk, TransactionBackend};
-use slotcask_large::{Cursor, View};
+use slotcask_large::View;
 use slotcask_shard::{KeySpan, Result};
 use slotcask_typed::Span;
 
@@ -17,31 +17,26 @@ pub(crate) struct Current {
     expires_ms: Option<u64>,
 }
 
-/// The live keys of a table on one shard.
+/// The live keys of a table.
 struct Walk<'a> {
     table: &'a LargeTable,
-    view: View,
+    views: Vec<View>,
     now_ms: u64,
-    cursor: Option<(Cursor, KeySpan)>,
+    range: Option<LargeRange>,
     expires_ms: Option<u64>,
 }
 
 impl KeyWalk for Walk<'_> {
     fn begin(&mut self, span: &KeySpan, descending: bool) {
-        self.cursor = Some((self.view.cursor(span, descending), span.clone()));
+        let range = LargeRange::new(self.table, (self.views.clone(), self.now_ms), span.clone());
+        self.range = Some(range.directed(descending));
     }
 
     fn next(&mut self, backend: &mut TransactionBackend) -> Result<Option<&[u8]>> {
-        let Some((cursor, span)) = &mut self.cursor else { return Ok(None) };
-        let note = |gap| self.table.mark_gap(0, (&self.view, self.now_ms), gap);
-        if !cursor
-            .advance_live((span, self.now_ms), note)
-            .map_err(|error| self.table.failed(error))?
-        {
-            return Ok(None);
-        }
-        let (row, current) = (cursor.row(), backend.current());
-        current.of = Some((self.table.shared.id, self.view.sequence()));
+        let Some(range) = &mut self.range else { return Ok(None) };
+        let Some((row, sequence)) = range.next_seen()? else { return Ok(None) };
+        let current = backend.current();
+        current.of = Some((self.table.shared.id, sequence));
         row.key.clone_into(&mut current.key);
         row.value.unwrap_or_default().clone_into(&mut current.value);
         current.expires_ms = row.expiry();
@@ -77,21 +72,15 @@ impl LargeTable {
     ) -> Result<Read> {
         backend.join_all(&self.store, self.parts().map(|(shard, _)| shard))?;
         let now_ms = slotcask_typed::Timed::now_ms(backend)?;
-        let ((shard, _), view) =
-            self.parts().zip(self.views()?.0).next().ok_or_else(|| self.shared.gone())?;
-        let mut walk = Walk { table: self, view, now_ms, cursor: None, expires_ms: None };
+        let views = self.views()?.0;
+        let mut walk = Walk { table: self, views, now_ms, range: None, expires_ms: None };
         let parts = backend.scan((self.shared.id, &mut walk), span, descending, f);
         backend.current().of = None;
         let (spans, keys): (_, Vec<_>) = parts?.into_iter().unzip();
         let (table, rows) = (self.local(), keys.iter().map(Vec::len).sum());
-        Ok(LargeRead {
-            table,
-            shard,
-            spans,
-            rows,
-            sequence: walk.view.sequence(),
-            expires_ms: walk.expires_ms,
-        }
-        .into())
+        let mut seen =
+            self.parts().zip(&walk.views).map(|((shard, _), view)| (shard, view.sequence()));
+        let (part, expires_ms) = (seen.next().ok_or_else(|| self.shared.gone())?, walk.expires_ms);
+        Ok(LargeRead { table, part, others: seen.collect(), spans, rows, expires_ms }.into())
     }
 }

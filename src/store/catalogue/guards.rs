@@ -14,7 +14,7 @@ use slotcask_format::superblock::FEATURE_GUARDS;
 use slotcask_shard::{Bar, Error, Result, TableHead};
 
 impl StoreInner {
-    /// Creates a guard for a table that lies on one shard, unless it has that guard. Durable when this returns.
+    /// Creates a guard for a table, on its only shard or on shard 0, unless it has that guard. Durable when this returns.
     pub(crate) fn add_guard(&self, table: &TableHead, kind: GuardKind) -> Result<NamedTable> {
         let shard = match table.schema.placement {
             Placement::Hashed => 0,
@@ -50,9 +50,9 @@ impl StoreInner {
     }
 
     /// Orders the logs of all shards: no later write survives a crash, or reaches a follower's copy, without all earlier
-    /// ones. Each change of the catalogue does that, so this clears a table that is always empty.
+    /// ones. Without waves, only a change of the catalogue does that, so this clears a table that is always empty.
     pub(crate) fn barrier(&self) -> Result<()> {
-        if self.shard_count == 1 {
+        if self.keeps_order() {
             return Ok(());
         }
         self.require_guards(&mut *self.lock_catalogue()?)?;

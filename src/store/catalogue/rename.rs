@@ -72,7 +72,7 @@ impl StoreInner {
 
     /// Recovery completes a rename that one shard has logged, so the rows on the others must be durable first.
     fn sync_for_rename(&self) -> Result<()> {
-        for shard in self.shards.iter().filter(|_| self.shards.len() > 1) {
+        for shard in self.shards.iter().filter(|_| !self.keeps_order()) {
             let last = shard.lock().last_sequence();
             shard.wait_durable(last, None)?;
         }
