@@ -31,3 +31,4 @@ pub mod script;
 pub mod suite;
 pub mod tables;
 pub mod verdict;
+pub mod waves;

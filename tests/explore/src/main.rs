@@ -14,7 +14,7 @@ use slotcask_explore::suite::{Size, Suite};
 use slotcask_explore::tables::Tables;
 use slotcask_explore::{
     archives, catalogue, copies, damage, interleave, io_error, kill, killed, lengths, manifest,
-    mutants, pairs, race, reader, replicate, resurrect,
+    mutants, pairs, race, reader, replicate, resurrect, waves,
 };
 use slotcask_format::mutants::{ARE_BUILT, pick, was_reached};
 use slotcask_io::sim::Profile;
@@ -197,6 +197,15 @@ enum Command {
     },
     /// Interrupted changes of the catalogue over two shards.
     Catalogue,
+    /// Transfers over four shards, with crashes, failing syncs, followers and a promotion.
+    Waves {
+        /// Number of seeds.
+        #[arg(long, default_value_t = 20)]
+        seeds: u64,
+        /// First seed.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+    },
     /// Compressed values with wrong declared lengths.
     Lengths,
     /// Child process of `kill`.
@@ -336,6 +345,7 @@ impl Command {
             Self::Bitflip { .. } | Self::Misplace { .. } => "faults",
             Self::Kill { .. } => "cycles",
             Self::Catalogue => "stores opened",
+            Self::Waves { .. } => "states judged",
             Self::Lengths => "lengths tried",
             Self::Resurrect { .. } => "sequences",
             Self::Replication { .. } => "worlds",
@@ -521,6 +531,10 @@ fn run(args: Args, started: Instant) -> ExitCode {
         Command::Catalogue => {
             let (opened, violation) = catalogue::run(large);
             (json!({"stores opened": opened}), violation.into_iter().collect())
+        }
+        Command::Waves { seeds, seed } => {
+            let (judged, violation) = waves::run(seed, seeds);
+            (json!({"states judged": judged}), violation.into_iter().collect())
         }
         Command::Lengths => {
             let (tried, violation) = lengths::run();

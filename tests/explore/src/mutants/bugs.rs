@@ -1,7 +1,7 @@
 //! The planted bugs that the explorer must catch, each with the row that catches it.
 
 use crate::suite::table::{ROWS, Row};
-use slotcask_format::mutants::{ARCHIVE, CASK, CORE, LARGE, REPLICATION};
+use slotcask_format::mutants::{ARCHIVE, CASK, CORE, LARGE, REPLICATION, WAVES};
 
 /// A planted bug, and how to catch it.
 #[derive(Debug, Clone, Copy)]
@@ -19,12 +19,13 @@ pub struct Bug {
 }
 
 /// The components, each with its bugs.
-pub const COMPONENTS: [(&str, &[(&str, &str)]); 5] = [
+pub const COMPONENTS: [(&str, &[(&str, &str)]); 6] = [
     ("durable core", CORE),
     ("cask tables", CASK),
     ("replication", REPLICATION),
     ("large tables", LARGE),
     ("archives", ARCHIVE),
+    ("waves", WAVES),
 ];
 
 /// The bugs that the tests of the library and of Raft catch.
@@ -88,6 +89,7 @@ fn catcher(name: &str, component: &str) -> &'static str {
         | "claim_without_listing"
         | "epoch_repeats" => "archives-directed",
         _ if component == "archives" => "archives",
+        _ if component == "waves" => "waves",
         _ if component == "large tables" => "ends-large",
         _ if component == "replication" => "replication",
         "trust_found_restart" | "trust_found_names" => "killed",

@@ -32,6 +32,8 @@ pub struct Machine {
     history_size: u64,
     /// Most machines keep no log for their followers, so that new copies are frequent.
     pub history_limit: Option<u64>,
+    /// Changes the options of its store.
+    pub tune: fn(Options) -> Options,
     openings: u64,
     seed: u64,
     /// Calls of its disk may fail.
@@ -129,6 +131,7 @@ impl Machine {
             own: 0,
             history_size: random.below(3) * (64 << 10),
             history_limit: (!seed.is_multiple_of(3)).then_some(0),
+            tune: |options| options,
             openings: 0,
             seed,
             is_faulty: false,
@@ -170,7 +173,7 @@ impl Machine {
     }
 
     fn options(&self) -> Options {
-        crate::life::base_options()
+        let options = crate::life::base_options()
             .shards(SHARDS)
             .segment_size(32 << 10)
             .log_size(384 << 10)
@@ -179,7 +182,8 @@ impl Machine {
             .background(false)
             .huge_pages(false)
             .durability(Durability::Buffered)
-            .lock_timeout(Duration::ZERO)
+            .lock_timeout(Duration::ZERO);
+        (self.tune)(options)
     }
 
     /// Kills the machine's process, or cuts its power. Pending effects of the process are lost. The process restarts at
