@@ -49,6 +49,10 @@ pub(crate) const FILL_URGENT: u32 = 680;
 #[cfg(feature = "cluster")]
 const FILL_MAX: u32 = 800;
 
+/// Log usage in thousandths above which a node refuses commands, and keeps its committed id only in memory. The remaining
+/// space is for elections and purges.
+pub(crate) const FILL_LAST: u32 = 950;
+
 /// Time without an answer after which the wait for a new learner fails.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 

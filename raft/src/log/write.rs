@@ -362,6 +362,17 @@ impl Group {
         Ok(written)
     }
 
+    /// As [`Group::commit`], but appends no record. The id is saved with the next state record of the group.
+    #[cfg(feature = "openraft")]
+    pub(crate) fn commit_in_memory(&self, upto: LogId) -> Result<()> {
+        let mut guard = self.log.core.log.lock();
+        let group = guard.state().groups.get_mut(&self.id);
+        let group = group.ok_or(Error::CommitBeyondLast { last: None, given: upto })?;
+        group.check_commit(upto)?;
+        group.state.committed = Some(upto);
+        Ok(())
+    }
+
     /// Saves up to 1 MiB of data for the application; `None` removes it.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 use crate::consensus::adapter::types::{
     Proposal, TypeConfig, entry_from, entry_of, id_from, id_of, to_io, vote_from, vote_of,
 };
+use crate::consensus::node::FILL_LAST;
 use crate::consensus::vitals::PanicGuard;
 use crate::error::Error;
 use crate::ids::Entry;
@@ -175,9 +176,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
-        match self.0.commit(id_from(&committed)) {
+        // Each commit may take a flush of its own. In a full log, these would use up the room that a purge needs.
+        let saved = match self.0.log().fill() > FILL_LAST {
+            true => self.0.commit_in_memory(id_from(&committed)),
+            false => self.0.commit(id_from(&committed)).map(drop),
+        };
+        match saved {
             // The committed id is only a hint for the next start. A refusal by the log can therefore be ignored.
-            Ok(_) | Err(Error::CommitBeyondLast { .. } | Error::LogIdReversal { .. }) => {
+            Ok(()) | Err(Error::CommitBeyondLast { .. } | Error::LogIdReversal { .. }) => {
                 self.0.log().flush(false, drop);
                 Ok(())
             }

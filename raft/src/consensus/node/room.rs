@@ -1,6 +1,6 @@
 //! Admits entries only while the log has room for them, because openraft stops a node whose log refuses one.
 
-use super::{Node, NodeState};
+use super::{FILL_LAST, Node, NodeState};
 use crate::consensus::adapter::{Proposal, TypeConfig, id_from};
 use crate::consensus::wire::{Appended, probe};
 use crate::error::{Error, Result, failed};
@@ -11,9 +11,6 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::EntryOf;
 use slotcask_format::mutants;
 use std::sync::atomic::{AtomicU64, Ordering};
-
-/// Log usage in thousandths above which a node refuses commands.
-const FILL_LAST: u32 = 950;
 
 /// The part of [`Node::proposed`] or [`Node::arriving`] that belongs to one proposal or append.
 pub(super) struct Share<'a>(&'a AtomicU64, u64);

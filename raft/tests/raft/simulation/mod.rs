@@ -13,6 +13,7 @@ mod batches;
 mod client;
 mod fault;
 mod history;
+mod late_commits;
 mod life;
 mod machine;
 mod network;
