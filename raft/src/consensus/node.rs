@@ -4,9 +4,7 @@
 
 mod room;
 
-use crate::consensus::adapter::{
-    Answer, LogStore, Machine, Proposal, TypeConfig, id_from, off_thread,
-};
+use crate::consensus::adapter::{Answer, LogStore, Machine, TypeConfig, id_from, off_thread};
 use crate::consensus::field::Field;
 use crate::consensus::network::{Network, Transport};
 use crate::consensus::pulse::{self, Pulse};
@@ -154,9 +152,9 @@ pub struct Node<M: StateMachine> {
     heard: Mutex<Option<InstantOf<TypeConfig>>>,
     syncs: Arc<Mutex<(u64, Duration)>>,
     /// Bytes of the log that the running proposals may take. openraft may not have appended them yet.
-    proposed: AtomicU64,
+    proposed: Arc<AtomicU64>,
     /// As `proposed`, for the entries of a leader's unanswered appends.
-    arriving: AtomicU64,
+    arriving: Arc<AtomicU64>,
     vitals: Arc<Vitals>,
     receiver: Arc<Receiver<M>>,
     /// True if another node leads, and has reported a full log.
@@ -247,8 +245,8 @@ impl<M: StateMachine> Node<M> {
             handler,
             heard: Mutex::default(),
             syncs,
-            proposed: AtomicU64::new(0),
-            arriving: AtomicU64::new(0),
+            proposed: Arc::default(),
+            arriving: Arc::default(),
             vitals,
             receiver,
             #[cfg(feature = "cluster")]
@@ -428,8 +426,8 @@ impl<M: StateMachine> Node<M> {
     pub(crate) async fn propose_valid(&self, command: Bytes) -> Result<(Bytes, u64)> {
         self.check_len("a command", command.len())?;
         self.roster.check()?;
-        let _share = self.reserve(command.len())?;
-        let written = Box::pin(self.raft.client_write(Proposal(command))).await;
+        let (proposal, _share) = self.admit(command)?;
+        let written = Box::pin(self.raft.client_write(proposal)).await;
         let written = written.map_err(|error| of_write("write", &error))?;
         let Answer(reply) = written.data;
         Ok((reply, written.log_id.index()))

@@ -6,25 +6,47 @@ use crate::consensus::wire::{Appended, probe};
 use crate::error::{Error, Result, failed};
 use crate::log::size_of_entry;
 use crate::machine::StateMachine;
+use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 use openraft::type_config::alias::EntryOf;
 use slotcask_format::mutants;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The part of [`Node::proposed`] or [`Node::arriving`] that belongs to one proposal or append.
-pub(super) struct Share<'a>(&'a AtomicU64, u64);
+pub(super) struct Share(Arc<AtomicU64>, u64);
 
-impl Drop for Share<'_> {
+impl Drop for Share {
     fn drop(&mut self) {
         self.0.fetch_sub(self.1, Ordering::Relaxed);
     }
 }
 
+/// A command that holds its share until openraft has appended or refused it.
+struct Admitted {
+    command: Bytes,
+    _share: Arc<Share>,
+}
+
+impl AsRef<[u8]> for Admitted {
+    fn as_ref(&self) -> &[u8] {
+        &self.command
+    }
+}
+
 impl<M: StateMachine> Node<M> {
+    /// Reserves room for a command until both results are dropped. The proposal holds the share because openraft appends
+    /// it even if the caller gives up. The caller holds it because [`Node::fill`] omits the newest flush.
+    pub(super) fn admit(&self, command: Bytes) -> Result<(Proposal, Arc<Share>)> {
+        let share = Arc::new(self.reserve(command.len())?);
+        let admitted = Admitted { command, _share: Arc::clone(&share) };
+        Ok((Proposal(Bytes::from_owner(admitted)), share))
+    }
+
     /// Reserves room for the proposal of a command of `len` bytes, or for a change of the members.
-    pub(super) fn reserve(&self, len: usize) -> Result<Share<'_>> {
-        let share = Share(&self.proposed, self.share_of(len));
+    pub(super) fn reserve(&self, len: usize) -> Result<Share> {
+        let share = Share(Arc::clone(&self.proposed), self.share_of(len));
         let size = self.proposed.fetch_add(share.1, Ordering::Relaxed) + share.1;
         let is_full = !self.has_room_for(size) && !mutants::active("full_log_stops_node");
         if is_full && self.raft.is_leader() { Err(Error::LogFull) } else { Ok(share) }
@@ -43,7 +65,7 @@ impl<M: StateMachine> Node<M> {
             EntryPayload::Normal(Proposal(command)) => self.share_of(command.len()),
             _ => 0,
         };
-        let share = Share(&self.arriving, request.entries.iter().map(size_of).sum());
+        let share = Share(Arc::clone(&self.arriving), request.entries.iter().map(size_of).sum());
         let earlier = self.arriving.fetch_add(share.1, Ordering::Relaxed);
         let Some((count, refusal)) = self.first_misfit(&request, earlier) else {
             return self.receiver.append(request, len).await;

@@ -9,6 +9,7 @@ use super::machine::{Member, Setup};
 use super::network::kind;
 use super::runtime::WORK_BLOCKS;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use openraft::RaftLogReader;
 use slotcask_io::OpenMode;
 use slotcask_io::sim::env_of;
@@ -44,6 +45,7 @@ enum Trouble {
     StalledLeader,
     SmallDisk,
     FullLog,
+    DroppedProposals,
     DeposedSender,
     SlowInstall,
     LostDisk,
@@ -85,6 +87,7 @@ impl Trouble {
             }
             Self::NoRoomForCopy => Setup { disk_size: Some(24 << 20), ..Setup::members(3, 3) },
             Self::FullLog => Setup::members(1, 1),
+            Self::DroppedProposals => Setup { log_size: SMALL_LOG, ..Setup::members(1, 1) },
             Self::Gap => Setup::members(1, 1),
             Self::FullFollower => Setup { machines: 3, ..Setup::NODES },
             Self::FullLeader | Self::FullLeaderBehindPurge => {
@@ -128,6 +131,7 @@ impl Trouble {
             Self::StalledLeader => cluster.stalled_leader(&leader, &others).await,
             Self::SmallDisk => flood(&leader, 5 << 20).await,
             Self::FullLog => cluster.full_log(&leader).await,
+            Self::DroppedProposals => dropped_proposals(&leader).await,
             Self::DeposedSender => cluster.deposed_sender(&leader, others[0], others[1]).await,
             Self::SlowInstall => cluster.slow_install(&leader, others[0]).await,
             Self::LostDisk => cluster.lost_disk(&leader, others[0], others[1]).await,
@@ -195,6 +199,17 @@ pub async fn stuff(leader: &Member, count: u64) {
 
 async fn read(node: &Member) -> Option<Option<Bytes>> {
     timeout(PATIENCE, node.read(&query(SHARED, KEY))).await.ok()?.ok()
+}
+
+/// Callers give up before openraft has appended their commands. Together, these are larger than the log.
+async fn dropped_proposals(leader: &Member) -> Checked {
+    let answers: Vec<_> = (0..60).filter_map(|_| write(leader, ballast()).now_or_never()).collect();
+    sleep(Duration::from_secs(1)).await;
+    leader.state().stopped.map_or(Ok(()), Err)?;
+    let are_refusals = answers.iter().all(|answer| matches!(answer, Err(Error::LogFull)));
+    ensure(are_refusals && !answers.is_empty(), format!("the answers were {answers:?}"))?;
+    // The dropped proposals hold no room any more.
+    flood(leader, 4 * BALLAST).await
 }
 
 /// A follower gets no entries after a gap.
@@ -626,6 +641,7 @@ tests! {
     a_leader_whose_store_hangs_hands_over: StalledLeader,
     logs_fit_small_disks: SmallDisk,
     a_full_log_has_its_own_error: FullLog,
+    dropped_proposals_do_not_overfill_the_log: DroppedProposals,
     the_offer_of_a_copy_confirms_no_deposed_leader: DeposedSender,
     a_slow_installation_needs_one_copy: SlowInstall,
     a_node_with_a_lost_disk_elects_no_leader: LostDisk,
