@@ -17,11 +17,12 @@ use crate::cluster::wire::channel::Channel;
 use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message, Outcome};
 use crate::consensus::Node;
 use crate::consensus::field::Field;
+use crate::consensus::in_order::InOrder;
 use crate::consensus::streaming::{APPENDS_LEN, APPENDS_MAX};
 use crate::error::{Error, Result};
 use crate::log::RaftLog;
 use crate::store::TableMachine;
-use futures_util::stream::{FuturesOrdered, StreamExt, unfold};
+use futures_util::stream::{StreamExt, unfold};
 use parking_lot::Mutex;
 use slotcask::backing::Pool;
 use slotcask_io::Env;
@@ -223,10 +224,10 @@ impl Member {
         };
         // After the handshake, a closed connection is not an error.
         let frames = unfold(incoming, |mut it| async { Some((it.receive().await.ok()?, it)) });
-        let (mut frames, mut running) = (pin!(frames.fuse()), FuturesOrdered::new());
+        let (mut frames, mut running) = (pin!(frames.fuse()), InOrder::default());
         let (member, mut held, mut is_open) = (&self, 0, true);
         loop {
-            let frame = if running.is_empty() {
+            let frame = if running.count() == 0 {
                 place.set(Standing::Idle);
                 let next = place.keep_for(timeout(IDLE_TIME, frames.next()));
                 let Some(Ok(Some(frame))) = (if is_open { next.await } else { None }) else {
@@ -235,7 +236,7 @@ impl Member {
                 place.set(Standing::Busy);
                 frame
             } else {
-                let has_room = is_open && running.len() < APPENDS_MAX && held < APPENDS_LEN;
+                let has_room = is_open && running.count() < APPENDS_MAX && held < APPENDS_LEN;
                 tokio::select! {
                     biased;
                     Some((answer, len)) = running.next() => {
@@ -250,7 +251,7 @@ impl Member {
             self.answering.fetch_add(1, Ordering::Relaxed);
             held += frame.len();
             // If tokio made an append yield, the next one could reach openraft first.
-            running.push_back(unconstrained(async move {
+            running.push(unconstrained(async move {
                 let answer = match Message::decode(&frame) {
                     Ok(message) => member.answer(message).await,
                     Err(reason) => Answer::Refused(reason.to_string()),

@@ -3,6 +3,7 @@
 
 pub mod adapter;
 pub(crate) mod field;
+pub(crate) mod in_order;
 mod network;
 mod node;
 mod pulse;

@@ -5,11 +5,12 @@
 
 use crate::consensus::adapter::TypeConfig;
 use crate::consensus::field::Field;
+use crate::consensus::in_order::InOrder;
 use crate::consensus::network::{Connection, Peer, Transport, decode, late, unless_purged};
 use crate::consensus::wire::{Appended, Request, Response};
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, Either, select};
-use futures_util::stream::{Fuse, FuturesOrdered};
+use futures_util::future::{Either, select};
+use futures_util::stream::Fuse;
 use futures_util::{Stream, StreamExt};
 use openraft::RaftNetworkV2;
 use openraft::errors::{NetworkError, RPCError};
@@ -38,7 +39,7 @@ struct Appends<'a, T, S> {
     connection: Option<Box<dyn Connection>>,
     /// The unanswered requests with their lengths, and their answers.
     sent: VecDeque<(Append, usize)>,
-    answers: FuturesOrdered<BoxFuture<'static, Answer<Response>>>,
+    answers: InOrder<'static, Answer<Response>>,
     /// The time since which the first of them is the oldest. Its timeout counts from then.
     since: InstantOf<TypeConfig>,
 }
@@ -111,11 +112,12 @@ impl<T: Transport, S: Stream<Item = Append> + Unpin> Appends<'_, T, S> {
                 if self.sent.len() >= APPENDS_MAX || len >= APPENDS_LEN || !self.peer.has_told() {
                     return self.answers.next().await;
                 }
-                match select(self.answers.next(), self.input.next()).await {
+                let request = match select(self.answers.next(), self.input.next()).await {
                     Either::Left((answer, _)) => return answer,
-                    Either::Right((Some(request), _)) => self.send(request),
+                    Either::Right((Some(request), _)) => request,
                     Either::Right((None, answer)) => return answer.await,
-                }
+                };
+                self.send(request);
             }
         };
         match select(pin!(answer), pin!(TypeConfig::sleep_until(until))).await {
@@ -132,7 +134,7 @@ impl<T: Transport, S: Stream<Item = Append> + Unpin> Appends<'_, T, S> {
         let first = request.entries.first().map(|entry| entry.log_id.index());
         let answer =
             async move { unless_purged(&vitals, first, async { decode(call.await) }).await };
-        self.answers.push_back(Box::pin(answer));
+        self.answers.push(answer);
         self.sent.push_back((request, len));
     }
 }
