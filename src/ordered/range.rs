@@ -4,7 +4,7 @@ use crate::error_fuse::ErrorFuse;
 use crate::ordered::ahead::Ahead;
 use crate::ordered::tables::{Fetched, OrderedTable};
 use slotcask_shard::scan::{Current, Cursor};
-use slotcask_shard::{Result, prefix_end};
+use slotcask_shard::{Error, Result, prefix_end};
 use std::ops::{Bound, RangeBounds};
 
 /// Number of slots of a fixed table that are prefetched.
@@ -18,6 +18,9 @@ pub type Pair = (Vec<u8>, Vec<u8>);
 /// The scan is weakly consistent: each returned pair existed at some moment of the scan, and concurrent puts and
 /// deletes may or may not be seen. No key is returned twice, and expired values are skipped. No lock is held between
 /// two calls.
+///
+/// The scan copies keys in groups, and each group shows all shards at one moment. So if keys are added in the order of
+/// the scan, it skips none of them. On several shards, a copy may wait for a write in progress.
 #[derive(Debug)]
 pub struct Range<T: OrderedTable> {
     table: T,
@@ -155,9 +158,8 @@ impl<T: OrderedTable> Range<T> {
         mut before: impl FnMut(&T, &Cursor) -> S,
     ) -> Result<Option<Seen<'_, S>>> {
         self.table.check_readable()?;
-        if self.left == 0 || !self.cursor.advance() {
-            // The cursor also runs dry when its snapshot has ended. Report that as an error.
-            return self.table.check_readable().map(|()| None);
+        if self.left == 0 || !self.cursor.advance_among(|| self.table.writers()) {
+            return check_end(&self.table, &self.cursor).map(|()| None);
         }
         let first = before(&self.table, &self.cursor);
         if !T::HAS_PAGES || !self.table.is_copied(&self.cursor.current()) {
@@ -181,8 +183,8 @@ impl<T: OrderedTable> Range<T> {
                 self.look_ahead();
             }
             let value = match self.table.fetch(&self.cursor, &mut self.ahead, &mut self.value)? {
-                Fetched::Nothing if !self.cursor.advance() => {
-                    return self.table.check_readable().map(|()| None);
+                Fetched::Nothing if !self.cursor.advance_among(|| self.table.writers()) => {
+                    return check_end(&self.table, &self.cursor).map(|()| None);
                 }
                 Fetched::Nothing => {
                     seen = before(&self.table, &self.cursor);
@@ -209,6 +211,14 @@ impl<T: OrderedTable> Range<T> {
         let hits = (first..=AHEAD).map_while(|steps| self.cursor.ahead(steps));
         hits.for_each(|hit| self.table.prefetch_hit(hit));
     }
+}
+
+/// Returns an error if the cursor has run dry early: its snapshot has ended, or it needed the shard locks inside an
+/// `update`.
+#[inline]
+fn check_end(table: &impl OrderedTable, cursor: &Cursor) -> Result<()> {
+    table.check_readable()?;
+    if cursor.is_disturbed() { Err(Error::Reentered) } else { Ok(()) }
 }
 
 impl<T: OrderedTable> Drop for Range<T> {
@@ -243,15 +253,13 @@ impl<T: OrderedTable> Keys<T> {
     pub fn next_ref(&mut self) -> Result<Option<&[u8]>> {
         let Range { table, cursor, left, .. } = &mut self.range;
         table.check_readable()?;
-        while *left > 0 && cursor.advance() {
+        while *left > 0 && cursor.advance_among(|| table.writers()) {
             if table.is_there(cursor)? {
                 *left -= 1;
                 return Ok(Some(cursor.key()));
             }
         }
-        // The cursor also runs dry when its snapshot has ended. Report that as an error.
-        table.check_readable()?;
-        Ok(None)
+        check_end(table, cursor).map(|()| None)
     }
 }
 

@@ -9,8 +9,9 @@ use crate::view::TableView;
 use slotcask_cask::KeyHash;
 use slotcask_format::mutants;
 use slotcask_io::Handle;
-use slotcask_shard::scan::{Copied, Current, Cursor, Hit, Sources};
-use slotcask_shard::{Error, Result, ScanLength};
+use slotcask_shard::scan::{Copied, Current, Cursor, Hit, Sources, Writers};
+use slotcask_shard::{Error, Result, ScanLength, Shard};
+use std::sync::Arc;
 
 /// Result of fetching the value of a scan's current key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +31,7 @@ impl Fetched {
 }
 
 mod sealed {
-    use super::{Ahead, Current, Cursor, Fetched, Hit, Result, ScanLength, Sources};
+    use super::{Ahead, Current, Cursor, Fetched, Hit, Result, ScanLength, Sources, Writers};
 
     pub trait Sealed: Clone {
         /// Whether values are stored in the tree's pages, beside their keys.
@@ -39,6 +40,8 @@ mod sealed {
         fn for_scan(&self) -> Self;
         /// Returns the sorted keys of the table.
         fn sources(&self) -> Result<Sources>;
+        /// How a scan of several shards deals with their writers.
+        fn writers(&self) -> Writers<'_>;
         fn check_readable(&self) -> Result<()>;
         /// Prefetches the slot or the keydir entry of a key.
         fn prefetch_hit(&self, hit: Hit<'_>);
@@ -60,6 +63,13 @@ mod sealed {
 /// Returns the sorted keys of the table.
 pub(crate) fn sources(table: &impl OrderedTable) -> Result<Sources> {
     table.sources()
+}
+
+/// The writers of a store, as this thread can deal with them.
+fn writers_of(shards: &[Arc<Shard>]) -> Writers<'_> {
+    // This thread may hold a shard lock inside an `update` or a waker.
+    let may_lock = refuse_in_update().is_ok() && !slotcask_log::is_waking();
+    if may_lock { Writers::Of(shards) } else { Writers::Unstoppable }
 }
 
 /// A table that supports ranges if it was created as ordered: [`Table`], [`CaskTable`], or a [`TableView`] of either.
@@ -89,6 +99,10 @@ impl sealed::Sealed for Table {
         }
         self.check_readable()?;
         Ok(Sources::Fixed(self.shared.local()))
+    }
+
+    fn writers(&self) -> Writers<'_> {
+        writers_of(&self.store.shards)
     }
 
     #[inline]
@@ -174,6 +188,10 @@ impl sealed::Sealed for CaskTable {
         Ok(Sources::Cask(self.shared.local()))
     }
 
+    fn writers(&self) -> Writers<'_> {
+        writers_of(&self.store.shards)
+    }
+
     #[inline]
     fn check_readable(&self) -> Result<()> {
         Self::check_readable(self)
@@ -227,6 +245,11 @@ macro_rules! like_its_table {
         fn sources(&self) -> Result<Sources> {
             self.check()?;
             Ok(self.snapshot.sources(self.table.shared.id, self.table.sources()?))
+        }
+
+        #[inline]
+        fn writers(&self) -> Writers<'_> {
+            Writers::Ignored
         }
 
         #[inline]

@@ -6,6 +6,7 @@ use crate::tree::Tree;
 use slotcask_io::{BiasedLock, NoMemory};
 use std::fmt;
 use std::ops::Bound;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The keys of one fixed table on one shard, in byte order.
 ///
@@ -13,13 +14,29 @@ use std::ops::Bound;
 /// hold the tree's lock only while they copy a chunk of keys.
 pub struct Order {
     tree: BiasedLock<Tree>,
+    changes: AtomicU64,
 }
 
 impl Order {
     /// Creates an empty tree. `width` is the length of all keys, or 0 if it varies.
     #[must_use]
     pub fn new(width: usize) -> Self {
-        Self { tree: BiasedLock::new(Tree::new(width)) }
+        Self { tree: BiasedLock::new(Tree::new(width)), changes: AtomicU64::new(0) }
+    }
+
+    /// Number of insertions, removals and clears so far. Each counts under the lock of the tree.
+    #[must_use]
+    #[inline]
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
+
+    /// Counts a change and makes it. Not an atomic increment, because the lock excludes other writers.
+    #[inline]
+    fn change<T>(&self, change: impl FnOnce(&mut Tree) -> T) -> T {
+        let mut tree = self.tree.write();
+        self.changes.store(self.changes.load(Ordering::Relaxed) + 1, Ordering::Release);
+        change(&mut tree)
     }
 
     /// Replaces the contents with the `len` keys of `slots`, which are sorted on `threads` threads.
@@ -37,18 +54,17 @@ impl Order {
 
     /// Adds a key, or changes the slot of an existing one.
     pub fn insert(&self, key: &[u8], slot: u32) {
-        self.tree.write().insert(key, slot);
+        self.change(|tree| tree.insert(key, slot));
     }
 
     /// Removes a key. Returns true if it existed.
     pub fn remove(&self, key: &[u8]) -> bool {
-        self.tree.write().remove(key)
+        self.change(|tree| tree.remove(key))
     }
 
     /// Removes all keys.
     pub fn clear(&self) {
-        let mut tree = self.tree.write();
-        *tree = Tree::new(tree.width);
+        self.change(|tree| *tree = Tree::new(tree.width));
     }
 
     /// Creates an empty chunk for keys of this table.
@@ -159,7 +175,7 @@ mod tests {
         ) {
             let mut builder = crate::load::Builder::new(0);
             loaded.iter().for_each(|(key, slot)| builder.push(key, *slot));
-            let order = Order { tree: BiasedLock::new(builder.finish()) };
+            let order = Order { tree: BiasedLock::new(builder.finish()), changes: 0.into() };
             let mut model = loaded;
             agree(&order, &model, b"user:0100", b"user:0300");
             for (step, key, other, slot) in steps {

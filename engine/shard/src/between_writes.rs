@@ -15,11 +15,21 @@ const ATTEMPTS: u32 = 3;
 #[inline]
 pub fn between_writes<'a, T>(
     shards: impl Iterator<Item = &'a Shard> + Clone,
+    read: impl FnMut() -> T,
+) -> T {
+    between_writes_trying(ATTEMPTS, shards, read)
+}
+
+/// As [`between_writes`], but takes the locks once `attempts_max` reads have overlapped a change. For costly reads.
+#[inline]
+pub(crate) fn between_writes_trying<'a, T>(
+    attempts_max: u32,
+    shards: impl Iterator<Item = &'a Shard> + Clone,
     mut read: impl FnMut() -> T,
 ) -> T {
     let all = || shards.clone().map(|shard| shard.log.changes());
     let (mut spins, mut attempts) = (0, 0);
-    while spins < SPINS && attempts < ATTEMPTS {
+    while spins < SPINS && attempts < attempts_max {
         let Some(stamp) = Changes::stamp(all()) else {
             spins += 1;
             std::hint::spin_loop();

@@ -1,8 +1,10 @@
 //! Range scans: merges the sorted keys of a table from all shards.
 
 mod sources;
+mod together;
 
 pub use sources::{PastOrder, Sources};
+pub use together::Writers;
 
 pub(crate) use sources::Source;
 
@@ -46,6 +48,9 @@ struct Stream {
     high: usize,
     /// False after the last key, and before the first merge.
     has_more: bool,
+    /// In a scan that refills its streams together: [`Sources::changes`] before the copy, and the size of the next one.
+    changes: Option<u64>,
+    next_len: usize,
 }
 
 /// A key that a scan has found.
@@ -98,6 +103,7 @@ pub struct Cursor {
     /// Number of keys before those in `merged`.
     passed: usize,
     has_begun: bool,
+    is_disturbed: bool,
     /// Values are copied from pages along with their keys.
     with_values: bool,
     /// Number of keys that the caller will probably read, and whether it has said so itself.
@@ -115,7 +121,8 @@ impl Cursor {
         let stream = |shard: usize| {
             let spare = SPARE.try_with(|spare| spare.iter().find_map(Cell::take));
             let chunk = spare.ok().flatten().unwrap_or_default();
-            Stream { shard, chunk, moment: Moment::default(), low: 0, high: 0, has_more: false }
+            let (moment, changes) = (Moment::default(), None);
+            Stream { shard, chunk, moment, low: 0, high: 0, has_more: false, changes, next_len: 0 }
         };
         let mut streams = Vec::with_capacity(sources.shards().count());
         sources.shards().for_each(|shard| streams.push(stream(shard)));
@@ -129,6 +136,7 @@ impl Cursor {
             at: 0,
             passed: 0,
             has_begun: false,
+            is_disturbed: false,
             with_values: false,
             expected: GUESS_FIRST,
             is_told: false,
@@ -196,6 +204,7 @@ impl Cursor {
     fn restart(&mut self) {
         self.merged.clear();
         (self.at, self.passed, self.has_begun, self.next) = (0, 0, false, MERGED_FIRST);
+        self.is_disturbed = false;
         for stream in &mut self.streams {
             stream.chunk.clear();
             (stream.low, stream.high) = (0, 0);
@@ -258,11 +267,24 @@ impl Cursor {
         self.passed < SHORT_MAX
     }
 
-    /// Moves to the next key. Returns false at the end.
+    /// True if the scan has ended early; see [`Writers::Unstoppable`].
+    #[must_use]
+    #[inline]
+    pub const fn is_disturbed(&self) -> bool {
+        self.is_disturbed
+    }
+
+    /// Moves to the next key, with [`Writers::Ignored`]. Returns false at the end.
     #[inline]
     pub fn advance(&mut self) -> bool {
+        self.advance_among(|| Writers::Ignored)
+    }
+
+    /// Moves to the next key. Returns false at the end. Only a scan of several shards calls `writers`.
+    #[inline]
+    pub fn advance_among<'a>(&mut self, writers: impl FnOnce() -> Writers<'a>) -> bool {
         if self.at == self.merged.len() {
-            self.merge();
+            self.merge(if self.streams.len() > 1 { writers() } else { Writers::Ignored });
             if self.merged.is_empty() {
                 return false;
             }
@@ -363,7 +385,8 @@ impl Cursor {
     }
 
     /// Merges the next keys of all streams. Leaves `merged` empty at the end.
-    fn merge(&mut self) {
+    fn merge(&mut self, writers: Writers<'_>) {
+        let last = self.merged.last().copied();
         self.passed += self.merged.len();
         self.merged.clear();
         self.at = 0;
@@ -371,8 +394,9 @@ impl Cursor {
             self.streams.iter_mut().for_each(|stream| stream.has_more = true);
             self.next = self.expected.clamp(1, MERGED_MAX);
         }
-        for number in 0..self.streams.len() {
-            self.fill(number);
+        match writers {
+            Writers::Ignored => (0..self.streams.len()).for_each(|number| self.fill(number)),
+            _ => self.fill_together(last, writers),
         }
         let max = self.next;
         self.next = (max * 4).clamp(MERGED_FIRST, MERGED_MAX);
@@ -397,7 +421,7 @@ impl Cursor {
             merged.push((best as u32, stream.take(*direction)));
             words[best] = stream.word(*direction, same);
             // The next key of this stream must be copied first.
-            if stream.low == stream.high && stream.has_more {
+            if stream.is_dry() {
                 return;
             }
         }
@@ -405,24 +429,30 @@ impl Cursor {
 
     /// Copies the next chunk of a stream, if all its keys were merged.
     fn fill(&mut self, number: usize) {
-        let wanted = match (self.with_values, self.is_short()) {
-            (false, _) => Wanted::Keys,
-            (true, true) => Wanted::Values,
-            (true, false) => Wanted::ValuesInPassing,
-        };
         let stream = &self.streams[number];
-        if stream.low < stream.high || !stream.has_more {
+        if !stream.is_dry() {
             return;
         }
         let count = self.chunk_len(stream.chunk.len());
-        let stream = &mut self.streams[number];
         let last = match self.direction {
             Direction::Ascending => stream.chunk.len().checked_sub(1),
             Direction::Descending => (!stream.chunk.is_empty()).then_some(0),
         };
         let last = last.map(|last| stream.chunk.keys.get(last).to_vec());
+        self.copy(number, last.as_deref(), count);
+    }
+
+    /// Replaces the chunk of a stream with the `count` keys after `last`, or with the first keys of the range.
+    #[inline(always)]
+    fn copy(&mut self, number: usize, last: Option<&[u8]>, count: usize) {
+        let wanted = match (self.with_values, self.is_short()) {
+            (false, _) => Wanted::Keys,
+            (true, true) => Wanted::Values,
+            (true, false) => Wanted::ValuesInPassing,
+        };
+        let stream = &mut self.streams[number];
         let (mut from, mut to) = (borrowed(&self.from), borrowed(&self.to));
-        if let Some(last) = &last {
+        if let Some(last) = last {
             match self.direction {
                 Direction::Ascending => from = Bound::Excluded(last),
                 Direction::Descending => to = Bound::Excluded(last),
@@ -455,6 +485,17 @@ impl Drop for Stream {
 }
 
 impl Stream {
+    /// Number of keys that have not been merged yet.
+    const fn left(&self) -> usize {
+        self.high - self.low
+    }
+
+    /// True if the next key must be copied first.
+    #[inline]
+    const fn is_dry(&self) -> bool {
+        self.low == self.high && self.has_more
+    }
+
     /// Index of the next key. There must be one.
     #[inline]
     fn head(&self, direction: Direction) -> usize {

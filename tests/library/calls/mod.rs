@@ -27,6 +27,7 @@ mod maps;
 mod metrics;
 mod open_or_create;
 mod put_options;
+mod ranges_over_shards;
 mod read_only;
 mod readers;
 mod snapshot_costs;

@@ -62,6 +62,15 @@ impl Sources {
         (0..count).filter(|shard| self.on(*shard).is_some())
     }
 
+    /// Number of changes to the table on one of [`Sources::shards`]. A change counts before a reader can copy it.
+    #[inline]
+    pub(super) fn changes(&self, shard: usize) -> u64 {
+        match self.on(shard).expect("the shard has a part of the table") {
+            Source::Fixed(order) => order.changes(),
+            Source::Cask(keydir) => keydir.ordered().expect("the table is ordered").changes(),
+        }
+    }
+
     /// As [`Source::read`], for one of [`Sources::shards`]. The `bool` tells whether a short chunk has more keys after it.
     #[inline]
     pub(super) fn read(
