@@ -1,7 +1,7 @@
 //! The leader's process. It reads its address and then commands from standard input, and answers on standard output.
 
-use super::Result;
 use super::rows::Rows;
+use super::{Result, bank};
 use slotcask::{Leader, LeaderOptions, Options, Table, TableOptions, Ticket, WriteOptions};
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -39,12 +39,20 @@ fn serve(path: &Path, rows: &Rows) -> Result<()> {
     let table =
         store.table_or_create("rows", TableOptions::fixed(rows.key_len(), rows.value_len()))?;
     let services = store.cask("services")?;
+    bank::open(&store)?;
     let leader = Leader::start(&store, LeaderOptions::new(address))?;
     answer(leader.address())?;
 
     for line in lines {
         match line?.split(' ').collect::<Vec<_>>()[..] {
             ["write", from, to] => write(&table, rows, from.parse()?..to.parse()?)?,
+            ["transfer"] => {
+                // These go on until the kill. If one fails, the store is poisoned, and the next write reports it.
+                let store = store.clone();
+                bank::transfer(&store, 0)?;
+                std::thread::spawn(move || (1..).try_for_each(|n| bank::transfer(&store, n)));
+            }
+            ["transfers"] => answer(bank::check(&store)?.1)?,
             ["check", acknowledged, in_flight] => {
                 answer(rows.check(&table, acknowledged.parse()?, in_flight.parse()?)?)?;
             }

@@ -1,4 +1,5 @@
-//! Kills a leader during synced writes, and checks that neither it nor its follower loses an acknowledged one.
+//! Kills a leader during synced writes, and checks that neither it nor its follower loses an acknowledged one, or
+//! shows half a transfer between shards.
 //!
 //! `cargo run -p slotcask --example tour [-- FILE]`; with `--release` it also prints rates.
 //!
@@ -6,6 +7,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "only the engine needs simulated I/O")]
 
+pub mod bank;
 pub mod input;
 pub mod leader;
 mod process;
@@ -74,18 +76,32 @@ pub(crate) fn run(file: Option<&Path>, program: &mut Command, out: &mut impl Wri
     let first_copy = copied_bytes(&follower);
 
     // The leader writes without end, so the kill always interrupts it.
+    leader.send("transfer")?;
     leader.send(&format!("write 0 {}", usize::MAX))?;
     leader.wait_acknowledged(IN_FLIGHT_MAX.max(rows.count() / 2))?;
     let acknowledged = leader.kill()?;
     writeln!(out, "\nkill      SIGKILL during synced writes, with {acknowledged} acknowledged")?;
     wait_until_disconnected(&follower)?;
     let before = cursors(&follower);
+    let (sum, transfers) = bank::check(&copy).map_err(|error| format!("follower: {error}"))?;
+    writeln!(
+        out,
+        "money     the follower has {transfers} transfers between shards; the sum is still {sum}"
+    )?;
 
     // Compare before any new write, which could hide a loss.
     let (mut leader, _) = LeaderProcess::start(program, &leader_addr)?;
     writeln!(out, "restart   the leader recovered {} log records", leader.ask("recovered")?)?;
     catch_up(&follower, &mut leader)?;
     let found = compare(&mut leader, &table, &rows, acknowledged, IN_FLIGHT_MAX)?;
+    let (on_leader, on_follower) =
+        (leader.ask("transfers")?.parse::<u64>()?, bank::check(&copy)?.1);
+    if on_leader != on_follower || on_leader == 0 {
+        return Err(format!(
+            "the leader has {on_leader} transfers, and the follower {on_follower}"
+        )
+        .into());
+    }
     writeln!(out, "compare   both stores have every acknowledged write (rows: {found})")?;
 
     // Repeat the writes that got no answer, and write the remaining rows.

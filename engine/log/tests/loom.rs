@@ -1,5 +1,6 @@
 //! All interleavings of group commit: every waiter wakes, acknowledged records are flushed, and a failure reaches all
-//! waiters. Also those of [`Changes`]: a reader without the shard lock accepts no part of a change.
+//! waiters. Also those of [`Changes`]: a reader without the shard lock accepts no part of a change. And those of
+//! the [`WaveCounter`]: no write is in an earlier wave than one that it follows, and no batch is in two.
 //!
 //! Run with `RUSTFLAGS="--cfg loom" cargo test -p slotcask-log --test loom --release`.
 //!
@@ -13,6 +14,7 @@ use loom::thread;
 use slotcask_log::Cause;
 use slotcask_log::changes::Changes;
 use slotcask_log::commit::{Commit, WaitError};
+use slotcask_log::wave::WaveCounter;
 use std::time::Duration;
 
 /// A minimal log: appends get sequences under a lock, and a flush takes all appended records.
@@ -228,4 +230,73 @@ mod waker {
     pub fn of(count: Arc<AtomicU64>) -> Waker {
         Waker::from(std::sync::Arc::new(Count(count)))
     }
+}
+
+/// Two shards, each with the waves of its writes. A flush takes the writes of a wave from one shard after the other.
+struct Shards {
+    counter: WaveCounter,
+    writes: [Mutex<Vec<u64>>; 2],
+}
+
+impl Shards {
+    fn new() -> Arc<Self> {
+        Arc::new(Self { counter: WaveCounter::default(), writes: Default::default() })
+    }
+
+    /// Writes to these shards under all their locks.
+    fn write(&self, shards: &[usize]) {
+        let mut locked = Vec::from_iter(shards.iter().map(|at| self.writes[*at].lock().unwrap()));
+        loop {
+            let waves = Vec::from_iter(locked.iter().map(|_| self.counter.current()));
+            if waves.iter().all(|wave| *wave == waves[0]) {
+                return locked.iter_mut().for_each(|writes| writes.push(waves[0]));
+            }
+        }
+    }
+
+    /// The number of each shard's writes up to `wave`.
+    fn position(&self, wave: u64) -> [usize; 2] {
+        let count = |writes: &Mutex<Vec<u64>>| {
+            writes.lock().unwrap().iter().filter(|it| **it <= wave).count()
+        };
+        [count(&self.writes[0]), count(&self.writes[1])]
+    }
+}
+
+/// Runs `write` beside the flush of wave 1 and a full flush of a third shard. Returns that wave's position.
+fn beside_a_wave(write: fn(&Shards), is_ended_late: bool) -> [usize; 2] {
+    let shards = Shards::new();
+    let (writer, filler) = (Arc::clone(&shards), Arc::clone(&shards));
+    let writer = thread::spawn(move || write(&writer));
+    let filler = thread::spawn(move || filler.counter.end(filler.counter.current()));
+    let early = is_ended_late.then(|| shards.position(1));
+    shards.counter.end(1);
+    let position = early.unwrap_or_else(|| shards.position(1));
+    writer.join().unwrap();
+    filler.join().unwrap();
+    assert_eq!(shards.position(1), position, "a write has joined a wave that was taken");
+    position
+}
+
+#[test]
+fn a_wave_has_no_write_without_the_one_before() {
+    model(3, || {
+        let position =
+            beside_a_wave(|shards| [0, 1].into_iter().for_each(|at| shards.write(&[at])), false);
+        assert_ne!(position, [0, 1]);
+    });
+}
+
+#[test]
+fn a_wave_has_a_whole_batch_or_none() {
+    model(3, || {
+        let [first, second] = beside_a_wave(|shards| shards.write(&[0, 1]), false);
+        assert_eq!(first, second);
+    });
+}
+
+#[test]
+#[should_panic(expected = "a write has joined a wave that was taken")]
+fn a_wave_must_end_before_its_parts_are_taken() {
+    model(3, || _ = beside_a_wave(|shards| shards.write(&[0]), true));
 }

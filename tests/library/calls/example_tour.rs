@@ -53,6 +53,7 @@ fn the_tour_runs_on_sample_rows() {
     let out = run("leader", None).unwrap();
     assert!(out.contains(r#"sees "web/1" = "up""#), "{out}");
     assert!(out.contains(r#"sees "web/1" expire"#), "{out}");
+    assert!(out.contains("the sum is still 16000"), "{out}");
     assert!(out.ends_with("(rows: 20000)\n") && out.lines().count() <= 24, "{out}");
 }
 
@@ -92,6 +93,15 @@ fn the_comparison_finds_each_kind_of_difference() {
         table.put("a", value).unwrap();
         assert_eq!(error(2), r#""a" has a value that was never written"#);
     }
+}
+
+#[test]
+fn the_check_of_the_accounts_finds_lost_money() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Options::new().log_size(16 << 20).open(dir.path()).unwrap();
+    store.map::<u64, (i64, u64)>("accounts").unwrap().put(&0, &(15_990, 1)).unwrap();
+    let error = tour::bank::check(&store).unwrap_err();
+    assert_eq!(error.to_string(), "the balances add up to 15990 instead of 16000");
 }
 
 #[test]
