@@ -93,7 +93,8 @@ fn a_batch_survives_a_crash_at_any_call_whole_or_not_at_all() {
 
 #[test]
 fn batches_that_cannot_be_are_refused_and_change_nothing() {
-    let (store, _disk) = store(4, 2);
+    let options = crate::common::tiny(2).independent_shards(true);
+    let store = options.open_in(crate::common::world(4).0, crate::common::ROOT).unwrap();
     let t = table(&store, "t");
     let other = (0..).map(b).find(|key| store.shard_of(key) != store.shard_of(&b(0))).unwrap();
     let mut batch = store.batch();

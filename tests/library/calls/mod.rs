@@ -41,4 +41,5 @@ mod unsafe_code;
 mod watch;
 mod watch_drops;
 mod watch_quiet;
+mod waves;
 mod write_options;

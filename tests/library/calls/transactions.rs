@@ -1,4 +1,4 @@
-//! Transactions on one shard are serializable, atomic and durable. A checker verifies histories of real threads over 6
+//! Transactions on one shard and on four are serializable, atomic and durable. A checker verifies histories of real threads over 6
 //! keys and their ranges. Other tests force single conflicts, or cut the power at every disk call.
 
 use crate::common::{ROOT, store, tiny};
@@ -107,9 +107,8 @@ struct Tables {
 
 impl Tables {
     fn new(store: Store) -> slotcask::Result<Self> {
-        let slots =
-            store.table_or_create("slots", TableOptions::fixed(8, 8).pinned(0).ordered(true))?;
-        let map = store.map_with("map", CaskOptions::new().pinned(0))?;
+        let slots = store.table_or_create("slots", TableOptions::fixed(8, 8).ordered(true))?;
+        let map = store.map_with("map", CaskOptions::new())?;
         Ok(Self { store, slots, map })
     }
 
@@ -169,10 +168,10 @@ impl Tables {
 
 #[test]
 fn threads_are_serializable() {
-    for _ in 0..4 {
+    for shards in [1, 4, 1, 4] {
         planted::begin_case();
         assert!(
-            is_serializable(&histories(false)),
+            is_serializable(&histories(shards, false)),
             "no order of the transactions explains what they saw"
         );
     }
@@ -181,13 +180,16 @@ fn threads_are_serializable() {
 /// Tests the checker itself: it must notice range reads that bypass the transaction.
 #[test]
 fn ranges_that_are_not_compared_are_found() {
-    assert!((0..20).any(|_| !is_serializable(&histories(true))), "the checker saw nothing wrong");
+    assert!(
+        (0..20).any(|_| !is_serializable(&histories(1, true))),
+        "the checker saw nothing wrong"
+    );
 }
 
 /// Records the transactions of four threads. With `past`, range reads of the map bypass the transactions.
-fn histories(past: bool) -> Vec<Vec<Done>> {
+fn histories(shards: u32, past: bool) -> Vec<Vec<Done>> {
     let dir = tempfile::tempdir().unwrap();
-    let options = Options::new().log_size(16 << 20).durability(Durability::Buffered);
+    let options = Options::new().shards(shards).log_size(16 << 20).durability(Durability::Buffered);
     let tables = Tables::new(options.open(dir.path()).unwrap()).unwrap();
     let (clock, values) = (AtomicU64::new(1), AtomicU64::new(1));
     let tick = || clock.fetch_add(1, Ordering::SeqCst);
@@ -477,9 +479,12 @@ fn a_closure_has_one_time() {
 #[test]
 fn a_long_transaction_notices_what_changes_its_reads() {
     fn check<V: slotcask::Value + Default + slotcask::AsValue<V>>() {
+        [1, 4].into_iter().for_each(check_on::<V>);
+    }
+    fn check_on<V: slotcask::Value + Default + slotcask::AsValue<V>>(shards: u32) {
         // The log is large, because a merge that moves a record may also run the closure again.
         let options =
-            tiny(1).segment_size(1 << 20).log_size(8 << 20).durability(Durability::Buffered);
+            tiny(shards).segment_size(1 << 20).log_size(32 << 20).durability(Durability::Buffered);
         let store = options.open_in(crate::common::world(9).0, ROOT).unwrap();
         let (map, other) = (store.map::<u64, V>("m").unwrap(), store.map::<u64, u64>("o").unwrap());
         let put = |key| map.put(&key, &V::default()).unwrap();
@@ -588,7 +593,7 @@ fn the_checker_refuses_what_it_must() {
 
 #[test]
 fn what_cannot_be_is_refused_by_name() {
-    let (store, _disk) = store(5, 2);
+    let store = tiny(2).independent_shards(true).open_in(crate::common::world(5).0, ROOT).unwrap();
     let map = store.map::<u64, u64>("spread").unwrap();
     let all = (0..64).collect::<Vec<_>>();
     let error = store.transact(|tx| all.iter().try_for_each(|key| tx.put(&map, key, key)));

@@ -131,10 +131,9 @@ impl Life {
                 true => batch.delete(&self.table, &key).map(|_| None),
                 false => batch.put_with(&self.table, &key, &value, &options).map(|_| Some(value)),
             };
-            match staged {
-                Ok(Some(value)) => drop(self.rows.insert(key, (value, expires))),
-                Ok(None) => drop(self.rows.remove(&key)),
-                Err(error) => assert!(matches!(error, slotcask::Error::BatchOverShards { .. })),
+            match staged.unwrap() {
+                Some(value) => drop(self.rows.insert(key, (value, expires))),
+                None => drop(self.rows.remove(&key)),
             }
         }
         batch.commit().unwrap();

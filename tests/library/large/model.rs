@@ -78,7 +78,7 @@ fn open(disk: &SimDisk, clock: &Arc<SimClock>, shards: u32, seed: u64) -> Store 
 impl Life {
     fn new(seed: u64) -> Self {
         let (mut random, (_, disk), clock) = (Random(seed), world(seed), Arc::new(SimClock::new()));
-        let shards = if seed % 4 == 3 { 3 } else { 1 };
+        let shards = if seed % 2 == 1 { 4 } else { 1 };
         let store = open(&disk, &clock, shards, seed);
         let packed = LargeOptions::new().compression(Compression::Lz4);
         let table = store.create_large("t", &packed).ok().filter(|_| seed.is_multiple_of(5));
@@ -184,7 +184,7 @@ impl Life {
                 let expected = self.model.0.pop_last().map(|(key, (value, _))| (key, value));
                 assert_eq!(table.pop_last()?, expected);
             }
-            88..96 if self.shards == 1 => {
+            88..96 => {
                 let mut batch = self.store.batch();
                 for _ in 0..self.random.below(8) {
                     let (key, value) = (self.key(), Some(self.value()).filter(|it| !it.is_empty()));
@@ -276,7 +276,7 @@ impl Life {
                     );
                 }
             }
-            4 if self.shards == 1 && self.random.below(2) == 0 => self.transact(),
+            4 if self.random.below(2) == 0 => self.transact(),
             _ => {}
         }
         for (snapshot, model) in &self.snapshots {

@@ -5,6 +5,7 @@ mod copies;
 mod dropped;
 mod edges;
 mod fixed_maps;
+mod four_shards;
 mod migrations;
 mod model;
 mod planted;

@@ -75,6 +75,7 @@ impl Clock for Still {
 }
 
 struct Life {
+    shards: u32,
     random: Random,
     disk: SimDisk,
     clock: Arc<Still>,
@@ -104,7 +105,11 @@ const LEASE: LeaseId = LeaseId::new(7).unwrap();
 impl Life {
     fn open(&self) -> Store {
         let env = Env { clock: self.clock.clone(), ..env_of(self.random.0, &self.disk) };
-        tiny(1).segment_size(128 << 10).log_size(1 << 20).open_in(env, ROOT).unwrap()
+        tiny(self.shards)
+            .segment_size(128 << 10)
+            .log_size(u64::from(self.shards) << 20)
+            .open_in(env, ROOT)
+            .unwrap()
     }
 
     /// Runs until the power fails.
@@ -150,7 +155,9 @@ impl Life {
 
 fn live(seed: u64) {
     let (random, disk, clock) = (Random(seed), world(seed).1, Arc::default());
-    let mut life = Life { random, disk, clock, model: Model::default(), before: Model::default() };
+    let shards = if seed.is_multiple_of(2) { 4 } else { 1 };
+    let mut life =
+        Life { shards, random, disk, clock, model: Model::default(), before: Model::default() };
     let rows: Vec<_> = (0..IDS as u32).map(|id| (id, own_user(id, seed))).collect();
     users(&life.open()).unwrap().put_many(&rows).unwrap();
     life.model.0.extend(rows.into_iter().map(|(id, user)| (id, (user, End::Never))));

@@ -6,8 +6,7 @@ use super::shared::{HOUR, PATIENCE};
 use crate::common::assert_says;
 use slotcask::zerocopy::big_endian::U32;
 use slotcask::{
-    CaskOptions, Error, Expiry, Index, MapChange, Options, Placement, PlainKey, Result, Store,
-    TableOptions,
+    CaskOptions, Error, Expiry, Index, MapChange, Options, PlainKey, Result, Store, TableOptions,
 };
 use std::convert::identity;
 use std::fmt::Debug;
@@ -31,11 +30,6 @@ fn sorted<K>(pairs: impl Iterator<Item = Result<(K, u64)>>) -> Vec<u64> {
     let mut values = values(pairs);
     values.sort_unstable();
     values
-}
-
-fn is_spread(store: &Store) -> bool {
-    let table = store.tables().unwrap().into_iter().find(|table| table.name == "map").unwrap();
-    store.shard_count() > 1 && table.placement == Placement::Hashed
 }
 
 #[track_caller]
@@ -93,8 +87,7 @@ macro_rules! common {
             let twice = store.transact(|tx| Ok([tx.remove(&map, &key(1))?, tx.remove(&map, &key(1))?]));
             assert_eq!((twice?, map.get(&key(1))?), ([Some(1), None], None));
             let many = store.transact(|tx| (0..64).try_for_each(|n| tx.put(&map, &key(n), &u64::from(n))));
-            assert_eq!(matches!(many, Err(Error::BatchOverShards { .. })), is_spread(store));
-            assert_eq!(map.iter().count(), if is_spread(store) { 0 } else { 64 });
+            assert_eq!((many?, map.iter().count()), ((), 64));
         });
 
         case!(futures_and_watches, |store, map, key| {
@@ -122,12 +115,7 @@ macro_rules! ordered {
                 tx.put(&map, &key(400), &400)?;
                 tx.delete_range(&map, key(173)..=key(400))
             });
-            if is_spread(store) {
-                assert!(matches!(removed, Err(Error::BatchOverShards { .. })));
-                assert_eq!(map.delete_range(key(173)..)?, 127);
-            } else {
-                assert_eq!(removed?, 128);
-            }
+            assert_eq!(removed?, 128);
             assert_eq!(map.pop_last()?, Some((key(172), 172)));
             map.clear_range(key(6)..)?;
             assert_eq!((map.delete_range(..key(2))?, map.retain(|_, value| *value != 3)?), (2, 1));

@@ -37,7 +37,7 @@ impl Life {
     fn begin(seed: u64) -> Self {
         let disk = SimDisk::new(SimOptions { seed, ..SimOptions::default() });
         let budget = [0, 6 << 10, 64 << 10, 200 << 10, 1 << 20][seed as usize % 5];
-        let options = tiny(1 + (seed % 4 / 3) as u32).durability(Durability::Buffered);
+        let options = tiny(1 + 3 * (seed % 4 / 3) as u32).durability(Durability::Buffered);
         let options = options.value_cache(budget);
         let store = options.clone().open_in(env_of(seed, &disk), ROOT).unwrap();
         let mut packed = CaskOptions::new();

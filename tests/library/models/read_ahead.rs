@@ -48,7 +48,7 @@ fn key_of(number: u64) -> Vec<u8> {
 impl Life {
     fn begin(seed: u64) -> Self {
         let disk = SimDisk::new(SimOptions { seed, ..SimOptions::default() });
-        let options = tiny(1 + (seed % 4 / 3) as u32).durability(Durability::Buffered);
+        let options = tiny(1 + 3 * (seed % 4 / 3) as u32).durability(Durability::Buffered);
         let options = options.value_cache([0, 8 << 10, 40 << 10][seed as usize % 3]);
         let store = options.clone().open_in(env_of(seed, &disk), ROOT).unwrap();
         let table = store.create_cask("c", &CaskOptions::new().ordered(true)).unwrap();

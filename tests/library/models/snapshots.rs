@@ -81,7 +81,7 @@ impl Life {
         let clock = Arc::new(SimClock::new());
         let disk = SimDisk::new(SimOptions { seed, ..SimOptions::default() });
         let env = Env { clock: clock.clone(), ..env_of(seed, &disk) };
-        let shards = 1 + (seed % 4 / 3) as u32;
+        let shards = 1 + 3 * (seed % 4 / 3) as u32;
         let options = tiny(shards).durability(Durability::Buffered).value_cache((seed % 2) << 16);
         let is_tight = seed.is_multiple_of(3);
         let options = if is_tight { options.snapshot_size(4 << 10) } else { options };

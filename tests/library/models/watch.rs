@@ -56,7 +56,7 @@ fn said(error: Error) -> String {
 
 impl Life {
     fn begin(seed: u64) -> Self {
-        let shards = 1 + (seed % 2) as u32 * 2;
+        let shards = 1 + (seed % 2) as u32 * 3;
         let options = tiny(shards)
             .history_size(seed % 3 * 200_000)
             .name_expired_keys(true)

@@ -36,15 +36,16 @@ fn one_batch_writes_all_kinds() {
 }
 
 #[test]
-fn a_batch_over_several_shards_is_refused() {
-    let sample = Sample::new(3, None);
+fn a_batch_spans_several_shards() {
+    let mut sample = Sample::new(3, None);
     for name in TABLES {
         let mut batch = sample.store.batch();
         let added = with_table!(sample.store, name, |table| {
             (0..KEYS).try_for_each(|at| batch.put(&table, key(at), value(at, 99)).map(drop))
         });
-        let error = added.and_then(|()| batch.commit()).unwrap_err();
-        assert!(matches!(error, Error::BatchOverShards { .. }), "{name}: {error}");
+        added.and_then(|()| batch.commit()).unwrap();
+        let rows = (0..KEYS).map(|at| (key(at), (value(at, 99), None)));
+        sample.expected.get_mut(name).unwrap().extend(rows);
     }
     sample.assert_rows(&sample.store);
 }
