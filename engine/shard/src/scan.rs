@@ -386,18 +386,20 @@ impl Cursor {
 
     /// Merges the next keys of all streams. Leaves `merged` empty at the end.
     fn merge(&mut self, writers: Writers<'_>) {
-        let last = self.merged.last().copied();
         self.passed += self.merged.len();
-        self.merged.clear();
         self.at = 0;
         if !std::mem::replace(&mut self.has_begun, true) {
             self.streams.iter_mut().for_each(|stream| stream.has_more = true);
             self.next = self.expected.clamp(1, MERGED_MAX);
         }
-        match writers {
-            Writers::Ignored => (0..self.streams.len()).for_each(|number| self.fill(number)),
-            _ => self.fill_together(last, writers),
+        if let Writers::Ignored = writers {
+            for number in 0..self.streams.len() {
+                self.fill(number);
+            }
+        } else {
+            self.fill_together(writers);
         }
+        self.merged.clear();
         let max = self.next;
         self.next = (max * 4).clamp(MERGED_FIRST, MERGED_MAX);
         let Self { streams, merged, words, direction, .. } = self;

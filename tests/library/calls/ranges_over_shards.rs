@@ -1,6 +1,8 @@
 //! A range that yields a new row also yields the older rows between its position and that row, on any number of shards.
 //! So a reader that continues after its last id misses no row of a writer that appends ids.
 
+#![expect(clippy::big_endian_bytes, reason = "keys must sort by their ids")]
+
 use crate::common::{Random, with_seeds};
 use slotcask::{
     CaskOptions, CaskTable, Durability, LargeOptions, LargeTable, Options, Result, Store, Table,
@@ -224,14 +226,21 @@ fn a_long_range_ends_beside_a_writer_that_never_pauses() {
 
 /// The closure of an `update` holds a shard lock, so its ranges must not wait for that shard.
 #[test]
-fn a_range_inside_an_update_takes_no_lock() {
+fn a_range_inside_an_update_takes_no_lock_and_misses_no_id() {
     let (store, _directory) = open(Options::new().shards(4));
-    let (feed, counts) = (fixed(&store, "feed"), fixed(&store, "counts"));
-    (1..=ROWS).for_each(|id| feed.add(id));
-    let count = |_: Option<&[u8]>| {
-        assert!(feed.read(Way::Pairs, 0, false).eq(1..=ROWS));
-        Some(ROWS.to_be_bytes().to_vec())
+    let (feed, positions) = (fixed(&store, "feed"), fixed(&store, "positions"));
+    let go_on = |last: Option<&[u8]>| {
+        let mut last = last.map_or(0, id_of);
+        for id in feed.read(Way::Pairs, last, false) {
+            last += 1;
+            assert_eq!(id, last);
+        }
+        Some(last.to_be_bytes().to_vec())
     };
-    counts.update([0; 8], count).unwrap();
-    assert_eq!(counts.get([0; 8]).unwrap().unwrap(), ROWS.to_be_bytes());
+    std::thread::scope(|scope| {
+        scope.spawn(|| (1..=ROWS).for_each(|id| feed.add(id)));
+        while positions.get([0; 8]).unwrap().as_deref().map(id_of) != Some(ROWS) {
+            positions.update([0; 8], go_on).unwrap();
+        }
+    });
 }

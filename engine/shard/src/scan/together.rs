@@ -30,11 +30,12 @@ pub enum Writers<'a> {
 }
 
 impl Cursor {
-    /// Refills the streams if one has run dry. `last` is the stream and index of the last merged key.
-    pub(super) fn fill_together(&mut self, last: Option<(u32, u32)>, writers: Writers<'_>) {
+    /// Refills the streams if one has run dry. They continue after the last key of `merged`.
+    #[inline(never)]
+    pub(super) fn fill_together(&mut self, writers: Writers<'_>) {
         let Some(dry) = self.streams.iter().position(Stream::is_dry) else { return };
         let key_of = |(stream, at)| self.streams[stream as usize].chunk.keys.get(at as usize);
-        let last = last.map(|place: (u32, u32)| key_of(place).to_vec());
+        let last = self.merged.last().map(|place: &(u32, u32)| key_of(*place).to_vec());
         let last = last.as_deref();
         for number in 0..self.streams.len() {
             self.streams[number].next_len = self.next_len(number, last.is_none());
