@@ -274,7 +274,7 @@ impl FollowerSession {
                 self.receive(Expects::Answer)
             }
             (Expects::SyncedBehindAsk, FollowerEvent::Synced(durable)) => {
-                (self.held.durable, self.is_behind) = (durable, true);
+                (self.held.durable, self.is_behind) = (durable.min(self.held.applied), true);
                 if self.window.streams { self.proceed() } else { self.receive(Expects::Answer) }
             }
             (Expects::Answer, FollowerEvent::Frame(Frame::SlotBatch(batch))) => {
@@ -299,7 +299,8 @@ impl FollowerSession {
                         self.held.applied
                     )));
                 }
-                self.held.durable = durable;
+                // Another session may have applied staged runs of this shard.
+                self.held.durable = self.held.applied;
                 self.proceed()
             }
             (Expects::Passed(_), FollowerEvent::Applied(last)) => self.applied_staged(last),

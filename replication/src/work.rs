@@ -198,6 +198,7 @@ impl FollowerWork {
     pub fn perform(&self, shard: u8, effect: FollowerEffect) -> FollowerEvent {
         let store = &*self.store;
         if let FollowerEffect::Look = effect {
+            // Until now, the runs of the last session could still complete a wave.
             store.unstage(shard);
         }
         match effect {
@@ -257,7 +258,6 @@ impl FollowerWork {
 
     /// Reports the end of the session of `shard`.
     pub fn leave(&self, shard: u8) {
-        self.store.unstage(shard);
         self.joint.leave(shard);
     }
 

@@ -83,7 +83,7 @@ impl StoreHandle {
         let reason = if is_cache && kind == GuardKind::Indexes {
             "has a size limit, and evictions would leave entries in its indexes; use a map without limits"
         } else if is_spread && self.is_independent() && kind == GuardKind::Indexes {
-            "lies on several shards, which are independent; leave out `independent_shards`, or move it to one shard with `Store::migrate_in_place`"
+            "lies on several shards, which are independent; leave out `independent_shards`, move it to one with `Store::migrate_in_place`, or copy the store to one (`slotcask reshard DIR TO --shards 1`)"
         } else if kind.name_for(&table.schema.name).len() > TABLE_NAME_LEN_MAX {
             "has a name that leaves no room for the prefix of its guard; use a name of at most 237 bytes"
         } else {

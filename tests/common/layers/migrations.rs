@@ -154,10 +154,12 @@ fn a_watch_that_resumes_after_its_end_learns_of_the_drop_again() {
     assert!(changes.any(|change| change.is_err()));
     map().put(&2, &2).unwrap();
     let mut resumed = map().watch().from(changes.position()).start().unwrap();
-    match resumed.next().unwrap() {
-        Ok(slotcask::MapChange::Removed(keys)) => assert!(keys.contains(&1)),
-        first => assert!(first.is_err(), "{first:?}"),
-    }
+    // Each shard reports its own part of the drop.
+    let is_told = |change| match change {
+        Ok(slotcask::MapChange::Removed(keys)) => keys.contains(&1),
+        other => other.map(|other| panic!("{other:?}")).is_err(),
+    };
+    assert!(resumed.by_ref().take(4).any(is_told));
 }
 
 #[test]

@@ -12,6 +12,8 @@ const LOADED: u8 = 40;
 fn options() -> Options {
     Options::new()
         .shards(2)
+        // With waves, no crash leaves a change on only some shards.
+        .independent_shards(true)
         .segment_size(32 << 10)
         .log_size(384 << 10)
         .background(false)

@@ -144,9 +144,21 @@ fn interrupted(
     after: &[u64],
     name: &str,
 ) {
+    for is_independent in [true, false] {
+        interrupted_in(is_independent, &change, (before, after), name);
+    }
+}
+
+/// Without waves, an opening completes a change that only some shards have. With them, there is no such change.
+fn interrupted_in(
+    is_independent: bool,
+    change: impl Fn(&Store) -> slotcask::Result<()>,
+    (before, after): (&[u64], &[u64]),
+    name: &str,
+) {
     let prepared = {
         let (env, disk) = world(5);
-        let store = tiny(3).open_in(env, ROOT).unwrap();
+        let store = tiny(3).independent_shards(is_independent).open_in(env, ROOT).unwrap();
         let t = table(&store, "t");
         for n in 0..30 {
             t.put(b(n), b(n)).unwrap();
@@ -199,7 +211,7 @@ fn interrupted(
             break;
         }
     }
-    assert!(completed > 0, "{name}: no opening had anything to complete");
+    assert_eq!(completed > 0, is_independent, "{name}: openings completed {completed} changes");
 }
 
 #[test]
@@ -222,7 +234,7 @@ fn an_interrupted_clear_is_on_all_shards_or_none() {
 fn a_change_that_failed_on_one_shard_is_completed_in_memory_too() {
     use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind};
     let (env, disk) = world(8);
-    let store = tiny(2).open_in(env, ROOT).unwrap();
+    let store = tiny(2).independent_shards(true).open_in(env, ROOT).unwrap();
     table(&store, "t");
     disk.inject(
         Fault::once(OpFilter::Kind(OpKind::Sync), 0, FaultError::Eio).on_path("shard-001/log"),

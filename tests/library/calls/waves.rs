@@ -149,6 +149,7 @@ fn a_map_on_all_shards_gets_a_unique_index() {
     let open =
         |store: &Store| -> IndexedMap<u64, u64> { store.indexed_map("rows", &[&VALUE]).unwrap() };
     let rows = open(&store);
+    rows.build_indexes().unwrap();
     for id in 40..80 {
         rows.put(&id, &(id + 100)).unwrap();
         assert!(matches!(rows.put(&(id + 500), &(id + 60)), Err(Error::Duplicate { .. })));

@@ -232,8 +232,12 @@ fn rows(store: &Store) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 fn leader(rows: u64) -> (Env, SimDisk, Store) {
+    leader_with(options(), rows)
+}
+
+fn leader_with(options: Options, rows: u64) -> (Env, SimDisk, Store) {
     let (env, disk) = world(1);
-    let store = options().shards(SHARDS).open_in(env.clone(), ROOT).unwrap();
+    let store = options.shards(SHARDS).open_in(env.clone(), ROOT).unwrap();
     write(&store, 0, rows);
     (env, disk, store)
 }
@@ -456,7 +460,8 @@ fn a_finished_image_names_all_records_that_it_took_before_a_failure() {
 /// Both lives of the leader begin an epoch with the same number, at different sequences.
 #[test]
 fn shards_do_not_mix_the_histories_of_a_leader_that_got_an_old_disk() {
-    let (_, leads, store) = leader(100);
+    // With waves, one shard of a follower cannot get ahead of the other.
+    let (_, leads, store) = leader_with(options().independent_shards(true), 100);
     let (_, disk) = world(2);
     let mut follower = Process::start(&disk, 3);
     follower.finish(&store);

@@ -15,7 +15,8 @@ const LOW: Index<u64, u8> = Index::new("low", 1, |value| vec![*value as u8]);
 
 #[test]
 fn maps_that_indexes_cannot_follow_are_refused() {
-    let (store, _disk) = store(1, 2);
+    let options = crate::common::tiny(2).independent_shards(true);
+    let store = options.open_in(crate::common::world(1).0, crate::common::ROOT).unwrap();
     let spread = store.map::<u32, User>("spread").unwrap();
     assert_says(
         &store.indexed_map::<u32, User>("spread", &[&CITY]).unwrap_err(),

@@ -289,8 +289,9 @@ fn a_handle_without_the_indexes_can_neither_load_nor_batch() {
 }
 
 #[test]
-fn a_map_that_spans_shards_gets_no_indexes() {
-    let (store, _disk) = crate::common::store(1, 4);
+fn a_map_that_spans_independent_shards_gets_no_indexes() {
+    let options = crate::common::tiny(4).independent_shards(true);
+    let store = options.open_in(crate::common::world(1).0, crate::common::ROOT).unwrap();
     store.map::<u32, u64>("map").unwrap();
     assert_says(
         &store.indexed_map::<u32, u64>("map", &[&VALUE]).unwrap_err(),

@@ -32,6 +32,8 @@ pub struct Machine {
     history_size: u64,
     /// Most machines keep no log for their followers, so that new copies are frequent.
     pub history_limit: Option<u64>,
+    /// Its store has no waves, like those of earlier releases.
+    pub is_independent: bool,
     /// Changes the options of its store.
     pub tune: fn(Options) -> Options,
     openings: u64,
@@ -131,6 +133,7 @@ impl Machine {
             own: 0,
             history_size: random.below(3) * (64 << 10),
             history_limit: (!seed.is_multiple_of(3)).then_some(0),
+            is_independent: false,
             tune: |options| options,
             openings: 0,
             seed,
@@ -175,6 +178,7 @@ impl Machine {
     fn options(&self) -> Options {
         let options = crate::life::base_options()
             .shards(SHARDS)
+            .independent_shards(self.is_independent)
             .segment_size(32 << 10)
             .log_size(384 << 10)
             .history_size(self.history_size)

@@ -95,6 +95,7 @@ impl World {
         let mut random = Random(seed);
         let mut machines: Vec<Machine> =
             (0..MACHINES).map(|number| Machine::new(number, &mut random)).collect();
+        machines.iter_mut().for_each(|machine| machine.is_independent = seed % 4 >= 2);
         machines.iter_mut().for_each(change);
         machines[0].lead().map_err(text)?;
         for machine in &mut machines[1..] {
@@ -235,7 +236,9 @@ impl World {
         let mut connect = |links: &mut Links, random: &mut Random, shard: u8| {
             let work = there.work(*made + 1)?;
             *made += 1;
-            let terms = terms.unwrap_or_else(|| Terms::any(random));
+            let mut terms = terms.unwrap_or_else(|| Terms::any(random));
+            // A leader with waves refuses earlier releases before their sessions get a frame.
+            terms.is_older &= there.is_independent;
             links.insert(*made, Link::new(between, shard, terms, work, at));
             Some(*made)
         };

@@ -53,6 +53,10 @@ impl State {
         Ok(state)
     }
 
+    pub fn has_transfer(&self) -> bool {
+        self.0.keys().any(|(table, key)| key.is_some() && TABLES[..3].contains(&table.as_str()))
+    }
+
     fn set(&mut self, table: &str, key: u64, value: u64) {
         self.0.insert((table.to_owned(), Some(key)), value);
     }

@@ -1,7 +1,7 @@
 //! A leader, its follower, and a follower of that one. The shards' connections have different speeds, and break. The
 //! followers crash, and the first is promoted at some moment.
 
-use super::bank::Bank;
+use super::bank::{Bank, State};
 use super::{Outcome, SHARDS, tune};
 use crate::random::Random;
 use crate::replicate::link::{Link, Terms};
@@ -25,6 +25,8 @@ struct World {
     /// The last write that each machine has acknowledged as durable.
     acknowledged: [usize; 3],
     judged: u64,
+    /// The leader begins without waves, so its shards have an order only from the first transfer on.
+    is_earlier: bool,
 }
 
 fn told(error: Error) -> String {
@@ -99,6 +101,9 @@ impl World {
     /// Returns the last write that a machine shows, if it has a copy.
     fn judge(&mut self, at: usize) -> Outcome<Option<usize>> {
         let Some(store) = store_of(&self.machines[at]) else { return Ok(None) };
+        if self.is_earlier && !State::of(&store).map_err(told)?.has_transfer() {
+            return Ok(None);
+        }
         self.judged += 1;
         let shown = self.bank.judge(&store, self.acknowledged[at]);
         shown.map(Some).map_err(|what| format!("machine {at}: {what}"))
@@ -158,6 +163,13 @@ pub fn follow(random: &mut Random) -> Outcome<u64> {
         (machine.tune, machine.history_limit) = (|options| tune(options).flush_size(4 << 10), None);
     }
     machines[0].tune = tune;
+    let is_earlier = random.below(3) == 0;
+    if is_earlier {
+        machines[0].is_independent = true;
+        machines[0].lead().map_err(told)?;
+        machines[0].stop(&mut Links::new());
+        machines[0].is_independent = false;
+    }
     machines[0].lead().map_err(told)?;
     let bank = Bank::found(&store_of(&machines[0]).expect("it leads")).map_err(told)?;
     let (links, writes) = (Links::new(), Vec::new());
@@ -172,9 +184,11 @@ pub fn follow(random: &mut Random) -> Outcome<u64> {
         writes,
         acknowledged: [0; 3],
         judged: 0,
+        is_earlier,
     };
-    (0..random.below(40)).try_for_each(|_| world.write(0, random))?;
+    (0..if is_earlier { 0 } else { random.below(40) }).try_for_each(|_| world.write(0, random))?;
     (1..3).try_for_each(|at| world.machines[at].follow(leaders[at])).map_err(told)?;
+    (0..if is_earlier { 300 } else { 0 }).try_for_each(|_| world.round(None, random))?;
     world.live(0, random)?;
 
     world.trouble(0, random)?;

@@ -11,11 +11,11 @@ use slotcask_io::SimDisk;
 const KINDS: [Kind; 8] =
     [Slots, Unordered, Cask, PinnedCask, Large, PinnedLarge, Indexed, IndexedLarge];
 
-fn all_pairs(seed: u64, shards: u32) {
+fn all_pairs(seed: u64, shards: u32, create: fn(&SimDisk, u32) -> slotcask::Store) {
     let mut random = Random(seed);
     for from in KINDS {
         let first = world(seed).1;
-        from.fill(&open(&first, shards));
+        from.fill(&create(&first, shards));
         for to in KINDS {
             println!("{from:?} to {to:?}");
             let mut disk = first.fork();
@@ -40,12 +40,17 @@ fn all_pairs(seed: u64, shards: u32) {
 
 #[test]
 fn rows_move_between_all_kinds_on_one_shard() {
-    with_seeds(1, |seed| all_pairs(seed, 1));
+    with_seeds(1, |seed| all_pairs(seed, 1, open));
 }
 
 #[test]
 fn rows_move_between_all_kinds_on_four_shards() {
-    with_seeds(1, |seed| all_pairs(seed, 4));
+    with_seeds(1, |seed| all_pairs(seed, 4, open));
+}
+
+#[test]
+fn rows_move_between_all_kinds_on_four_shards_without_waves() {
+    with_seeds(1, |seed| all_pairs(seed, 4, super::open_independent));
 }
 
 #[test]
@@ -70,7 +75,8 @@ fn a_sync_of_one_shard_never_puts_the_progress_ahead_of_the_rows() {
 #[test]
 fn the_new_rows_are_durable_before_a_program_can_drop_the_old_map() {
     let first = world(1).1;
-    Indexed.fill(&open(&first, 4));
+    // With waves, the drop cannot survive without the rows.
+    Indexed.fill(&super::open_independent(&first, 4));
     let disk = first.fork();
     let store = open(&disk, 4);
     migrate(&store, (Indexed, Indexed), u32::MAX).unwrap();

@@ -41,8 +41,8 @@ fn a_map_becomes_large_wherever_the_power_fails() {
 }
 
 #[test]
-fn a_map_on_four_shards_gets_an_index() {
-    let store = open(&world(1).1, 4);
+fn a_map_on_four_independent_shards_gets_an_index() {
+    let store = super::open_independent(&world(1).1, 4);
     Slots.fill(&store);
     let indexed = |name: &str| {
         let map = store.indexed_map::<u32, u32>(name, &[&VALUE])?;

@@ -157,6 +157,11 @@ fn open_in(env: Env, shards: u32) -> Store {
     options(shards).open_in(env, ROOT).unwrap()
 }
 
+/// Creates a store without waves, as earlier releases did.
+fn open_independent(disk: &SimDisk, shards: u32) -> Store {
+    options(shards).independent_shards(true).open_in(env_of(disk.io_count(), disk), ROOT).unwrap()
+}
+
 fn open(disk: &SimDisk, shards: u32) -> Store {
     open_in(env_of(disk.io_count(), disk), shards)
 }
