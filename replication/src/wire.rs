@@ -16,6 +16,7 @@ mod sync_request;
 mod upstream;
 
 pub use ack::{Ack, AckPayload, WINDOW_FRAMES};
+pub(crate) use batch::FRAME_COST;
 pub use batch::{
     BATCH_IMAGE, BATCH_IMAGE_COMPLETE, BATCH_IMAGE_LOG, BATCH_MORE, BATCH_RECEIPT, BATCH_RESUMED,
     BatchHeader, LEADERS_MAX, SlotBatch,

@@ -5,6 +5,7 @@
 
 use super::*;
 use crate::barrier::Reached;
+use crate::wire::FRAME_COST;
 
 impl FollowerSession {
     /// Takes the records out of a frame.
@@ -69,7 +70,10 @@ impl FollowerSession {
     /// The room to grant. Records that wait for other shards keep their part of the window.
     pub(super) fn room(&self) -> u32 {
         let pieces = self.pieces.iter().map(|piece| piece.run.records.len());
-        let waiting = u32::try_from(self.staged_len + pieces.sum::<usize>()).unwrap_or(u32::MAX);
-        self.window.used(self.limits.window()).saturating_sub(waiting)
+        let frames = FRAME_COST * (self.staged.len() + self.pieces.len());
+        let waiting = self.staged_len + pieces.sum::<usize>() + frames;
+        self.window
+            .used(self.limits.window())
+            .saturating_sub(u32::try_from(waiting).unwrap_or(u32::MAX))
     }
 }

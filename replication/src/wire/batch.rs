@@ -31,7 +31,7 @@ pub const BATCH_RECEIPT: u16 = 256;
 const BATCH_POSITION: u16 = 512;
 
 /// What a frame costs of a window besides its records, so that a window also limits the number of frames.
-const FRAME_COST: usize = 1024;
+pub(crate) const FRAME_COST: usize = 1024;
 
 /// Maximum number of servers in the chain of leaders that a heartbeat lists.
 pub const LEADERS_MAX: usize = 64;

@@ -154,12 +154,13 @@ fn a_watch_that_resumes_after_its_end_learns_of_the_drop_again() {
     assert!(changes.any(|change| change.is_err()));
     map().put(&2, &2).unwrap();
     let mut resumed = map().watch().from(changes.position()).start().unwrap();
-    // Each shard reports its own part of the drop.
-    let is_told = |change| match change {
+    // Each shard reports its own part of the drop, and may go on before the others have.
+    let is_told = |(at, change)| match change {
         Ok(slotcask::MapChange::Removed(keys)) => keys.contains(&1),
-        other => other.map(|other| panic!("{other:?}")).is_err(),
+        Ok(other) if at == 0 => panic!("{other:?}"),
+        other => other.is_err(),
     };
-    assert!(resumed.by_ref().take(4).any(is_told));
+    assert!(resumed.by_ref().take(5).enumerate().any(is_told));
 }
 
 #[test]

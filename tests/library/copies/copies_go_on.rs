@@ -342,7 +342,8 @@ fn keeps_log_until_caught_up(shards: u32) {
         assert!(keeps_log(&store, &source, &follower.dir.ends()), "while the copy is opened");
         follower.follow(&source, 3);
         assert!(keeps_log(&store, &source, &follower.dir.ends()), "while it catches up");
-        for _ in 0..3 {
+        // The sessions take turns, and each stops at the first wave that the other has yet to receive.
+        for _ in 0..3 * shards.pow(3) {
             follower.follow(&source, usize::MAX);
         }
         assert_eq!(follower.dir.ends(), ends(&store));

@@ -2,7 +2,7 @@
 
 use super::open;
 use super::shared::users::{CITY, User, own_user};
-use crate::common::{ROOT, assert_says, crash, store, tiny, world};
+use crate::common::{ROOT, assert_says, crash, tiny, world};
 use slotcask::{
     CacheLimits, CaskOptions, Durability, Error, Index, IndexedMap, Options, WriteOptions,
 };
@@ -15,8 +15,8 @@ const LOW: Index<u64, u8> = Index::new("low", 1, |value| vec![*value as u8]);
 
 #[test]
 fn maps_that_indexes_cannot_follow_are_refused() {
-    let options = crate::common::tiny(2).independent_shards(true);
-    let store = options.open_in(crate::common::world(1).0, crate::common::ROOT).unwrap();
+    let options = tiny(2).independent_shards(true);
+    let store = options.open_in(world(1).0, ROOT).unwrap();
     let spread = store.map::<u32, User>("spread").unwrap();
     assert_says(
         &store.indexed_map::<u32, User>("spread", &[&CITY]).unwrap_err(),
