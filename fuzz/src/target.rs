@@ -100,7 +100,7 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "flush",
         run: flush::target,
-        seeds: golden!("flush"),
+        seeds: golden!("flush", "wave_flush"),
         reseal: Some(flush::reseal),
         layout: Some(slotcask_format::flush::FlushHeader::LAYOUT),
     },

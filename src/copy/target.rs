@@ -497,7 +497,6 @@ impl FollowerStore for ReplicaWriter {
     fn stage(&self, shard: u8, run: Run) -> Result<()> {
         let (store, at) = (self.accepted()?, usize::from(shard));
         self.goes_on(shard, 0);
-        failed(store.inner.require_waves())?;
         // A shard of a new copy does not wait for the images of others, so that the leader need not keep its log.
         let goes_ahead = self.is_new && {
             failed(store.inner.know_epoch(run.epoch))?;

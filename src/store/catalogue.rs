@@ -123,7 +123,7 @@ impl StoreInner {
         self.create_with(schema, true, &mut |_| {})
     }
 
-    /// As [`StoreInner::create`], for calls that open a table or create it. With one shard or waves, the table
+    /// As [`StoreInner::create`], for calls that open a table or create it. In a store with one shard, the table
     /// becomes durable with the next flush, so no later than its first row. `logged` is called with the table's id
     /// before any wait, so the callback's writes become durable together with the table.
     pub(crate) fn create_soon(
@@ -303,9 +303,9 @@ impl StoreInner {
         self.change_with(catalogue, ddl, new, true, &mut |_| {})
     }
 
-    /// Like [`StoreInner::change`]. If `awaits` is false, a store with one shard or waves does not wait for durability.
-    /// Any other must always wait, because recovery can complete only the newest change. For `logged`, see
-    /// [`StoreInner::create_soon`].
+    /// Like [`StoreInner::change`]. If `awaits` is false, a store with one shard does not wait for durability. A store
+    /// with several shards always waits. Without waves it must, because recovery can complete only the newest change.
+    /// For `logged`, see [`StoreInner::create_soon`].
     fn change_with(
         &self,
         catalogue: &mut Catalogue,
@@ -325,7 +325,7 @@ impl StoreInner {
                 is_logged = true;
             }
             logged(ddl.table);
-            if !awaits && self.shards.len() == at_once {
+            if !awaits && self.shards.len() == 1 {
                 return Ok(());
             }
             // The other shards flush while this thread flushes the first one.

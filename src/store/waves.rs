@@ -86,7 +86,6 @@ impl StoreInner {
     }
 
     /// Sets the required feature, and lets the logs flush in waves. The caller holds no shard lock.
-    #[cold]
     pub(crate) fn require_waves(&self) -> Result<()> {
         self.require(Feature::WAVES.bit)?;
         if !self.is_in_waves() {

@@ -99,7 +99,7 @@ impl LogConfig {
     /// precedes the position.
     #[must_use]
     pub fn wave_len_max(&self, shards: usize) -> usize {
-        self.batch_len_max() - position_len(shards + 1)
+        (self.batch_len_max() - position_len(shards)).min(BATCH_LEN_MAX - position_len(shards + 1))
     }
 
     /// Size of a flush while the log streams; `None` if the segments are too small for that.

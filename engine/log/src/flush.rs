@@ -132,7 +132,8 @@ impl<S> ShardLog<S> {
         let led = self.try_lead(|flush, waiters| {
             loop {
                 flush();
-                if self.commit.is_poisoned() || (self.durable() >= last && !self.has_queued()) {
+                let may_end = || !self.has_queued() || self.awaits_waves.load(Ordering::Relaxed);
+                if self.commit.is_poisoned() || (self.durable() >= last && may_end()) {
                     break;
                 }
                 waiters.wake_flushed();

@@ -80,6 +80,8 @@ pub struct ShardLog<S> {
     /// The guards that keep segments beyond the history limit.
     pub(crate) keeps: Arc<Keeps>,
     pub(crate) retained: crate::retention::Retained,
+    /// A thread waits for the log's own flush role, in order to begin waves.
+    pub(crate) awaits_waves: AtomicBool,
     /// Set once the log flushes in waves. They then have the flush role, and `commit` only keeps the durable cursor.
     pub(crate) waves: OnceLock<Arc<Waves<S>>>,
 }

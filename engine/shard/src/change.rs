@@ -2,12 +2,18 @@
 
 use crate::apply::{WaitPolicy, in_one_wave};
 use crate::error::{Error, Result};
-use crate::shard::Shard;
+use crate::shard::{Shard, Upkeep};
 use crate::state::NewTable;
+use parking_lot::MutexGuard;
 use slotcask_format::mutants;
 use slotcask_format::record::{RecordKind, SLOT_NONE, record_size};
 use slotcask_format::schema::{Ddl, DdlAction};
 use slotcask_log::{Append, Urgency};
+use std::time::Duration;
+
+/// A change waits this long for an upkeep lock while it holds others. After this many attempts it keeps them.
+const UPKEEP_WAIT: Duration = Duration::from_millis(10);
+const UPKEEP_ATTEMPTS: u32 = 4;
 
 /// Logs and applies `ddl` on all these shards, which ascend, or on none. No checkpoint can run in the meantime. `new` has
 /// the slots or the keydir of a new table for each shard. Returns the sequence on the last shard.
@@ -23,7 +29,7 @@ pub fn log_ddl(shards: &[&Shard], ddl: &Ddl, new: &mut [NewTable]) -> Result<u64
     let record = Append { table, slot, kind, flags, extension: &[], key: &[], value: &value };
     let is_lost = ddl.action == DdlAction::Drop && mutants::active("drop_not_logged");
     loop {
-        let upkeeps = Vec::from_iter(shards.iter().map(|shard| shard.upkeep.lock()));
+        let upkeeps = lock_upkeeps(shards);
         let mut guards = Vec::from_iter(shards.iter().map(|shard| shard.lock()));
         if guards.iter().any(|guard| guard.state_ref().closed) {
             return Err(Error::Closed);
@@ -49,6 +55,19 @@ pub fn log_ddl(shards: &[&Shard], ddl: &Ddl, new: &mut [NewTable]) -> Result<u64
         drop((guards, upkeeps));
         shards[at].wait(blocked, made, WaitPolicy::Until(None))?;
     }
+}
+
+/// Takes the upkeep locks of all these shards. While one is busy with a checkpoint, the others go on with theirs.
+fn lock_upkeeps<'a>(shards: &[&'a Shard]) -> Vec<MutexGuard<'a, Upkeep>> {
+    for _ in 0..UPKEEP_ATTEMPTS {
+        let try_lock = |shard: &&'a Shard| shard.upkeep.try_lock_for(UPKEEP_WAIT).ok_or(*shard);
+        match shards.iter().map(try_lock).collect() {
+            Ok(all) => return all,
+            Err(busy) if shards.len() > 1 => drop(busy.upkeep.lock()),
+            Err(_) => break,
+        }
+    }
+    shards.iter().map(|shard| shard.upkeep.lock()).collect()
 }
 
 impl Shard {

@@ -131,6 +131,14 @@ impl Drop for Watched {
 }
 
 impl Shard {
+    /// The time of the idle round after one at `now`. With waves, all shards have theirs at the same times, so that one
+    /// wave flushes the buffered writes of all.
+    fn next_round(&self, now: Duration) -> Duration {
+        let interval = self.options.flush_interval;
+        let late = now.as_nanos().checked_rem(interval.as_nanos()).filter(|_| self.log.has_waves());
+        now + interval - Duration::from_nanos(late.unwrap_or(0) as u64)
+    }
+
     /// Returns whether the thread may sleep for [`REST`], and if so lets the next write wake it. The first shard never
     /// rests, because it also tends the cache and the clock of the store.
     fn rest(&self) -> bool {
@@ -158,7 +166,7 @@ fn run(shard: &Shard) {
         let now = shard.env.clock.monotonic();
         let idle = now >= idle_at;
         if idle || rests {
-            idle_at = now + interval;
+            idle_at = shard.next_round(now);
         }
         let round = shard.round(idle).and_then(|done| {
             // The scrub runs only if there was no other work. It does not catch up later.

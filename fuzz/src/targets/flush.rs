@@ -28,6 +28,8 @@ pub fn target(data: &[u8]) -> Outcome {
     if !header.body_is_valid(seed, body) {
         return Outcome::Rejected;
     }
+    let shards = header.position(body).map_or(0, |position| position.len());
+    assert_eq!(shards, header.wave_shards.get() as usize, "a whole flush lacks its position");
     let mut again = header;
     again.seal(seed, body);
     assert_eq!(again, header, "a flush changed when it was sealed again");

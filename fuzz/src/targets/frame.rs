@@ -27,6 +27,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         include_bytes!("../../golden/replication/image_resumed_v1.bin").to_vec(),
         include_bytes!("../../golden/replication/error_version_v1.bin").to_vec(),
         include_bytes!("../../golden/replication/slot_batch_of_stream_v1.bin").to_vec(),
+        include_bytes!("../../golden/replication/slot_batch_of_wave_v1.bin").to_vec(),
     ]
 }
 

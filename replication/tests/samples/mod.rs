@@ -118,7 +118,21 @@ pub fn all() -> Vec<Golden> {
             slot_batch_of_stream(),
             &[(payload, BatchHeader::LAYOUT), (payload + BatchHeader::SIZE, RecordHeader::LAYOUT)],
         ),
+        golden(
+            "slot_batch_of_wave",
+            "one record, which ends its shard's part of a wave of three shards",
+            slot_batch_of_wave(),
+            &[
+                (payload, BatchHeader::LAYOUT),
+                (payload + BatchHeader::SIZE + 32, RecordHeader::LAYOUT),
+            ],
+        ),
     ]
+}
+
+fn slot_batch_of_wave() -> Frame {
+    let Frame::SlotBatch(batch) = slot_batch() else { unreachable!("the sample is a batch") };
+    Frame::SlotBatch(SlotBatch { position: vec![7, 250, 102], ..batch })
 }
 
 fn slot_batch_of_stream() -> Frame {
@@ -191,6 +205,7 @@ pub fn slot_batch() -> Frame {
         place: None,
         leaders: Vec::new(),
         upstream: None,
+        position: Vec::new(),
         records,
     })
 }

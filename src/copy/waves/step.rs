@@ -86,6 +86,8 @@ impl Step {
         applied: &mut Vec<usize>,
     ) -> Result<()> {
         let (inner, own) = (&store.inner, Vec::from_iter(self.parts_of(session)));
+        // Only now has each shard all records from before the waves, which may be too large for one.
+        inner.require_waves()?;
         let decoded = own.iter().map(|(_, part)| part.decode(store)).collect::<Result<Vec<_>>>()?;
         let checked = own.iter().zip(&decoded);
         let checked = checked

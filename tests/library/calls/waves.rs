@@ -184,3 +184,22 @@ fn a_follower_shows_whole_transfers_while_its_sessions_apply_side_by_side() {
                 .eq(accounts(&store).iter().map(Result::unwrap))
     );
 }
+
+/// Each flush of the leader, however full, must fit into one of its follower.
+#[test]
+fn no_flush_holds_more_than_the_largest_batch() {
+    let store = tiny(2).durability(Durability::Buffered).open_in(world(1).0, ROOT).unwrap();
+    let table = store.create_cask("t", &slotcask::CaskOptions::new().pinned(0)).unwrap();
+    // A record has 40 bytes besides its key and value.
+    let put = |size: usize| table.put([0; 8], vec![0; size - 48]).unwrap();
+    let flushes = || store.stats().unwrap().shards[0].flushes;
+    put(store.batch_len_max());
+    for (excess, expected) in [(0, 1), (8, 2)] {
+        store.rotate().and_then(|()| store.sync()).unwrap();
+        let before = flushes();
+        put(store.batch_len_max() - 64);
+        put(64 + excess);
+        store.sync().unwrap();
+        assert_eq!(flushes() - before, expected, "{excess} bytes beyond the limit");
+    }
+}

@@ -57,6 +57,7 @@ fn the_files_say_what_the_samples_say() {
     assert!(text("load_record").contains("kind: Load"));
     assert!(text("double_write").contains("table: 7, batch: 6, page_size: 4096, pages: [4, 11]"));
     assert!(text("page_map_block").contains(&format!("{:?}", crate::samples::MAP_CHECKSUMS)));
+    assert!(text("wave_flush").contains("Some([7, 250, 103])"));
     let flush = text("flush");
     assert_eq!(flush.matches("Record {").count(), 3, "{flush}");
     assert!(flush.contains(&format!("{:?}", crate::samples::put())));

@@ -163,6 +163,7 @@ fn flush_numbers_are_checked_against_each_other() {
     range(invalid(|header| header.durable_sequence.set(101)), "watermark");
     range(invalid(|header| header.count.set(7)), "flush records");
     range(invalid(|header| header.length.set(1 << 20)), "flush end");
+    range(invalid(|header| header.wave_shards.set(256)), "shards of a wave");
     let reason = invalid(|header| header.count.set(0));
     assert!(matches!(reason, Some(Reason::Mismatch { what: "flush length", .. })), "{reason:?}");
     let reason = invalid(|header| header.flags.set(16));

@@ -39,7 +39,7 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
             let header = SegmentHeader::decode(bytes)?;
             owned(header.foreign(STORE, SHARD, GENERATION), header)
         }
-        "flush" => flush(bytes),
+        "flush" | "wave_flush" => flush(bytes),
         "record" | "load_record" | "large_record" | "large_load_record" => {
             show(record::decode(record_seed(STORE, SHARD), bytes))
         }
@@ -152,7 +152,7 @@ fn flush(bytes: &[u8]) -> Result<String, Reason> {
     if !header.body_is_valid(seed, body) {
         return Err(Reason::Checksum { what: "flush body" });
     }
-    let mut out = format!("{header:?}");
+    let mut out = format!("{header:?} {:?}", header.position(body));
     let mut rest = &body[..header.length.get() as usize];
     for _ in 0..header.count.get() {
         let (record, size) = record::decode_vouched(record_seed(STORE, SHARD), rest)?;
@@ -181,7 +181,7 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
             let sum = record_seed(STORE, SHARD).checksum_32(&bytes[4..RecordHeader::SIZE]);
             bytes[..4].copy_from_slice(&sum.to_le_bytes());
         }
-        "flush" => {
+        "flush" | "wave_flush" => {
             let (mut sealed, body) =
                 FlushHeader::read_from_prefix(bytes).expect("samples hold a whole header");
             // Use the sample's own offset for the seed, even if the header's offset field was

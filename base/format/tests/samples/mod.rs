@@ -111,6 +111,12 @@ pub fn all() -> Vec<Golden> {
             flush(),
             &[(0, FlushHeader::LAYOUT), (FlushHeader::SIZE, RecordHeader::LAYOUT)],
         ),
+        golden(
+            "wave_flush",
+            "the same flush as the part of a wave of three shards",
+            flush_with(&[7, 250, 103]),
+            &[(0, FlushHeader::LAYOUT), (FlushHeader::SIZE, RecordHeader::LAYOUT)],
+        ),
         golden("record", "a put with a deadline", encode(&put()), &[(0, RecordHeader::LAYOUT)]),
         golden(
             "extension",
@@ -426,6 +432,11 @@ pub fn encode(record: &Record<'_>) -> Vec<u8> {
 
 /// Returns the encoded sample flush, whose last record is a catalogue change.
 pub fn flush() -> Vec<u8> {
+    flush_with(&[])
+}
+
+/// As [`flush`], with the position of a wave.
+fn flush_with(position: &[u64]) -> Vec<u8> {
     let ddl = ddl().encode();
     let delete = Record {
         sequence: 102,
@@ -459,14 +470,17 @@ pub fn flush() -> Vec<u8> {
         count: U32::new(3),
         length: U32::new(records.len() as u32),
         epoch: U32::new(3),
-        wave_shards: U32::ZERO,
+        wave_shards: U32::new(position.len() as u32),
         durable_sequence: U64::new(100),
         manifest_sequence: U64::new(9),
         previous: U64::new(0x0123_4567_89ab_cdef),
         time_floor_ms: U64::new(TIME_MS),
     };
     let mut bytes = vec![0; header.size()];
-    bytes[FlushHeader::SIZE..][..records.len()].copy_from_slice(&records);
+    let body = Vec::from_iter(
+        records.into_iter().chain(position.iter().flat_map(|last| last.to_le_bytes())),
+    );
+    bytes[FlushHeader::SIZE..][..body.len()].copy_from_slice(&body);
     header.seal(flush_seed(STORE, SHARD, GENERATION), &bytes[FlushHeader::SIZE..]);
     bytes[..FlushHeader::SIZE].copy_from_slice(header.as_bytes());
     bytes

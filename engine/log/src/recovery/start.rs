@@ -376,6 +376,7 @@ impl Opening {
             holds: Arc::default(),
             hooks: Hooks::default(),
             keeps,
+            awaits_waves: AtomicBool::new(false),
             waves: OnceLock::new(),
         };
         log.note_fill(&log.locked.lock().writer);

@@ -4,13 +4,17 @@ use super::{Member, Membership, WaveCounter, Waves};
 use crate::commit::Commit;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 impl<S> Waves<S> {
     /// Makes the logs of `members` flush in waves from now on, unless they do. They are all shards of a store, in order.
     /// Writers may go on meanwhile. The caller holds no shard lock.
     pub fn begin(members: &[Arc<dyn Member<S>>]) {
+        let note =
+            |yes| members.iter().for_each(|it| it.log().awaits_waves.store(yes, Ordering::Relaxed));
+        note(true);
         with_roles(members, &mut || {
+            note(false);
             if !members.iter().any(|member| member.log().has_waves()) {
                 Self::replace_roles(members);
             }

@@ -64,6 +64,10 @@ impl<S> Waves<S> {
                 parts.push((&**member, part));
             }
         }
+        // A follower may have failed in the middle of a part while this thread waited for that shard's lock.
+        if self.commit.is_poisoned() {
+            return;
+        }
         self.begun.store(wave, Ordering::Release);
         let taken = self.shards.iter().map(|(_, taken)| taken.load(Ordering::Relaxed));
         let position: Arc<[u64]> = taken.collect();

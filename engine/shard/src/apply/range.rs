@@ -389,7 +389,10 @@ impl ShardGuard<'_> {
         record: &Record<'_>,
     ) -> std::result::Result<(), WriteBlocked> {
         let range = RangeDelete::decode(record.value).map_err(damaged)?;
-        let before = self.last_sequence();
+        let (before, found, max) = (self.last_sequence(), record.size(), self.batch_len_max());
+        if found > max {
+            return Err(Error::BatchTooLarge { found, max }.into());
+        }
         match (table, range.removed) {
             (Some(TableRef::Cask(table)), Removed::Keys(marks)) => {
                 let hashes: Vec<KeyHash> =
