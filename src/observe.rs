@@ -3,6 +3,8 @@
 use crate::cask::CaskTable;
 use crate::store::Store;
 use slotcask_format::record::{self, Record};
+use slotcask_shard::{Result, between_writes};
+use std::iter::once;
 use std::sync::Arc;
 
 pub use slotcask_cask::{ByHash, KeyHash, Observer};
@@ -26,6 +28,23 @@ impl CaskTable {
 }
 
 impl Store {
+    /// Gives waves to a store with several shards, as its first write over several of them would.
+    ///
+    /// # Errors
+    /// [`Error::OlderFollower`](crate::Error::OlderFollower), [`Error::ReadOnly`](crate::Error::ReadOnly), and errors of the disk.
+    #[doc(hidden)]
+    pub fn begin_waves(&self) -> Result<()> {
+        self.inner.check_writable("begin waves")?;
+        self.inner.prepare_spanning()
+    }
+
+    /// Waits for the end of the changes that are in progress. If an earlier read has seen a part of a batch, or of a
+    /// follower's wave, later reads see all of it.
+    #[doc(hidden)]
+    pub fn await_changes(&self) {
+        self.inner.shards.iter().for_each(|shard| between_writes(once(&**shard), || ()));
+    }
+
     /// Calls `f` with all accepted records of a shard after the sequence `after`. Returns `None` if the log does not
     /// have them all, or cannot be read.
     #[doc(hidden)]

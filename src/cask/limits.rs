@@ -108,14 +108,20 @@ impl CaskTable {
         }
     }
 
-    /// Returns whether the policy finds a row to evict in some group, and in each group that exceeds its limit.
+    /// Returns whether the policy finds a row to evict in some group.
     #[must_use]
     pub fn has_victims(&self) -> bool {
-        let mut has_any = false;
-        self.groups_by_shard().all(|(shard, group)| {
-            let has = shard.has_victims(group, self.limits().eviction);
-            has_any |= has;
-            has || group.excess() == 0
-        }) && has_any
+        self.groups_by_shard()
+            .any(|(shard, group)| shard.has_victims(group, self.limits().eviction))
+    }
+
+    /// Evicts up to about `bytes` from the group with the coldest row, even if that group is within its own limit. Returns
+    /// whether a row was evicted.
+    pub fn evict_coldest(&self, bytes: u64) -> bool {
+        Shard::evict_coldest(
+            self.groups_by_shard(),
+            (self.shared.id, self.limits().eviction),
+            bytes,
+        )
     }
 }

@@ -37,6 +37,15 @@ enum Fill {
     Stuck,
 }
 
+/// The other shards, if an eviction also makes room for them.
+#[derive(Debug, Default, Clone, Copy)]
+struct Beyond {
+    /// Bytes to evict even within the group's own limit.
+    excess: u64,
+    /// Rows in the groups of the other shards.
+    rows: u64,
+}
+
 /// A row that may be evicted. The lowest goes first: among equal ranks, the row that was written first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Victim {
@@ -51,7 +60,7 @@ impl Shard {
     pub fn make_room(&self, table: u32, policy: WaitPolicy) -> bool {
         for _ in 0..ROUNDS {
             let made = self.lock().made();
-            match self.evict(table) {
+            match self.evict(table, Beyond::default()) {
                 Ok(Fill::Over) => {}
                 Ok(fill) => return fill == Fill::Within,
                 Err(blocked) => {
@@ -89,7 +98,7 @@ impl Shard {
         for table in due {
             let mut fill = Fill::Over;
             for _ in 0..EXPIRE_AT_ONCE / AT_ONCE {
-                fill = match self.evict(table) {
+                fill = match self.evict(table, Beyond::default()) {
                     Ok(fill) => fill,
                     Err(WriteBlocked::Error(error)) => return Err(error),
                     // There is no room in the log. The next round tries again.
@@ -107,7 +116,7 @@ impl Shard {
     }
 
     /// Evicts some rows of a table if it exceeds its limits.
-    fn evict(&self, table: u32) -> std::result::Result<Fill, WriteBlocked> {
+    fn evict(&self, table: u32, beyond: Beyond) -> std::result::Result<Fill, WriteBlocked> {
         let keydir = {
             let guard = self.lock();
             let state = guard.state_ref();
@@ -123,7 +132,9 @@ impl Shard {
         };
         let excess = keydir.excess();
         if excess == 0 {
-            return keydir.group().map_or(Ok(Fill::Within), |it| self.evict_in_group(it, eviction));
+            return keydir
+                .group()
+                .map_or(Ok(Fill::Within), |it| self.evict_in_group(it, eviction, beyond));
         }
         let count = excess.max(keydir.len() / SPARE_PART).min(AT_ONCE as u64) as usize;
         let random = &mut Random(keydir.changes());

@@ -1,6 +1,6 @@
 //! Eviction among the tables of a [`CacheGroup`]. Each table proposes victims, and the lowest of all go.
 
-use super::{AT_ONCE, COMPARED, Fill, Random, SPARE_PART, Victim};
+use super::{AT_ONCE, Beyond, COMPARED, Fill, Random, SPARE_PART, Victim};
 use crate::apply::WriteBlocked;
 use crate::shard::Shard;
 use slotcask_cask::{CacheGroup, Eviction, GroupMembers, Keydir};
@@ -38,6 +38,29 @@ impl Shard {
         members.iter().any(|it| !eviction.is_volatile() || !soonest(it).is_empty())
     }
 
+    /// Evicts up to about `excess` bytes from the group with the coldest row, even if that group is within its own limit.
+    /// `groups` are those of a table on its shards. Returns whether a row was evicted.
+    pub fn evict_coldest<'a>(
+        groups: impl Iterator<Item = (&'a Self, &'a CacheGroup)>,
+        (table, eviction): (u32, Eviction),
+        excess: u64,
+    ) -> bool {
+        let (mut ranked, mut rows_of_all) = (Vec::new(), 0);
+        for (shard, group) in groups {
+            let (members, rows, _) = shard.recount(group, &group.members(), eviction);
+            let victims = shard.propose(&members, eviction, PROPOSED_MIN as usize);
+            ranked.extend(victims.first().map(|(victim, _)| (victim.rank, shard, rows)));
+            rows_of_all += rows;
+        }
+        // The clocks of equally busy shards run alike, so their ranks are comparable.
+        ranked.sort_by_key(|(rank, ..)| *rank);
+        ranked.into_iter().any(|(_, shard, rows)| {
+            let evicted = || shard.lock().state_ref().counters.evicted;
+            let (before, beyond) = (evicted(), Beyond { excess, rows: rows_of_all - rows });
+            shard.evict(table, beyond).is_ok() && evicted() > before
+        })
+    }
+
     /// Corrects the size of the group. Returns the tables that may have victims, and the rows and bytes of all tables.
     fn recount(
         &self,
@@ -65,20 +88,22 @@ impl Shard {
         &self,
         group: &CacheGroup,
         eviction: Eviction,
+        beyond: Beyond,
     ) -> Result<Fill, WriteBlocked> {
         let all = group.members();
         let (members, mut rows, size) = self.recount(group, &all, eviction);
-        if group.excess() == 0 {
+        let excess = group.excess().max(beyond.excess);
+        if excess == 0 {
             return Ok(Fill::Within);
         }
-        let mut wanted = group.excess().max(group.size_max() / SPARE_PART);
+        let mut wanted = excess.max(group.size_max() / SPARE_PART);
         let average = ((size + group.attached()) / rows.max(1)).max(1);
         let count = wanted.div_ceil(average).clamp(PROPOSED_MIN, AT_ONCE as u64) as usize;
         let mut chosen = vec![Vec::new(); members.len()];
         for (victim, member) in self.propose(&members, eviction, count) {
             let attached = members[member].keydir.attached(victim.hash);
             // As in a single table, the last row stays, because it was just written. Attached bytes could grow forever.
-            if wanted == 0 || rows <= 1 && attached.is_none() {
+            if wanted == 0 || rows + beyond.rows <= 1 && attached.is_none() {
                 break;
             }
             wanted = wanted.saturating_sub(victim.at.size_max() as u64 + attached.unwrap_or(0));
