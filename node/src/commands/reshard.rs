@@ -1,15 +1,14 @@
 //! `reshard`: copies a store to another number of shards.
 
 use crate::errors::{Exit, Failure};
-use crate::opening::{self, environment, patiently};
+use crate::opening::{environment, patiently};
 use crate::output::Output;
 use crate::serve::reserved::ETCD;
 use crate::target::into_place;
-use crate::text::{count, printable, shown};
+use crate::text::{count, printable};
 use serde_json::json;
 use slotcask::tools::{ReshardOptions, reshard_with};
 use slotcask_raft::cluster::is_store_of_member;
-use slotcask_redis::offline::Family;
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
@@ -39,17 +38,7 @@ pub struct ReshardArgs {
 pub fn run(args: &ReshardArgs, output: &mut Output) -> Result<Exit, Failure> {
     let env = environment();
     let options = ETCD.into_iter().fold(ReshardOptions::default(), ReshardOptions::keep_together);
-    let mut options = options.may_lag(is_store_of_member(&args.dir));
-    let mut pinned = Vec::new();
-    if args.shards > 1 && Family::may_be_in(&env, &args.dir) {
-        // A transaction changes a head together with its parts, so they need one shard.
-        let store = opening::for_reading(&args.dir, output.wait())?;
-        for family in Family::all(&store)?.into_iter().filter(Family::has_parts) {
-            options = family.names().fold(options, ReshardOptions::keep_together);
-            pinned.push(family.first);
-        }
-        store.close()?;
-    }
+    let options = options.may_lag(is_store_of_member(&args.dir));
     let report = into_place(&args.to, |to| {
         Ok(patiently(output.wait(), || reshard_with(&env, &args.dir, to, args.shards, &options))?)
     })?;
@@ -58,17 +47,12 @@ pub fn run(args: &ReshardArgs, output: &mut Output) -> Result<Exit, Failure> {
         "shards": args.shards,
         "tables": report.tables,
         "rows": report.rows,
-        "pinned": pinned,
+        // Scripts may read this key, but no table of Redis clients needs a pin.
+        "pinned": [],
     });
     let to = printable(&args.to.display().to_string());
     let shards = count(u64::from(args.shards), "shard");
-    let mut text = format!("{} in {to}, on {shards}", count(report.rows, "row"));
-    for table in &pinned {
-        text += &format!(
-            "\nthe databases of table {} are all on shard 0, because they have large values",
-            shown(table)
-        );
-    }
+    let text = format!("{} in {to}, on {shards}", count(report.rows, "row"));
     output.result(&object, &text)?;
     Ok(Exit::Done)
 }

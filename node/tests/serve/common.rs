@@ -68,6 +68,7 @@ pub fn serve(db: &str, options: &[&str]) -> Command {
 
 impl Server {
     pub fn start(db: &str, options: &[&str]) -> Self {
+        crate::shards::create_store(db, options);
         Self::of(&mut serve(db, options))
     }
 

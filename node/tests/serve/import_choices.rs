@@ -213,8 +213,7 @@ fn a_conditional_write_replaces_a_refused_key() {
 #[test]
 fn a_dry_run_lists_a_write_whose_elements_exceed_a_row_together() {
     let place = Place::new();
-    slotcask::Options::new().shards(2).open(place.db()).unwrap().close().unwrap();
-    let server = Server::start(&place.db(), &[]);
+    let (server, _follower) = crate::several_shards::beside_older_follower(&place.db());
     let (file, to, half) = (path(&place, "log"), server.address.to_string(), "v".repeat(40_000));
     let lines = format!(
         "RPUSH l a{half} b{half},XADD x 1 a {half} b {half},ZADD z 1 a{half} 2 b{half},SADD s {half}"

@@ -125,6 +125,8 @@ fn set_takes_a_string_beyond_one_value() {
 #[test]
 fn a_small_change_of_a_large_value_logs_little() {
     let place = Place::new();
+    // The count below would include the growth of further logs.
+    run(&["create", &place.db(), "--shards", "1"], 0);
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
     fill(&mut client, 10_000);
@@ -348,16 +350,21 @@ fn a_cluster_builds_and_sweeps_also_under_a_new_leader() {
 }
 
 #[test]
-fn a_collection_on_several_shards_is_refused_beyond_one_value() {
+fn a_collection_on_several_shards_grows_beyond_one_value() {
     let place = Place::new();
     run(&["create", &place.db(), "--shards", "4", "--table", "keys", "--kind", "cask"], 0);
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
     fill(&mut client, 2000);
-    for command in ["HSET h field", "SADD s", "ZADD z 1", "RPUSH l"] {
-        let refusal = client.ask(&format!("{command} {}", "x".repeat(60_000)));
-        assert!(refusal.starts_with("-ERR while the keys lie on several shards"), "{refusal}");
+    for command in ["HSET h field", "SADD s", "ZADD z inf", "RPUSH l"] {
+        let answer = client.ask(&format!("{command} {}", "x".repeat(60_000)));
+        assert!(answer.starts_with(':'), "{answer}");
     }
-    assert_eq!([client.ask("HLEN h"), client.ask("LLEN l")], [":2000", ":2000"]);
+    assert_eq!([client.ask("HLEN h"), client.ask("LLEN l")], [":2001", ":2001"]);
+    // This string exceeds a segment of four shards, but not of one.
+    for command in ["SET long #", "MSET a 1 long #", "SET long # KEEPTTL"] {
+        assert_eq!(client.ask(&command.replace('#', &"x".repeat(9 << 20))), "OK");
+    }
+    assert_eq!(client.ask("STRLEN long"), ":9437184");
     assert_filled(&mut client, 2000);
 }

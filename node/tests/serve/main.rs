@@ -88,6 +88,7 @@ mod secrets;
 mod self_restores;
 mod settings;
 mod several_shards;
+mod shards;
 mod shared_rounds;
 mod shutdown;
 #[path = "../../../tests/common/skip.rs"]

@@ -334,8 +334,8 @@ fn a_value_that_the_target_would_refuse_flushes_nothing() {
     const MIB: usize = 1 << 20;
     let place = Place::new();
     let file = path(&place, "dump.rdb");
-    run(&["create", &path(&place, "four"), "--shards", "4"], 0);
-    let (one, four) = (Server::start(&place.db(), &[]), Server::start(&path(&place, "four"), &[]));
+    let (four, _follower) = crate::several_shards::beside_older_follower(&path(&place, "four"));
+    let one = Server::start(&place.db(), &[]);
     let strict = Server::start(&path(&place, "strict"), &["--request-max", "1MiB"]);
     let import = |server: &Server, dump: Vec<u8>, code: i32| {
         for line in ["FLUSHALL", "SET old 1"] {

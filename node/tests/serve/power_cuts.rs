@@ -43,7 +43,9 @@ impl Host for NoHost {
 
 /// Small segments make a few hundred elements a build, and spread it over several flushes.
 pub fn open(disk: &SimDisk) -> Store {
-    let options = Options::new().shards(1).segment_size(32 << 10).log_size(1 << 20);
+    let shards = crate::shards::count();
+    let options =
+        Options::new().shards(shards).segment_size(32 << 10).log_size(u64::from(shards) << 20);
     let options = options.background(false).huge_pages(false).durability(Durability::Buffered);
     options.open_in(env_of(1, disk), "/s").expect("the store opens")
 }

@@ -42,29 +42,32 @@ fn the_feature_comes_with_the_first_new_type_and_reaches_every_copy() {
     assert!(!run(&["stat", &path("first")], 0).contains("redis-types"));
 }
 
+/// Asks for a copy, as a follower of an earlier release does.
+pub fn follower_of_protocol(protocol_max: u16, replicate: &str) -> TcpStream {
+    let request = SyncRequest {
+        protocol_min: 1,
+        protocol_max,
+        shard: 0,
+        store: None,
+        follower: FollowerId { node: [1; 16], nonce: 1 },
+        history: EpochId::default(),
+        position: Position::default(),
+    };
+    let ack = Ack { applied: 0, durable: 0, room: 0, wait_ms: 0 };
+    let mut stream = TcpStream::connect(replicate).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream
+        .write_all(&[Frame::SyncRequest(request).encode(), Frame::Ack(ack).encode()].concat())
+        .unwrap();
+    stream
+}
+
 #[test]
 fn a_follower_of_protocol_5_delays_the_feature_and_is_then_refused() {
     let place = Place::new();
     let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
     let mut client = leader.client();
-    let connect = || {
-        let request = SyncRequest {
-            protocol_min: 1,
-            protocol_max: 5,
-            shard: 0,
-            store: None,
-            follower: FollowerId { node: [1; 16], nonce: 1 },
-            history: EpochId::default(),
-            position: Position::default(),
-        };
-        let ack = Ack { applied: 0, durable: 0, room: 0, wait_ms: 0 };
-        let mut stream = TcpStream::connect(&replicate).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream
-            .write_all(&[Frame::SyncRequest(request).encode(), Frame::Ack(ack).encode()].concat())
-            .unwrap();
-        stream
-    };
+    let connect = || follower_of_protocol(5, &replicate);
     let older = connect();
     wait_for("the follower", || {
         client.ask("INFO replication").contains("connected_slaves:1").then_some(())

@@ -416,15 +416,14 @@ fn a_command_whose_answer_is_too_long_writes_nothing() {
 }
 
 #[test]
-fn a_command_that_reaches_a_second_shard_writes_nothing() {
+fn a_script_reaches_all_shards() {
     let place = Place::new();
     crate::common::run(&["create", &place.db(), "--shards", "4", "--log-size", "16M"], 0);
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
     let pairs: String = (0..32).map(|key| format!(" {key} {key}")).collect();
     assert_eq!(client.ask(&format!("MSET{pairs}")), "OK");
-    let script = "redis.call('incr',0)~redis.call('del',unpack(ARGV))";
+    let script = "redis.call('incr',0)~return~redis.call('del',unpack(ARGV,3))";
     let answer = client.ask(&format!("EVAL {script} 0{pairs}"));
-    assert!(answer.starts_with("-CROSSSLOT "), "{answer}");
-    assert_eq!([client.ask("DBSIZE"), client.ask("GET 0")], [":32", "'1'"]);
+    assert_eq!([answer, client.ask("DBSIZE"), client.ask("GET 0")], [":31", ":1", "'1'"]);
 }

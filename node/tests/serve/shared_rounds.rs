@@ -19,7 +19,11 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 /// Without a thread of the shard, only the server syncs.
 fn open(disk: &SimDisk) -> Store {
-    let options = Options::new().shards(1).segment_size(2 << 20).log_size(16 << 20);
+    let shards = crate::shards::count();
+    let options = Options::new()
+        .shards(shards)
+        .segment_size(2 << 20)
+        .log_size(u64::from(shards) * (16 << 20));
     let options = options.background(false).huge_pages(false).durability(Durability::Buffered);
     options.open_in(env_of(1, disk), "/s").expect("the store opens")
 }
@@ -108,7 +112,8 @@ fn a_collection_of_many_writers_is_logged_once() {
     let served = Served::start(true);
     let mut clients = [(); 20].map(|()| served.client());
     clients[0].ask("HSET h n 0");
-    let records = || served.server.last_sequence(0).unwrap().1;
+    let records =
+        || (0..).map_while(|shard| Some(served.server.last_sequence(shard)?.1)).sum::<u64>();
     // The kernel may deliver a command late.
     wait_for("a round with all writers", || {
         let before = records();

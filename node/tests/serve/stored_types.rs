@@ -92,7 +92,7 @@ fn strings_and_lists_leave_the_store_whole_and_heads_never() {
 fn parts_follow_their_keys_through_reshard_clear_and_drop() {
     let place = Place::new();
     let (db, spread) = (&filled(&place), &path(&place, "spread"));
-    assert_eq!(json(&["reshard", db, spread, "--shards", "4"], 0)["pinned"][0], "keys");
+    assert_eq!(json(&["reshard", db, spread, "--shards", "4"], 0)["pinned"], serde_json::json!([]));
     with_server(spread, |client| {
         assert_eq!([client.ask("APPEND text !"), client.ask("MOVE list 2")], [":40003", ":1"]);
     });

@@ -219,7 +219,6 @@ fn transactions_are_whole_for_others_and_after_a_kill() {
     assert_eq!(client.ask("GET x"), client.ask("GET y"));
 }
 
-/// On a store with several shards, a single command may span all shards, but a transaction only one.
 #[test]
 fn keys_of_several_shards() {
     let place = Place::new();
@@ -237,11 +236,10 @@ fn keys_of_several_shards() {
     let all = format!("[{}]", vec!["'1'"; 20].join(" "));
     check(&mut client, &[(&format!("MGET {}", keys.join(" ")), &all), ("MULTI", "OK")]);
     keys.iter().for_each(|key| drop(client.ask(&format!("SET {key} 2"))));
-    let refused = client.ask("EXEC");
-    assert!(refused.starts_with("-CROSSSLOT "), "{refused}");
-    check(&mut client, &[(&format!("MGET {}", keys.join(" ")), &all)]);
+    check(&mut client, &[("EXEC", &format!("[{}]", vec!["OK"; 20].join(" ")))]);
+    check(&mut client, &[(&format!("MGET {}", keys.join(" ")), &all.replace('1', "2"))]);
     check(&mut client, &[("MULTI", "OK"), ("INCR k1", "QUEUED"), ("GET k1", "QUEUED")]);
-    check(&mut client, &[("EXEC", "[:2 '2']"), (&format!("DEL {}", keys.join(" ")), ":20")]);
+    check(&mut client, &[("EXEC", "[:3 '3']"), (&format!("DEL {}", keys.join(" ")), ":20")]);
     check(&mut client, &[("DBSIZE", ":0")]);
 }
 

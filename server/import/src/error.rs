@@ -250,9 +250,7 @@ impl Error {
                 _ => AGAIN,
             },
             Self::Limit { .. } => CHANGE,
-            Self::Unsplit { .. } => {
-                "import into a store with one shard; in a cluster, upgrade all members first"
-            }
+            Self::Unsplit { .. } => "upgrade the target and all its followers or members first",
             Self::Unable { reason, .. } if reason == OTHER_GROUP => {
                 "run the command for each group, with --this-group"
             }

@@ -97,7 +97,7 @@ impl Limits {
         if self.is_cluster { 0 } else { LARGE_PIECE_MAX.min(self.request.saturating_sub(REST)) }
     }
 
-    /// Returns whether any two keys fit one transaction. Values have parts only on one shard.
+    /// Returns whether any two keys fit one transaction. A target without parts may have shards without waves.
     pub const fn has_transactions(&self) -> bool {
         self.unsplit.is_none()
     }

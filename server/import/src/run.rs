@@ -162,8 +162,7 @@ impl<'a> Run<'a> {
         Ok(changes)
     }
 
-    /// Replays a transaction. The target runs the commands one by one, because its transactions are limited in size, and
-    /// to one shard.
+    /// Replays a transaction. The target runs the commands one by one, because its transactions are limited in size.
     pub fn replay(
         &mut self,
         commands: Vec<Words>,

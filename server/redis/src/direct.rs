@@ -80,6 +80,6 @@ impl Direct {
             }
         });
         context.session.lock = None;
-        matches!(ran, Ran::Done(_)).then(|| replies.buffer().to_vec())
+        matches!(ran, Ran::Done { .. }).then(|| replies.buffer().to_vec())
     }
 }

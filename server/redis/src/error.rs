@@ -12,7 +12,7 @@ use thiserror::Error as ThisError;
 const REPEATED: usize = 128;
 
 /// Follows the refusal of writes that exceed a batch.
-pub const WHAT_COUNTS: &str = "Each changed key counts with its name and its value. With one shard, a collection or a string of up to 64 KiB counts with about 250 bytes and twice its name, until such changes add up to 256 MiB more. Nothing was written: change fewer keys at once, or send a pipeline without MULTI";
+pub const WHAT_COUNTS: &str = "Each changed key counts with its name and its value. A collection or a string of up to 64 KiB counts with about 250 bytes and twice its name, until such changes add up to 256 MiB more. Nothing was written: change fewer keys at once, or send a pipeline without MULTI";
 
 /// Reason why a command failed.
 #[derive(Debug, ThisError)]
@@ -140,7 +140,6 @@ pub fn store_error(error: &Error) -> String {
         Error::Memory { .. } => "OOM",
         // A new copy replaces the store, and is served in a moment.
         Error::Closed => "LOADING",
-        Error::BatchOverShards { .. } => "CROSSSLOT",
         Error::BatchTooLarge { .. } => return format!("ERR {error}. {WHAT_COUNTS}"),
         _ => "ERR",
     };

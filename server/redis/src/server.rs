@@ -118,7 +118,7 @@ impl Server {
             Ownership::new(clients.has_hash_slots.load(Ordering::Relaxed), cluster.as_deref())?;
         lanes::run(|| keyspace.load_ownership(&clients.doubt)).map_err(std::io::Error::other)?;
         let server = Arc::new(Self {
-            syncer: Arc::new(Syncer::new(keyspace.store())),
+            syncer: Arc::default(),
             rounds: Rounds::default(),
             keyspace,
             clients: Arc::clone(clients),

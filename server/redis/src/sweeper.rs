@@ -60,7 +60,7 @@ struct Sweeper {
     next_id: u64,
     /// Maximum number of ids in the next step. A conflict on one key discards a whole step, so steps shrink beside busy keys.
     ids_max: usize,
-    /// The store's last sequence at which no new bookmark is needed.
+    /// The [`Keyspace::sequence`] at which no new bookmark is needed.
     bookmarked: Option<u64>,
     bookmarked_at: Instant,
 }
@@ -78,8 +78,7 @@ pub fn run(server: &Server, runtime: &Handle) {
             RETRY_PAUSE
         });
         drop(requests);
-        // A single shard has observers while it has a sweeper.
-        let leads = sweeper.is_some() || server.keyspace.only_shard.is_none() && server.leads();
+        let leads = sweeper.is_some();
         until_fields = lanes::run(|| Fields::step(&mut fields, server, runtime, leads));
         if lacks_users {
             pause = pause.min(BUSY_PAUSE);
@@ -122,8 +121,7 @@ impl Sweeper {
     /// Takes over the work of the last leader. Returns `None` if no value can have parts yet.
     fn begin(server: &Server) -> Result<Option<Self>, Error> {
         let keyspace = &server.keyspace;
-        let (Some(meta), Some(parts), Some(_)) =
-            (keyspace.find(Slot::META)?, keyspace.find(Slot::PARTS)?, keyspace.only_shard)
+        let (Some(meta), Some(parts)) = (keyspace.find(Slot::META)?, keyspace.find(Slot::PARTS)?)
         else {
             return Ok(None);
         };
@@ -142,7 +140,7 @@ impl Sweeper {
         // The observers come first, so that they or the log have each change.
         keyspace.owners.reset(true);
         observe(keyspace, &mut sweeper.observed).inspect_err(|_| sweeper.end(keyspace))?;
-        let sequence = last_sequence(server);
+        let sequence = keyspace.sequence();
         let Work { suspects, mut doubts, has_receipts, has_changes } =
             Work::find(server, &meta.cask);
         sweeper.bookmarked = sequence.filter(|_| !has_changes && !doubts.is_due);
@@ -339,7 +337,7 @@ impl Sweeper {
     fn save(&mut self, server: &Server, runtime: &Handle) {
         let keyspace = &server.keyspace;
         let is_due = |it: &u64| Some(*it) != self.bookmarked && self.foreign.is_empty();
-        let Some(sequence) = last_sequence(server).filter(is_due) else {
+        let Some(sequence) = keyspace.sequence().filter(is_due) else {
             return;
         };
         let row = if self.parts.is_empty() {
@@ -349,7 +347,7 @@ impl Sweeper {
             Vec::new()
         } else {
             // The place and the count precede the ids, so that those cover all earlier changes.
-            let (place, keys) = (bookmark::place(server, sequence), bookmark::count_keys(keyspace));
+            let (place, keys) = (bookmark::place(server), bookmark::count_keys(keyspace));
             let (Some(place), Some(mut ids)) = (place, keyspace.owners.pending(SUSPECTS_MAX))
             else {
                 return;
@@ -362,7 +360,7 @@ impl Sweeper {
         // After a failure, the older bookmark stays true. A full disk gets no further attempt until it takes a write.
         self.bookmarked = match written {
             Ok(()) if server.cluster.is_none() => Some(sequence + 1),
-            _ => last_sequence(server),
+            _ => keyspace.sequence(),
         };
         self.bookmarked_at = Instant::now();
     }
@@ -379,10 +377,6 @@ fn observe(keyspace: &Keyspace, observed: &mut Slots) -> Result<(), Error> {
         }
     }
     Ok(())
-}
-
-fn last_sequence(server: &Server) -> Option<u64> {
-    Some(server.last_sequence(server.keyspace.only_shard?)?.1)
 }
 
 /// Writes the bookmark, or deletes it if `row` is empty.

@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
@@ -47,6 +48,15 @@ TEXTS_OF_7_2 = {
 }
 UNIT_SECONDS = int(os.environ.get("SLOTCASK_SUITE_UNIT_SECONDS", 1800))
 TEST_SECONDS = int(os.environ.get("SLOTCASK_SUITE_TEST_SECONDS", 30))
+SHARDS = int(os.environ.get("SLOTCASK_TEST_SHARDS", 1))
+
+
+def create(binary, store):
+    """Returns a new store with several shards, or None if the server creates its own."""
+    if SHARDS == 1:
+        return None
+    subprocess.run([binary, "create", store, "--shards", str(SHARDS)], check=True, stdout=subprocess.DEVNULL)
+    return store
 
 
 def run(unit, server, suite):
@@ -118,7 +128,7 @@ def main(source, binary, *units):
         for unit in units or UNITS:
             unit = f"type/{unit}" if f"type/{unit}" in UNITS else unit
             start = time.time()
-            with Server(binary, Path(scratch) / "server") as server:
+            with Server(binary, Path(scratch) / "server", store=create(binary, Path(scratch) / "db")) as server:
                 good, bad = judge(run(unit, server, suite), skipped)
                 if server.process.poll() is not None or "panicked" in server.log():
                     bad.append(f"the server failed:\n{server.log()[-1000:]}")

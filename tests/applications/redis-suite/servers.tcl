@@ -13,6 +13,7 @@ if {[info exists ::env(SUITE_BINARY)]} {
             dict for {name value} $overrides { lappend words --$name {*}$value }
             return [list $words {}]
         }
+        if {[info exists ::env(SLOTCASK_TEST_SHARDS)]} { exec env -i $binary create $dir/db --shards $::env(SLOTCASK_TEST_SHARDS) 2>@1 }
         set words [list env -i $binary serve $dir/db --listen 127.0.0.1:$port]
         set commands {}
         dict for {name value} $overrides {

@@ -1,13 +1,13 @@
 //! Answers that wait for followers: the answers to writes under `--sync-replicas`, and the answer to `WAIT`. They
 //! occupy no thread.
 
-use crate::backend::durable::Failures;
+use crate::backend::durable::{Synced, accepted};
 use crate::commands::CommandError;
 use crate::drain::Drain;
 use crate::server::Server;
 use crate::words::{integer, is};
 use parking_lot::Mutex;
-use slotcask::{Error, Leader, SyncLevel};
+use slotcask::{Error, Leader, SyncLevel, Ticket};
 use slotcask_resp::{Arguments, Replies};
 use std::fmt;
 use std::future::Future;
@@ -26,6 +26,11 @@ const HALF_CLOSED: Duration = Duration::from_secs(10);
 
 /// Last sequences by shard that followers must confirm.
 pub type Sequences = Vec<(u32, u64)>;
+
+/// The sequences of tickets.
+pub fn sequences_of(tickets: &[Ticket]) -> Sequences {
+    tickets.iter().map(|ticket| (ticket.shard(), ticket.sequence())).collect()
+}
 
 /// Followers that must have a write before it is answered.
 #[derive(Debug, Clone)]
@@ -52,11 +57,10 @@ impl Demand {
         Self { replicas, has_overdue: false.into(), overdue: Mutex::default() }
     }
 
-    /// Number of followers that confirm `sequence` of `shard`, if that is too few.
-    fn lacks(&self, (shard, sequence): (u32, u64)) -> Option<usize> {
+    /// Number of followers that confirm all `sequences`, if that is too few.
+    fn lacks(&self, sequences: &[(u32, u64)]) -> Option<usize> {
         let Replicas { leader, count, .. } = &self.replicas;
-        Some(leader.count_confirming(&[(shard, sequence)], leader.sync_level()))
-            .filter(|it| it < count)
+        Some(leader.count_confirming(sequences, leader.sync_level())).filter(|it| it < count)
     }
 
     /// Refuses a write before it runs, while followers lack one that has timed out. Until then writes run and wait, so
@@ -67,45 +71,42 @@ impl Demand {
             return Ok(());
         }
         let mut overdue = self.overdue.lock();
-        overdue.retain(|at| self.lacks(*at).is_some());
+        if self.lacks(&overdue).is_none() {
+            overdue.clear();
+        }
         self.has_overdue.store(!overdue.is_empty(), Relaxed);
         if overdue.is_empty() { Ok(()) } else { Err(CommandError::NoReplicas(self.replicas.count)) }
     }
 
     /// Waits until enough followers have confirmed the sequences, until the timeout after `began`, or until the server
-    /// stops with too few followers connected. Returns the error of each shard that lacks confirmations.
+    /// stops with too few followers connected.
     pub(crate) async fn confirm(
         &self,
-        sequences: &Sequences,
+        sequences: Sequences,
         began: Instant,
         drain: &Drain,
-    ) -> Failures {
+    ) -> Synced {
         let Replicas { leader, count: wanted, timeout } = &self.replicas;
-        let confirmed = async {
-            for at in sequences {
-                leader.confirmed(&[*at], *wanted, leader.sync_level()).await;
-            }
-        };
+        let confirmed = leader.confirmed(&sequences, *wanted, leader.sync_level());
         let hopeless = async {
             drain.begun().await;
-            while sequences.iter().all(|(shard, _)| self.lacks((*shard, 0)).is_none()) {
+            while sequences.iter().all(|(shard, _)| self.lacks(&[(*shard, 0)]).is_none()) {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         };
         tokio::select! {
             biased;
-            Ok(()) = timeout_at(began + *timeout, confirmed) => return Failures::new(),
+            Ok(()) = timeout_at(began + *timeout, confirmed) => return Ok(()),
             _ = timeout_at(began + *timeout, hopeless) => {}
         }
+        let Some(have) = self.lacks(&sequences) else { return Ok(()) };
+        let confirming = |at: &(u32, u64)| self.lacks(&[*at]).unwrap_or(*wanted);
+        let (shard, sequence) =
+            sequences.iter().copied().min_by_key(confirming).unwrap_or_default();
         let mut overdue = self.overdue.lock();
-        let failed = |&(shard, sequence): &(u32, u64)| {
-            let have = self.lacks((shard, sequence))?;
-            overdue.retain(|(other, _)| *other != shard);
-            overdue.push((shard, sequence));
-            self.has_overdue.store(true, Relaxed);
-            Some((shard, Error::NotEnoughReplicas { shard, sequence, have, wanted: *wanted }))
-        };
-        sequences.iter().filter_map(failed).collect()
+        *overdue = sequences;
+        self.has_overdue.store(true, Relaxed);
+        Err(Error::NotEnoughReplicas { shard, sequence, have, wanted: *wanted })
     }
 }
 
@@ -187,18 +188,16 @@ impl Count {
     /// Errors of the store.
     pub fn new(server: &Server, leader: Option<&Arc<Leader>>, asked: Wait) -> Result<Self, Error> {
         let Wait { count, timeout, .. } = asked;
-        let store = server.keyspace.store();
-        let tickets = (0..store.shard_count()).map(|shard| store.accepted(shard));
-        let tickets = tickets.collect::<Result<Vec<_>, _>>()?;
-        let sequences: Sequences = tickets.iter().map(|it| (it.shard(), it.sequence())).collect();
+        let tickets = accepted(server.keyspace.store())?;
+        let sequences = sequences_of(&tickets);
         let (deadline, drain) = (Instant::now() + timeout, server.stage.drain.clone());
         let (of_leader, of_shards) = (leader.cloned(), sequences.clone());
         let (syncer, synced) = (Arc::clone(&server.syncer), Arc::new(OnceLock::new()));
         let result = Arc::clone(&synced);
         let wait = Box::pin(async move {
             let confirmed = async {
-                let failure = syncer.sync_apart(tickets).await.pop();
-                result.get_or_init(|| failure.map_or(Ok(()), |(_, error)| Err(error.into())));
+                let synced = syncer.sync_apart(tickets).await;
+                result.get_or_init(|| synced.map_err(Arc::new));
                 match &of_leader {
                     Some(leader) => leader.confirmed(&of_shards, count, asked.level(leader)).await,
                     // As in Redis, the wait ends at its timeout.

@@ -29,7 +29,7 @@ pub fn write(
     }
     match prepare(server, plan)? {
         Some(change) => context.session.changed_users = change,
-        None => context.view.touch_all(),
+        None => context.view.await_sync(),
     }
     Ok(())
 }

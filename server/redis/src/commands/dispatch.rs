@@ -10,7 +10,6 @@ use crate::commands::{
 };
 use crate::connection::answer_memory;
 use crate::groups;
-use crate::keyspace::Touched;
 use crate::keyspace::view::Scope;
 use crate::lanes::{Lane, may_block};
 use crate::stats::calls::{CommandStats, Outcome};
@@ -33,8 +32,8 @@ const NEW_TYPES: Categories = Categories::HASH
 /// Outcome of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ran {
-    /// The answer was written. It must wait until these shards are synced.
-    Done(Touched),
+    /// The answer was written. It may have to wait for a sync.
+    Done { awaits_sync: bool },
     /// The command must read the disk or wait for another command, but this thread must not block. The command had no
     /// effect, and must be rerun in this lane.
     MustBlock(Lane),
@@ -60,7 +59,7 @@ pub fn run(
     let was_muted = context.session.muted == Muted::All;
     let mut ran = run_command(context, command, arguments, has_memory);
     // The answer to WAIT comes later.
-    if let Ran::Done(touched) = &mut ran
+    if let Ran::Done { awaits_sync } = &mut ran
         && context.session.count.is_none()
     {
         // The error of a script is among its inner calls.
@@ -74,9 +73,8 @@ pub fn run(
         if context.session.is_muted() && !is_confirmation {
             context.replies.take_back();
         } else if was_muted && context.server.is_writable {
-            // The first answer after `CLIENT REPLY OFF` implies that all earlier writes are durable, so wait for all
-            // shards.
-            *touched = Touched::all(context.server.keyspace.store().shard_count());
+            // The first answer after `CLIENT REPLY OFF` implies that all earlier writes are durable.
+            *awaits_sync = true;
         }
     }
     ran
@@ -93,7 +91,7 @@ fn run_command(
     has_memory: bool,
 ) -> Ran {
     let (tally, resp3) = (*context.tally, context.replies.resp3);
-    let (mut is_rejected, mut touched) = (false, Touched::default());
+    let (mut is_rejected, mut awaits_sync) = (false, false);
     let result = match check(context, command, arguments) {
         Err(CommandError::Store(Error::WouldBlock)) => {
             return Ran::MustBlock(command.map_or(Lane::Reads, Command::lane_for_waits));
@@ -110,7 +108,7 @@ fn run_command(
             let queued = transaction::queue(context, command, arguments);
             if queued.is_ok() {
                 // A queued command is counted when it runs.
-                return Ran::Done(touched);
+                return Ran::Done { awaits_sync };
             }
             queued
         }
@@ -135,7 +133,7 @@ fn run_command(
                 return stop;
             }
             transaction::after(context.session, command);
-            ran.map(|shards| touched = shards).map_err(|error| context.server.explain(error))
+            ran.map(|awaits| awaits_sync = awaits).map_err(|error| context.server.explain(error))
         }
     };
     context.tally.commands += 1;
@@ -155,25 +153,25 @@ fn run_command(
         context.replies.take_back();
         context.replies.error(&error.to_string());
     }
-    Ran::Done(touched)
+    Ran::Done { awaits_sync }
 }
 
 /// The result of one evaluation.
 enum Attempt {
-    /// These shards must be synced before the answer is sent.
-    Done(Touched),
+    /// The answer may have to wait for a sync.
+    Done { awaits_sync: bool },
     /// Another writer has interfered.
     Conflict,
 }
 
 /// Evaluates a command and commits its writes. Retries if another writer has changed a key that the command read.
-/// Returns the shards that must be synced before the answer is sent.
+/// Returns whether the answer must wait for a sync.
 fn evaluate(
     context: &mut Context<'_>,
     command: &Command,
     arguments: Arguments<'_>,
     has_memory: bool,
-) -> Result<Touched, CommandError> {
+) -> Result<bool, CommandError> {
     let (server, mut conflicts) = (context.server, 0);
     // Saved for retries: HELLO in a transaction changes the protocol version of the answers after it.
     let (tally, resp3) = (*context.tally, context.replies.resp3);
@@ -188,11 +186,11 @@ fn evaluate(
             context.view.lock_keys(names);
         }
     }
-    let ladder = Ladder::of(command, length, server.keyspace.only_shard.is_some());
+    let ladder = Ladder::of(command, length);
     loop {
         let isolation = Isolation::choose(ladder, context.view.enter_lock()?, conflicts);
         match attempt(context, command, arguments, isolation, has_memory) {
-            Ok(Attempt::Done(shards)) => return Ok(shards),
+            Ok(Attempt::Done { awaits_sync }) => return Ok(awaits_sync),
             Ok(Attempt::Conflict) | Err(CommandError::Collection(_)) => {
                 conflicts += 1;
                 if isolation::locks_keys_after(conflicts) || context.view.needs_lock() {
@@ -220,8 +218,7 @@ fn attempt(
     has_memory: bool,
 ) -> Result<Attempt, CommandError> {
     let (server, keyspace) = (context.server, &context.server.keyspace);
-    let sequence = || keyspace.only_shard.and_then(|shard| server.last_sequence(shard));
-    let before = if isolation == Isolation::SameSequence { sequence() } else { None };
+    let before = if isolation == Isolation::SameSequence { keyspace.sequence() } else { None };
     // Without a commit, nothing validates the reads. They must then not overlap a batch, whose middle they could see.
     let batch_mark = || keyspace.store().batch_mark(keyspace.shard_of(arguments.get(1)));
     let has_key = command.keys.0 == 1 && command.runs_again();
@@ -261,21 +258,19 @@ fn attempt(
         groups::gate::admit(context, command, arguments)?;
     }
     if reads_directly {
-        let holds = (before.is_none() || sequence() == before) && context.view.has_same_tables()?;
-        return Ok(if holds { Attempt::Done(Touched::default()) } else { Attempt::Conflict });
+        let holds = (before.is_none() || keyspace.sequence() == before)
+            && context.view.has_same_tables()?;
+        return Ok(if holds { Attempt::Done { awaits_sync: false } } else { Attempt::Conflict });
     }
     let hold = &mut context.session.hold;
-    let shards = context.view.commit(command.is_write(), |it| server.clients.deliver(&it, hold))?;
-    let Some(mut shards) = shards else { return Ok(Attempt::Conflict) };
+    let committed =
+        context.view.commit(command.is_write(), |it| server.clients.deliver(&it, hold))?;
+    let Some(mut awaits_sync) = committed else { return Ok(Attempt::Conflict) };
     // A write that finds no table, or no key to look at, may still owe its answer to a write that followers lack.
-    if server.replicas.is_some()
-        && shards.is_empty()
-        && (command.is_write() || context.view.has_write_commands())
-    {
-        shards = Touched::all(keyspace.store().shard_count());
-    }
+    awaits_sync |=
+        server.replicas.is_some() && (command.is_write() || context.view.has_write_commands());
     context.session.select(context.client, context.view.db());
-    Ok(Attempt::Done(shards))
+    Ok(Attempt::Done { awaits_sync })
 }
 
 /// Runs a command of a transaction or script. It reads and writes through `context.view`, and nothing is written before
@@ -315,19 +310,16 @@ pub fn call(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), C
         }
         Ok(())
     });
-    let ends_transaction = match &result {
-        Err(
-            CommandError::ScriptEnded(_)
+    let ends_transaction = matches!(
+        result,
+        Err(CommandError::ScriptEnded(_)
             | CommandError::NotUpgraded(_)
             | CommandError::NoReplicas(_)
             | CommandError::Paused
             | CommandError::Held
             | CommandError::Collection(_)
-            | CommandError::Store(Error::WouldBlock | Error::Conflict),
-        ) => true,
-        Err(CommandError::Store(Error::BatchOverShards { .. })) => !context.session.is_in_script,
-        _ => false,
-    };
+            | CommandError::Store(Error::WouldBlock | Error::Conflict))
+    );
     if ends_transaction {
         context.view.release(mark);
         return result;

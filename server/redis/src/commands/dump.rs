@@ -120,7 +120,7 @@ pub fn extend(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             // A copy refuses this with the error of any write.
             context.server.keyspace.store().accepted(0).map(drop)?;
         }
-        let unsplit_max = if context.view.may_split() { -1 } else { UNSPLIT_MAX as i64 };
+        let unsplit_max = if context.view.would_split() { -1 } else { UNSPLIT_MAX as i64 };
         if is(key, "LIMITS") {
             limits(context, unsplit_max)?;
         } else {

@@ -17,7 +17,7 @@ const LOCKS_AFTER: usize = 4;
 pub enum Isolation {
     /// It reads one key directly. The result holds if no batch was being applied meanwhile.
     BetweenBatches,
-    /// It reads several keys directly. The result holds if the shard has accepted no write meanwhile.
+    /// It reads several keys directly. The result holds if the store has accepted no write meanwhile.
     SameSequence,
     /// The commit validates its reads. An error holds if no batch was being applied meanwhile.
     Validated,
@@ -39,17 +39,16 @@ pub struct Ladder {
 }
 
 impl Ladder {
-    /// Judges a command. Sequences and snapshots serve only if all keys lie on one shard: a snapshot of several may have only
-    /// a part of a command's writes.
+    /// Judges a command.
     #[inline]
-    pub fn of(command: &Command, length: Length, has_one_shard: bool) -> Self {
+    pub fn of(command: &Command, length: Length) -> Self {
         let first = match length {
             Length::LongRead => Isolation::Snapshot,
             _ if command.reads_one_key() => Isolation::BetweenBatches,
-            _ if command.reads_keys() && has_one_shard => Isolation::SameSequence,
+            _ if command.reads_keys() => Isolation::SameSequence,
             _ => Isolation::Validated,
         };
-        let has_snapshot = command.class == Class::Read && has_one_shard;
+        let has_snapshot = command.class == Class::Read;
         Self {
             first,
             contended: if has_snapshot { Isolation::Snapshot } else { Isolation::Contended },
@@ -89,16 +88,14 @@ mod tests {
 
     #[test]
     fn conflicts_lead_each_kind_of_command_to_a_lock() {
-        for (name, length, has_one_shard, expected) in [
-            ("get", Length::Short, true, [BetweenBatches, Validated, Snapshot, Snapshot]),
-            ("get", Length::Short, false, [BetweenBatches, Validated, Contended, Contended]),
-            ("mget", Length::Short, true, [SameSequence, Validated, Snapshot, Snapshot]),
-            ("mget", Length::Short, false, [Validated, Validated, Contended, Contended]),
-            ("hgetall", Length::LongRead, true, [Snapshot; 4]),
-            ("exec", Length::LongRead, true, [Snapshot; 4]),
-            ("incr", Length::Short, true, [Validated, Validated, Contended, Contended]),
+        for (name, length, expected) in [
+            ("get", Length::Short, [BetweenBatches, Validated, Snapshot, Snapshot]),
+            ("mget", Length::Short, [SameSequence, Validated, Snapshot, Snapshot]),
+            ("hgetall", Length::LongRead, [Snapshot; 4]),
+            ("exec", Length::LongRead, [Snapshot; 4]),
+            ("incr", Length::Short, [Validated, Validated, Contended, Contended]),
         ] {
-            let ladder = Ladder::of(find(name.as_bytes()).unwrap(), length, has_one_shard);
+            let ladder = Ladder::of(find(name.as_bytes()).unwrap(), length);
             let after = |conflicts| {
                 let lock = locks_keys_after(conflicts).then_some(Mode::Keys);
                 Isolation::choose(ladder, lock, conflicts)

@@ -53,8 +53,7 @@ pub fn judge(context: &Context<'_>, command: &Command, arguments: Arguments<'_>)
     };
     match (is_long, writes && context.server.is_writable) {
         (true, true) => Length::LongWrite,
-        // A snapshot of several shards may have only a part of a command's writes.
-        (true, false) if context.server.keyspace.only_shard.is_some() => Length::LongRead,
+        (true, false) => Length::LongRead,
         _ => Length::Short,
     }
 }

@@ -109,7 +109,7 @@ fn module(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 
 /// `SAVE`. It makes no backup, because hooks that run it before each stop would fill the disk.
 fn save(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
-    context.view.touch_all();
+    context.view.await_sync();
     context.replies.ok();
     Ok(())
 }

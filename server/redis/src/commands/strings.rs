@@ -9,7 +9,6 @@ use crate::keyspace::view::View;
 use crate::keyspace::{Keyspace, Until};
 use crate::lanes::Lane;
 use crate::types::strings::Text;
-use slotcask_format::record::VALUE_LEN_MAX;
 use slotcask_resp::Arguments;
 
 /// The group `string`.
@@ -209,7 +208,7 @@ fn put_last(view: &mut View<'_>, key: &[u8], value: &[u8], until: Until) -> Done
     if matches!(until, Until::At(at) if at <= view.now_ms()?) {
         return view.expire(key, until);
     }
-    if value.len() > VALUE_LEN_MAX {
+    if view.exceeds_row(key, value) {
         view.put_any(key, value, until)?
     } else {
         view.put_last(key, value, until)?
@@ -238,7 +237,7 @@ fn put_with_events(
     let mut events = events.into_iter().filter(|it| it.1 == "set" || until != Until::Forever);
     // The write adds the event `new` before the last one.
     events.next().inspect(|(class, name)| view.notify(*class, name, key));
-    match value.len() > VALUE_LEN_MAX {
+    match view.exceeds_row(key, value) {
         true => view.put_any(key, value, until)?,
         false => view.put(key, value, until)?,
     }
@@ -250,7 +249,7 @@ fn put_with_events(
 fn replace(view: &mut View<'_>, key: &[u8], value: &[u8]) -> Done {
     // The new value must not keep the expiry time of a hash whose fields have all expired.
     view.is_spent(key)?;
-    if value.len() > VALUE_LEN_MAX {
+    if view.exceeds_row(key, value) {
         let mut text = Text::default();
         text.write(view, 0, value)?;
         return view.save_text(key, text, "set");

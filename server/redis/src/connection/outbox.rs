@@ -3,7 +3,6 @@
 
 use crate::backend::durable::Outcome;
 use crate::error::store_error;
-use crate::keyspace::Touched;
 use crate::stats::counters::Counters;
 use bytes::BytesMut;
 use slotcask_resp::Replies;
@@ -15,21 +14,20 @@ use std::task::{Context, Poll};
 /// Small answers are joined up to this size, to be sent with one system call.
 const TOGETHER: usize = 16 << 10;
 
-/// Consecutive answers to writes on the same shards. They become errors if the sync fails.
+/// Consecutive answers to writes. They become errors if the sync fails.
 #[derive(Debug)]
 pub struct Span {
     pub bytes: Range<usize>,
     pub answers: usize,
-    pub shards: Touched,
 }
 
 impl Span {
-    /// Appends the span to a list, unless nothing in it waits for a sync.
+    /// Appends the span to a list, unless it is empty.
     #[inline]
     pub fn add_to(self, spans: &mut Vec<Self>) {
         match spans.last_mut() {
-            _ if self.shards.is_empty() || self.bytes.is_empty() => {}
-            Some(last) if (last.bytes.end, last.shards) == (self.bytes.start, self.shards) => {
+            _ if self.bytes.is_empty() => {}
+            Some(last) if last.bytes.end == self.bytes.start => {
                 (last.bytes.end, last.answers) = (self.bytes.end, last.answers + self.answers)
             }
             _ => spans.push(self),
@@ -182,14 +180,11 @@ impl Batch {
     /// errors.
     fn poll(&mut self, context: &Context<'_>, counters: &Counters) -> Poll<()> {
         let waker = (!std::mem::replace(&mut self.is_awaited, true)).then(|| context.waker());
-        let Some((failures, waited)) = self.outcome.get(waker) else { return Poll::Pending };
+        let Some((synced, waited)) = self.outcome.get(waker) else { return Poll::Pending };
         let mut errors = 0;
-        if !failures.is_empty() {
+        if let Err(error) = synced {
             let (mut replies, mut from) = (Replies::new(0), 0);
-            for Span { bytes, answers, shards } in &self.spans {
-                let Some((_, error)) = failures.iter().find(|it| shards.has(it.0)) else {
-                    continue;
-                };
+            for Span { bytes, answers } in &self.spans {
                 replies.buffer().extend_from_slice(&self.bytes[from..bytes.start]);
                 for _ in 0..*answers {
                     counters.refuse(error);
@@ -213,22 +208,22 @@ mod tests {
     use std::task::Waker;
 
     #[test]
-    fn writes_of_a_failed_shard_become_errors_and_other_answers_stay() {
+    fn the_writes_of_a_failed_sync_become_errors_and_other_answers_stay() {
         let (outcome, mut spans) = (Arc::new(Outcome::default()), Vec::new());
-        for (bytes, shards) in [(0..5, 1), (5..12, 0), (12..16, 2), (16..20, 2)] {
-            Span { bytes, answers: 1, shards: Touched::all(shards) }.add_to(&mut spans);
+        for bytes in [0..5, 12..16, 16..20] {
+            Span { bytes, answers: 1 }.add_to(&mut spans);
         }
         let (mut outbox, counters) = (Outbox::default(), Counters::default());
         outbox.push_batch("+OK\r\n$1\r\nx\r\n:2\r\n:3\r\n".into(), spans, Arc::clone(&outcome));
         outbox.push("+PONG\r\n".into());
         let context = Context::from_waker(Waker::noop());
         assert!(outbox.poll_ready(&context, &counters).is_pending());
-        outcome.set(vec![(1, Error::Poisoned { shard: 1, cause: "no sync".to_owned() })]);
+        outcome.set(Err(Error::Poisoned { shard: 1, cause: "no sync".to_owned() }));
         assert!(outbox.poll_ready(&context, &counters).is_ready());
         let sent = String::from_utf8(outbox.sending.to_vec()).unwrap();
         let answers: Vec<&str> = sent.split_terminator("\r\n").collect();
-        assert_eq!((answers[..3].to_vec(), answers[5]), (vec!["+OK", "$1", "x"], "+PONG"));
-        assert!(answers[3..5].iter().all(|it| it.starts_with("-MISCONF ")), "{sent}");
-        assert_eq!((counters.errors.load(Ordering::Relaxed), outbox.queued), (2, 0));
+        assert_eq!([answers[1], answers[2], answers[5]], ["$1", "x", "+PONG"]);
+        assert!([0, 3, 4].iter().all(|at| answers[*at].starts_with("-MISCONF ")), "{sent}");
+        assert_eq!((counters.errors.load(Ordering::Relaxed), outbox.queued), (3, 0));
     }
 }

@@ -4,6 +4,10 @@
 //! earlier releases stop at that point, so the server refuses new types while it knows of any.
 //!
 //! The feature `field_expiry` does the same for the first field of a hash that gets an expiry time.
+//!
+//! A store of an earlier release with several shards gets the feature `waves` only for a command that needs it: a write
+//! that uses keys of several shards, or makes a value too large for one row. Until then, no value gets parts, and commands
+//! share no commits.
 
 use crate::error::CommandError;
 use crate::keyspace::tables::Slot;
@@ -187,6 +191,30 @@ impl Keyspace {
         Err(CommandError::NotUpgraded(format!(
             "expiry times of hash fields need this release on {remedy}"
         )))
+    }
+
+    /// Returns whether a commit may write any rows, without a new feature.
+    #[inline]
+    pub(crate) fn may_span(&self) -> bool {
+        self.only_shard.is_some() || self.store.has_waves()
+    }
+
+    /// Makes [`Keyspace::may_span`] true.
+    ///
+    /// # Errors
+    /// [`Error::OlderFollower`]. [`Error::WouldBlock`] if this thread must not wait.
+    #[inline]
+    pub(crate) fn require_waves(&self) -> Result<(), Error> {
+        match self.may_span() {
+            true => Ok(()),
+            false if may_block() => self.store.begin_waves(),
+            false => Err(Error::WouldBlock),
+        }
+    }
+
+    /// Returns whether no connected follower lacks the feature `waves`.
+    pub(crate) fn may_get_waves(&self) -> bool {
+        self.feature.followers.as_ref().is_none_or(|it| it.without(&Required::WAVES).is_none())
     }
 
     /// Saves which members have this release, so that they need not be up when the first new type is written.

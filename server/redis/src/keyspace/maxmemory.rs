@@ -3,6 +3,9 @@
 //! The tables of all databases form one cache group, in which puts evict the coldest keys. Parts are attached bytes of
 //! their heads: the sweeper reports their sizes, and they stop counting when their head goes. Commands that need memory are
 //! refused under `noeviction`, or when the policy finds no key to evict.
+//!
+//! Each shard has its own group, with an equal share of the limit and of the parts. A put evicts keys of its own shard. The
+//! sweeper compares the keys of all shards.
 
 use crate::keyspace::Keyspace;
 use crate::settings::Policy;
@@ -111,14 +114,25 @@ impl MaxMemory {
     /// Counts the parts against the limit, and evicts keys until it holds.
     pub fn settle(&self, keyspace: &Keyspace) {
         let table = keyspace.table();
-        // Only a keyspace with one shard has parts.
-        let Some(group) = table.cache_groups().next() else { return };
+        let Some(share) = table.cache_groups().next().map(|group| group.size_max()) else { return };
+        let groups = table.cache_groups().count() as u64;
+        if groups > 1 {
+            // This precedes the count, after which a put on each shard would evict for the same excess.
+            let excess = || keyspace.live_size().saturating_sub(share.saturating_mul(groups));
+            (0..EVICTIONS_MAX)
+                .all(|_| excess() > 0 && table.evict_coldest(excess().div_ceil(groups)));
+        }
         // Under the lock of the list, no key can lose its parts between the count and its use.
         let parts = keyspace.size_of_parts();
-        let count = || group.set_attached(parts.saturating_sub(keyspace.owners.garbage()));
+        let count = || {
+            let attached = parts.saturating_sub(keyspace.owners.garbage()) / groups;
+            table.cache_groups().for_each(|group| group.set_attached(attached));
+        };
         keyspace.owners.with(|_| count()).unwrap_or_else(count);
-        let is_over = || table.cache_groups().any(|group| group.excess() > 0);
-        (0..EVICTIONS_MAX).all(|_| is_over() && table.make_room());
+        if groups == 1 {
+            let is_over = || table.cache_groups().any(|group| group.excess() > 0);
+            (0..EVICTIONS_MAX).all(|_| is_over() && table.make_room());
+        }
     }
 
     /// Sets the policy and the shared limit. Without `maxmemory`, tables lose their own limits unless `keeps_own` is set.
@@ -162,10 +176,13 @@ impl MaxMemory {
         if max == 0 {
             return Room::Enough;
         }
-        let group = keyspace.table().cache_groups().next();
-        let parts = || keyspace.size_of_parts().saturating_sub(keyspace.owners.garbage());
-        // A removal has released only the last estimate of its parts.
-        group.inspect(|group| group.cap_attached(parts()));
+        let mut groups = keyspace.table().cache_groups().peekable();
+        if groups.peek().is_some() {
+            // A removal has released only the last estimate of its parts, and only on its own shard.
+            let parts = keyspace.size_of_parts().saturating_sub(keyspace.owners.garbage());
+            let attached = parts / keyspace.shards().len() as u64;
+            groups.for_each(|group| group.cap_attached(attached));
+        }
         let size = keyspace.live_size().max(ROW_MIN);
         if size <= max {
             return Room::Enough;

@@ -1,7 +1,6 @@
 //! The served keys: a cask table for each database, and one for the parts of large values.
 //!
-//! Writes are buffered, so calls return once a write is accepted. [`Touched`] lists the shards that must be synced
-//! before the answer is sent.
+//! Writes are buffered, so calls return once a write is accepted. The answer then waits for a sync of the store.
 //!
 //! Short writes run optimistically: a commit validates the keys that its command has read. A long command locks its keys.
 //! Only a command that lists, clears or swaps databases locks all keys.
@@ -31,7 +30,8 @@ use crate::lanes::may_block;
 use crate::tracking::registry::Tracking;
 use parking_lot::{Mutex, MutexGuard};
 use slotcask::{CaskTable, Error, Expiry, Placement, Store, WriteOptions};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -60,14 +60,12 @@ pub struct Keyspace {
     /// The clients that cache answers.
     pub(crate) tracking: Tracking,
     /// The shard that holds all keys; `None` if they are spread over several.
-    pub only_shard: Option<u32>,
+    only_shard: Option<u32>,
     locks: Arc<Locks>,
     /// Held during each commit that publishes messages.
     publishers: Mutex<()>,
     /// Watched keys without a value.
     pub absent: Arc<AbsentKeys>,
-    /// Number of commits to several shards in progress.
-    spreading: AtomicUsize,
     /// Odd from [`Keyspace::begin_quiet`] until the next write ends. Writers only read it otherwise.
     quiet: AtomicU64,
 }
@@ -87,17 +85,6 @@ impl Drop for Writing<'_> {
         if period % 2 == 1 {
             self.0.fetch_max(period + 1, Ordering::SeqCst);
         }
-    }
-}
-
-/// Guard for a commit to several shards, whose writes become visible one shard at a time. Dropping it marks the commit
-/// as finished.
-#[derive(Debug)]
-pub struct Spread<'a>(&'a AtomicUsize);
-
-impl Drop for Spread<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -143,50 +130,6 @@ impl Until {
     }
 }
 
-/// Shards that must be synced before a connection sends an answer.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub struct Touched([u64; 4]);
-
-impl Touched {
-    /// Adds a shard.
-    pub const fn add(&mut self, shard: u32) {
-        self.0[shard as usize / 64 % 4] |= 1 << (shard % 64);
-    }
-
-    /// Adds other shards.
-    pub fn merge(&mut self, other: Self) {
-        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own |= other);
-    }
-
-    /// All shards of a store.
-    pub fn all(shard_count: u32) -> Self {
-        let mut all = Self::default();
-        (0..shard_count).for_each(|shard| all.add(shard));
-        all
-    }
-
-    /// Returns whether there are no shards.
-    pub fn is_empty(&self) -> bool {
-        self.0 == [0; 4]
-    }
-
-    /// Returns whether `shard` is included.
-    pub fn has(&self, shard: u32) -> bool {
-        self.0[shard as usize / 64 % 4] >> (shard % 64) & 1 == 1
-    }
-
-    /// Iterates over the shards.
-    pub fn shards(self) -> impl Iterator<Item = u32> {
-        (0..).zip(self.0).flat_map(|(at, mut bits)| {
-            std::iter::from_fn(move || {
-                let shard = bits.trailing_zeros();
-                bits &= bits.wrapping_sub(1);
-                (shard < 64).then_some(at * 64 + shard)
-            })
-        })
-    }
-}
-
 impl Keyspace {
     /// Serves the keys of `table`.
     pub fn new(store: Store, table: CaskTable) -> Self {
@@ -216,7 +159,6 @@ impl Keyspace {
             locks: Arc::default(),
             publishers: Mutex::new(()),
             absent: Arc::default(),
-            spreading: AtomicUsize::new(0),
             quiet: AtomicU64::new(0),
         }
     }
@@ -244,6 +186,16 @@ impl Keyspace {
         self.only_shard.unwrap_or_else(|| self.store.shard_of(key))
     }
 
+    /// The shards that have keys.
+    pub(crate) fn shards(&self) -> Range<u32> {
+        self.only_shard.map_or_else(|| 0..self.store.shard_count(), |only| only..only + 1)
+    }
+
+    /// The sum of the last sequences of these shards, which each write raises; `None` for a copy, which accepts no writes.
+    pub(crate) fn sequence(&self) -> Option<u64> {
+        self.shards().map(|shard| Some(self.store.accepted(shard).ok()?.sequence())).sum()
+    }
+
     /// Serializes commits that publish messages, so that subscribers receive the messages in the order of the writes.
     /// Take this lock after the locks of keys.
     ///
@@ -269,17 +221,6 @@ impl Keyspace {
     /// Returns whether no write has ended since `quiet` began.
     pub fn is_quiet(&self, quiet: Quiet) -> bool {
         self.quiet.load(Ordering::SeqCst) == quiet.0
-    }
-
-    /// Begins a commit to several shards.
-    pub fn spread(&self) -> Spread<'_> {
-        self.spreading.fetch_add(1, Ordering::SeqCst);
-        Spread(&self.spreading)
-    }
-
-    /// Returns whether a reader may see some writes of a commit to several shards, and miss others.
-    pub fn is_spreading(&self) -> bool {
-        self.spreading.load(Ordering::SeqCst) > 0
     }
 
     /// The first table, after which the others are named.

@@ -17,6 +17,12 @@ use std::sync::atomic::Ordering;
 /// Key of the row with the [`Mapping`].
 pub const MAPPING_KEY: &[u8] = b"databases";
 
+/// Returns whether this is the key of a copy of the [`Mapping`]: a number (`u16`) that places it on a shard, and
+/// [`MAPPING_KEY`]. A watch has no order between shards, so each shard's log tells when its keys change their databases.
+pub fn is_copy_of_mapping(key: &[u8]) -> bool {
+    key.get(size_of::<u16>()..) == Some(MAPPING_KEY)
+}
+
 /// Key of the row with the sweeper's bookmark.
 pub const BOOKMARK_KEY: &[u8] = b"swept";
 
@@ -238,6 +244,13 @@ impl Keyspace {
         }
         let row = self.find(Slot::META)?.map(|meta| meta.cask.get(MAPPING_KEY)).transpose()?;
         Ok(Mapping::decode(row.flatten().as_deref()))
+    }
+
+    /// The keys of the copies of the map. A store without waves has none, because they would span its shards.
+    pub(super) fn copies_of_mapping(&self) -> impl Iterator<Item = Vec<u8>> {
+        let keys = || (0..=u16::MAX).map(|number| [&number.to_le_bytes(), MAPPING_KEY].concat());
+        let shards = self.shards().filter(|_| self.only_shard.is_none() && self.may_span());
+        shards.filter_map(move |shard| keys().find(|key| self.shard_of(key) == shard))
     }
 
     /// Notes a committed map. The caller excludes other writers.

@@ -38,7 +38,7 @@ use crate::keyspace::build::Builds;
 use crate::keyspace::frozen::Frozen;
 use crate::keyspace::locks::{Lock, Name};
 use crate::keyspace::tables::{Mapping, Slot, Slots};
-use crate::keyspace::{Keyspace, Quiet, Touched, Until};
+use crate::keyspace::{Keyspace, Quiet, Until};
 use crate::lanes::{self, may_block};
 use crate::types::value::{encode_string, lifetime};
 use slotcask::{CaskTable, Error, Expiry, Snapshot, Transaction, WriteOptions, at_one_time};
@@ -52,10 +52,14 @@ use std::time::Duration;
 /// The reads and pending writes of a command, transaction or script.
 #[derive(Default)]
 pub struct Evaluation {
-    /// Shards that `put_last` has already written to.
-    written: Touched,
-    /// Reads and writes by shard.
-    parts: Vec<Part>,
+    /// A write has bypassed the transaction, as that of `put_last` does.
+    has_written_directly: bool,
+    /// The reads and writes, from the first one on. Open collections share it, to read their pending parts.
+    transaction: Option<Rc<Transaction>>,
+    /// The transaction has writes.
+    has_writes: bool,
+    /// The shards of the written keys, if the keys lie on several.
+    shards: BTreeSet<u32>,
     /// The selected database.
     db: u8,
     /// The map of databases as it was read.
@@ -125,19 +129,8 @@ pub enum Scope {
     /// Any other single command.
     #[default]
     Command,
-    /// The commands of a transaction or script, whose keys must lie on one shard.
+    /// The commands of a transaction or script.
     Transaction,
-}
-
-/// Reads and writes on one shard.
-#[derive(Debug)]
-struct Part {
-    shard: u32,
-    /// Open collections share it, to read their pending parts.
-    transaction: Rc<Transaction>,
-    has_reads: bool,
-    has_writes: bool,
-    has_deletes: bool,
 }
 
 /// The keys as a command sees them.
@@ -181,9 +174,13 @@ impl<'a> View<'a> {
     /// # Errors
     /// Errors of the store.
     pub fn begin_snapshot(&mut self) -> Result<(), Error> {
-        let Evaluation { parts, absent, frozen, snapshot, quiet, is_exclusive, .. } =
+        let Evaluation { transaction, absent, frozen, snapshot, quiet, is_exclusive, .. } =
             &mut *self.evaluation;
-        if parts.is_empty() && absent.is_empty() && frozen.is_none() && snapshot.get().is_none() {
+        if transaction.is_none()
+            && absent.is_empty()
+            && frozen.is_none()
+            && snapshot.get().is_none()
+        {
             *quiet = (!*is_exclusive).then(|| self.keyspace.begin_quiet());
             *snapshot = self.keyspace.store().snapshot()?.into();
         }
@@ -206,9 +203,9 @@ impl<'a> View<'a> {
         &mut self.evaluation.effects
     }
 
-    /// Makes the answer wait until all shards are synced, for a write that has not passed through the view.
-    pub(crate) fn touch_all(&mut self) {
-        self.evaluation.written = Touched::all(self.keyspace.store().shard_count());
+    /// Makes the answer wait for a sync, for a write that has not passed through the view.
+    pub(crate) const fn await_sync(&mut self) {
+        self.evaluation.has_written_directly = true;
     }
 
     /// Skips the validation of later reads at the commit. No-op inside a transaction or script. The command must not
@@ -388,7 +385,7 @@ impl<'a> View<'a> {
         let (keyspace, evaluation) = (self.keyspace, &mut *self.evaluation);
         let is_alone = evaluation.scope == Scope::Command
             && evaluation.open.is_none()
-            && evaluation.parts.is_empty()
+            && evaluation.transaction.is_none()
             && evaluation.missing.get().is_empty()
             && evaluation.events.len() == 0
             && !keyspace.audience.wants_new_keys()
@@ -402,7 +399,7 @@ impl<'a> View<'a> {
             if let Some(table) = keyspace.find(slot)? {
                 let _writing = keyspace.writing();
                 keyspace.absent.count(slot, key);
-                evaluation.written.add(keyspace.shard_of(key));
+                evaluation.has_written_directly = true;
                 let put = lanes::write(|| {
                     table.cask.put_with(key, encode_string(value), &until.options())
                 });
@@ -437,8 +434,6 @@ impl<'a> View<'a> {
         let is_new = self.is_new(key)?;
         self.stage(slot, key, Some((value, options)))?;
         self.note_put(key, value, None, is_new);
-        // Keeping the expiry time counts as a read, which the commit must validate.
-        self.part(key)?.has_reads = true;
         Ok(())
     }
 
@@ -466,6 +461,10 @@ impl<'a> View<'a> {
     ) -> Result<(), CommandError> {
         self.remove_spent(slot, key)?;
         let table = &self.writable(slot)?.cask;
+        if slot == Slot::PARTS {
+            // Even a commit to one shard must not survive a crash without the earlier change of the head.
+            self.keyspace.require_waves()?;
+        }
         // A part or an owner row may belong to any open collection.
         if slot < Slot::PARTS {
             self.close(key)?
@@ -483,20 +482,22 @@ impl<'a> View<'a> {
     ) -> Result<(), Error> {
         self.evaluation.spillable += spill::spillable(slot, value.map_or(0, |it| it.0.len()));
         let staged = loop {
-            let part = self.part_of_row(slot, key)?;
+            let transaction = self.transaction_for(slot, key)?;
             let staged = match &value {
-                Some((value, options)) => part.transaction.put_with(table, key, *value, options),
-                None => part.transaction.delete(table, key),
+                Some((value, options)) => transaction.put_with(table, key, *value, options),
+                None => transaction.delete(table, key),
             };
-            part.has_writes |= staged.is_ok();
-            part.has_deletes |= value.is_none();
             let Err(Error::BatchTooLarge { found, .. }) = staged else { break staged };
             if let Err(error) = self.allow_excess(found) {
                 break Err(error);
             }
         };
         self.count_write(staged).map_err(|error| self.repeat_if_over(error))?;
+        self.evaluation.has_writes = true;
         self.evaluation.staged.add(slot);
+        if self.keyspace.only_shard.is_none() && slot < Slot::PARTS {
+            self.evaluation.shards.insert(self.keyspace.shard_of(key));
+        }
         if let Some(own) = self.evaluation.own.get_mut(&slot) {
             own.insert(key.to_vec(), value.is_some());
         }
@@ -520,9 +521,7 @@ impl<'a> View<'a> {
             return Ok(None);
         }
         self.close(key)?;
-        let part = self.part_of_row(slot, key)?;
-        part.has_reads = true;
-        Ok(Some(&part.transaction))
+        self.transaction_for(slot, key).map(Some)
     }
 
     /// Returns whether the evaluation has cleared or created the table, and has not written the key since.
@@ -530,34 +529,26 @@ impl<'a> View<'a> {
         self.evaluation.is_emptied(slot) && !self.evaluation.has_written(table, key)
     }
 
-    /// As [`View::part`], for a row that is about to be read or written.
+    /// Returns the transaction, for a row that is about to be read or written.
     #[inline]
-    fn part_of_row(&mut self, slot: Slot, key: &[u8]) -> Result<&mut Part, Error> {
+    fn transaction_for(&mut self, slot: Slot, key: &[u8]) -> Result<&Transaction, Error> {
         if self.evaluation.quiet.is_some() {
             self.evaluation.reach(slot, key);
         }
-        self.part(key)
+        if self.evaluation.transaction.is_none() {
+            self.begin_transaction()?;
+        }
+        Ok(self.evaluation.transaction.as_deref().expect("it has begun"))
     }
 
-    /// Returns the part for the shard of a key.
-    fn part(&mut self, key: &[u8]) -> Result<&mut Part, Error> {
-        let shard = self.keyspace.shard_of(key);
-        if let Some(at) = self.evaluation.parts.iter().position(|part| part.shard == shard) {
-            return Ok(&mut self.evaluation.parts[at]);
-        }
+    fn begin_transaction(&mut self) -> Result<(), Error> {
         let past = self.snapshot()?.map(|snapshot| self.keyspace.table().at(snapshot));
-        let Evaluation { parts, scope, now_ms, .. } = &mut *self.evaluation;
-        if let (Scope::Transaction, Some(first)) = (scope, parts.first()) {
-            return Err(Error::BatchOverShards { first: first.shard, second: shard });
-        }
-        let transaction = Rc::new(self.keyspace.store().begin_at(now_ms, past)?);
+        let transaction = self.keyspace.store().begin_at(&mut self.evaluation.now_ms, past)?;
         if !may_block() {
             transaction.with_backend(|all| all.read_cached_only());
         }
-        let (has_reads, has_writes, has_deletes) = (false, false, false);
-        parts.push(Part { shard, transaction, has_reads, has_writes, has_deletes });
-        let last = parts.len() - 1;
-        Ok(&mut parts[last])
+        self.evaluation.transaction = Some(Rc::new(transaction));
+        Ok(())
     }
 }
 
@@ -567,11 +558,18 @@ impl Evaluation {
         Self { db, frozen: Some(frozen), ..Self::default() }
     }
 
-    /// Returns whether a transaction has a write to a key.
+    /// The last write to each key of a table; a delete has no value.
+    fn writes(
+        &self,
+        table: &CaskTable,
+    ) -> impl Iterator<Item = (Vec<u8>, Option<Vec<u8>>)> + use<> {
+        self.transaction.as_ref().map(|transaction| transaction.writes(table)).into_iter().flatten()
+    }
+
+    /// Returns whether the transaction has a write to a key.
     fn has_written(&self, table: &CaskTable, key: &[u8]) -> bool {
-        let has_write =
-            |it: &Part| it.transaction.with_backend(|all| all.staged(table, key).is_some());
-        self.parts.iter().any(has_write)
+        let transaction = self.transaction.as_ref();
+        transaction.is_some_and(|it| it.with_backend(|all| all.staged(table, key).is_some()))
     }
 
     /// Returns whether the stored rows of a table do not count.

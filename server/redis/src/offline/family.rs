@@ -1,6 +1,5 @@
 //! Finds the tables that belong together, and removes the parts of keys that a verb has removed.
 
-use crate::keyspace::notes;
 use crate::keyspace::owners::{Owner, owner_id, part_key};
 use crate::keyspace::tables::{BOOKMARK_KEY, MAPPING_KEY, Mapping, Slot};
 use slotcask::{CaskTable, Durability, Error, Store, WriteOptions};
@@ -101,14 +100,6 @@ impl Family {
         let mut others = Slot::all_of_keys().filter(|slot| *slot != first);
         self.slot_of(table) == Some(first)
             && others.all(|slot| self.table(slot).is_none_or(|it| it.is_empty()))
-    }
-
-    /// Returns whether a value has parts, which must lie on the shard of its key.
-    pub fn has_parts(&self) -> bool {
-        [Slot::PARTS, Slot::META]
-            .into_iter()
-            .filter_map(|slot| self.table(slot))
-            .any(|it| notes::has_other_rows(&it))
     }
 
     /// Deletes the parts of all keys of a table, which the caller has cleared or dropped. After a crash, the server's sweeper

@@ -2,7 +2,7 @@
 
 use crate::keyspace::Keyspace;
 use crate::keyspace::notes::{self, Note};
-use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot};
+use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot, is_copy_of_mapping};
 use crate::pubsub::arrivals::Arrivals;
 use crate::pubsub::changes::{Change, Changes};
 use crate::pubsub::notifications::{KEYEVENT, KEYSPACE, Notifications};
@@ -19,7 +19,7 @@ use std::task::{Context, Poll, ready};
 #[derive(Debug, Clone)]
 pub struct Bookmark {
     position: Position,
-    mapping: Mapping,
+    mappings: Arc<[Mapping]>,
     arrivals: Arrivals,
 }
 
@@ -47,7 +47,7 @@ enum Action {
     Remove(u8, &'static [u8]),
 }
 
-/// An atomic batch of a store, or an entry of a cluster.
+/// One shard's part of a store's batch, or an entry of a cluster.
 #[derive(Debug)]
 pub struct Commit {
     /// The place before the commit.
@@ -58,6 +58,8 @@ pub struct Commit {
     pub replaces_database: bool,
     /// Keys were removed whose names the log does not have.
     pub has_unnamed_removals: bool,
+    /// A swap of databases has a row on each shard.
+    has_copy_of_mapping: bool,
     rows: Vec<Row>,
     notes: Option<Arc<[u8]>>,
 }
@@ -68,8 +70,8 @@ pub struct Journal {
     changes: Changes,
     /// The tables of a store by id; `None` for those of other users.
     slots: HashMap<u32, Option<Slot>>,
-    /// The map of databases at this place in the log.
-    mapping: Mapping,
+    /// The map of databases at this place in the log of each shard.
+    mappings: Arc<[Mapping]>,
     arrivals: Arrivals,
     /// The commit whose events are being read.
     open: Commit,
@@ -102,7 +104,7 @@ macro_rules! kind {
 impl Journal {
     /// Starts at a bookmark, or now. Returns `None` if the store is closed, or its log no longer has the bookmark.
     pub fn start(server: &Server, from: Option<Bookmark>) -> Option<Self> {
-        let (position, known) = from.map(|it| (it.position, (it.mapping, it.arrivals))).unzip();
+        let (position, known) = from.map(|it| (it.position, (it.mappings, it.arrivals))).unzip();
         let (changes, position) = match &server.cluster {
             Some(cluster) => {
                 let watch = cluster.watch("").all_tables();
@@ -121,15 +123,20 @@ impl Journal {
                 (Changes::Store(watcher), position)
             }
         };
-        let (mapping, arrivals) = known.or_else(|| {
+        let (mappings, arrivals) = known.or_else(|| {
             let state = match server.cluster {
                 Some(_) => server.keyspace.current_ownership().ok()?,
                 None => server.keyspace.ownership.latest(),
             };
-            Some((server.keyspace.mapping().ok()?, Arrivals::new(state)))
+            let shard_count = server.keyspace.store().shard_count() as usize;
+            Some((vec![server.keyspace.mapping().ok()?; shard_count].into(), Arrivals::new(state)))
         })?;
-        let open = Commit::after(Bookmark { position, mapping, arrivals: arrivals.clone() });
-        Some(Self { changes, slots: HashMap::new(), mapping, arrivals, open })
+        let open = Commit::after(Bookmark {
+            position,
+            mappings: Arc::clone(&mappings),
+            arrivals: arrivals.clone(),
+        });
+        Some(Self { changes, slots: HashMap::new(), mappings, arrivals, open })
     }
 
     /// Polls for the next commit; `None` if the watch has ended.
@@ -195,19 +202,33 @@ impl Journal {
         if let Some(slot) = slot.filter(|_| !is_foreign) {
             self.apply(slot, kind);
         }
-        let (mapping, arrivals) = (self.mapping, &self.arrivals);
-        let next = || Commit::after(Bookmark { position, mapping, arrivals: arrivals.clone() });
+        let (mappings, arrivals) = (&self.mappings, &self.arrivals);
+        let next = || {
+            Commit::after(Bookmark {
+                position,
+                mappings: Arc::clone(mappings),
+                arrivals: arrivals.clone(),
+            })
+        };
         (!more).then(next).map(|next| std::mem::replace(&mut self.open, next))
     }
 
     fn apply(&mut self, slot: Slot, kind: Kind) {
-        let (commit, database) = (&mut self.open, self.mapping.db(slot));
+        let shard = self.open.place.map_or(0, |(shard, _)| shard);
+        let (commit, database) = (&mut self.open, self.mappings[shard].db(slot));
         match (slot, kind) {
             (Slot::META, Kind::Put { key, value, .. }) if notes::is_key(&key) => {
                 commit.notes = Some(value);
             }
             (Slot::META, Kind::Put { key, value, .. }) if *key == *MAPPING_KEY => {
-                (self.mapping, commit.replaces_database) = (Mapping::decode(Some(&value)), true);
+                commit.replaces_database = true;
+                if !commit.has_copy_of_mapping {
+                    Arc::make_mut(&mut self.mappings).fill(Mapping::decode(Some(&value)));
+                }
+            }
+            (Slot::META, Kind::Put { key, value, .. }) if is_copy_of_mapping(&key) => {
+                commit.has_copy_of_mapping = true;
+                Arc::make_mut(&mut self.mappings)[shard] = Mapping::decode(Some(&value));
             }
             (Slot::META | Slot::PARTS, _) | (_, Kind::Other) => {}
             (_, Kind::Put { key, value, expires }) => {
@@ -234,6 +255,7 @@ impl Commit {
             place: None,
             replaces_database: false,
             has_unnamed_removals: false,
+            has_copy_of_mapping: false,
             rows: Vec::new(),
             notes: None,
         }

@@ -133,7 +133,7 @@ impl Change {
 
     /// Writes the change to the store of a single server. It is durable after the next sync.
     pub fn commit(&self, store: &Store) -> Result<(), Error> {
-        // A batch stays on one shard.
+        // On one shard, the stamp becomes visible last, and the batch needs no waves.
         let options = CaskOptions::new();
         let options = if store.shard_count() > 1 { options.pinned(0) } else { options };
         let table = open(store)?.map_or_else(|| store.cask_or_create(TABLE, options), Ok)?;

@@ -8,7 +8,7 @@
 //! | [`VERSION`] | 1 |
 //! | whether receipts may exist | 1 |
 //! | number of keys in all databases | 8 |
-//! | the place: a cluster's position, or a store's id and sequence | its length (`u32`), then the text |
+//! | the place: a cluster's position, or a store's id and `+` before the sequence of each shard with keys | its length (`u32`), then the text |
 //! | the ids | their number (`u32`), then 8 bytes each |
 
 use crate::keyspace::owners::{Doubts, owner_id};
@@ -66,11 +66,16 @@ impl Bookmark {
     }
 }
 
-/// The place after all changes that observers have heard of. `sequence` is the last one of the store.
-pub fn place(server: &Server, sequence: u64) -> Option<String> {
+/// The place after all changes that observers have heard of.
+pub fn place(server: &Server) -> Option<String> {
     match &server.cluster {
         Some(cluster) => end_of(cluster).map(|position| position.to_string()),
-        None => Some(format!("{}+{sequence}", server.keyspace.store().id())),
+        None => server
+            .keyspace
+            .shards()
+            .try_fold(server.keyspace.store().id().to_string(), |place, shard| {
+                Some(format!("{place}+{}", server.last_sequence(shard)?.1))
+            }),
     }
 }
 
@@ -108,21 +113,28 @@ impl Work {
 
     fn read_store(&mut self, keyspace: &Keyspace, meta: &CaskTable, place: &str) -> Option<()> {
         let (store, mut slots) = (keyspace.store(), BTreeMap::new());
-        let mut after: u64 = place.strip_prefix(&format!("{}+", store.id()))?.parse().ok()?;
-        // The log of an idle store need not have the bookmark itself.
-        if meta.version(BOOKMARK_KEY).ok()? == after.checked_add(1) {
-            after += 1;
+        let sequences = place.strip_prefix(&format!("{}+", store.id()))?.split('+');
+        let sequences: Vec<u64> = sequences.map(|it| it.parse().ok()).collect::<Option<_>>()?;
+        if sequences.len() != keyspace.shards().len() {
+            return None;
         }
         for slot in Slot::all_of_keys().chain([Slot::META]) {
             slots.extend(keyspace.find(slot).ok()?.map(|table| (table.cask.info().id, slot)));
         }
         let mut has_same_tables = true;
-        store.replay(keyspace.only_shard?, after, |record| {
-            use RecordKind::{CreateTable, DropTable, Load, Put, Reset};
-            has_same_tables &= !matches!(record.kind, CreateTable | DropTable | Load | Reset);
-            let slot = slots.get(&record.table).copied();
-            self.add(keyspace, slot, (record.kind == Put).then_some(record.key));
-        })?;
+        let own = (keyspace.shard_of(BOOKMARK_KEY), meta.version(BOOKMARK_KEY).ok()??);
+        for (shard, mut after) in keyspace.shards().zip(sequences) {
+            // The log of an idle store need not have the bookmark itself.
+            if own == (shard, after.checked_add(1)?) {
+                after += 1;
+            }
+            store.replay(shard, after, |record| {
+                use RecordKind::{CreateTable, DropTable, Load, Put, Reset};
+                has_same_tables &= !matches!(record.kind, CreateTable | DropTable | Load | Reset);
+                let slot = slots.get(&record.table).copied();
+                self.add(keyspace, slot, (record.kind == Put).then_some(record.key));
+            })?;
+        }
         has_same_tables.then_some(())
     }
 

@@ -92,6 +92,7 @@ impl Fields {
         let taken = std::iter::from_fn(|| schedule.lock().take(now_ms));
         let taken = Vec::from_iter(taken.take(self.budget.min(KEYS_MAX)));
         let mut due = if taken.is_empty() { taken } else { self.look(keyspace, taken, now_ms)? };
+        // A commit to several shards would give waves to a store of an earlier release.
         due.sort_by_key(|timer| keyspace.shard_of(&timer.key));
         for timers in due.chunk_by(|a, b| keyspace.shard_of(&a.key) == keyspace.shard_of(&b.key)) {
             let pause_ms = self.remove(server, runtime, timers);

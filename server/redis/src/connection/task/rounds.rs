@@ -13,7 +13,6 @@ use super::shares::{self, Budget};
 use super::{Connection, Flow};
 use crate::backend::durable::{self, Outcome};
 use crate::connection::outbox::Span;
-use crate::keyspace::Touched;
 use crate::server::Server;
 use parking_lot::{Mutex, MutexGuard};
 use slotcask_format::mutants;
@@ -64,7 +63,6 @@ struct Next {
 /// Accepted writes whose answers wait.
 #[derive(Default)]
 struct Written {
-    shards: Touched,
     /// Number of groups of answers.
     writers: usize,
     outcome: Arc<Outcome>,
@@ -94,7 +92,6 @@ pub(super) fn outcome_for(server: &Arc<Server>, spans: &[Span]) -> Option<Arc<Ou
     }
     let mut next = rounds.next.lock();
     let written = next.written.get_or_insert_default();
-    spans.iter().for_each(|span| written.shards.merge(span.shards));
     written.writers += 1;
     let outcome = Arc::clone(&written.outcome);
     ensure_leader(server, next);
@@ -181,9 +178,9 @@ fn run(server: &Arc<Server>, posts: VecDeque<Post>) -> (Vec<Post>, usize) {
 /// round was small, and that its connections have no commands left.
 async fn sync(server: &Arc<Server>, may_block: bool) {
     let written = server.rounds.next.lock().written.take();
-    let Some(Written { shards, writers, outcome }) = written else { return };
+    let Some(Written { writers, outcome }) = written else { return };
     if mutants::active("round_answers_before_sync") {
-        return outcome.set(Vec::new());
+        return outcome.set(Ok(()));
     }
     let (rounds, received) = (&server.rounds, server.counters.received_bytes.load(Relaxed));
     let arrived = received - rounds.received.swap(received, Relaxed);
@@ -192,13 +189,13 @@ async fn sync(server: &Arc<Server>, may_block: bool) {
         && arrived <= QUIET_BYTES * writers as u64
         && rounds.next.lock().posts.is_empty();
     if is_quiet
-        && let Some(failures) = durable::sync_on_loop(server, shards).await
+        && let Some(synced) = durable::sync_on_loop(server).await
         && server.replicas.is_none()
     {
-        return outcome.set(failures);
+        return outcome.set(synced);
     }
     let server = Arc::clone(server);
-    tokio::spawn(async move { outcome.set(durable::sync_beside(server, shards).await) });
+    tokio::spawn(async move { outcome.set(durable::sync_beside(&server).await) });
 }
 
 impl Connection {

@@ -120,7 +120,7 @@ impl Connection {
             && session.tracking.is_none()
             && session.wants_answers()
             && server.is_writable
-            && server.keyspace.only_shard.is_some()
+            && server.keyspace.may_span()
             && !server.clients.pause.is_on()
             // The limit counts only committed writes.
             && server.clients.maxmemory.has_room_for(&server.keyspace, pending + HEADROOM)

@@ -244,28 +244,31 @@ impl Connection {
             tally,
         };
         let has_memory = self.overdraft.is_some();
-        let shards = match commands::run(&mut context, call.command, call.arguments, has_memory) {
-            Ran::Done(shards) => shards,
-            Ran::MustBlock(lane) => return Step::Stay(Flow::Enter(lane)),
-            Ran::Locked => return Step::Stay(Flow::Lock(lane)),
-            Ran::Blocked => {
-                self.session.pause_attempts(server);
-                return Step::Stay(Flow::Count);
-            }
-            Ran::NeedsMemory(size) => {
-                self.large_answer = size;
-                return Step::Stay(Flow::Run);
-            }
-        };
+        let awaits_sync =
+            match commands::run(&mut context, call.command, call.arguments, has_memory) {
+                Ran::Done { awaits_sync } => awaits_sync,
+                Ran::MustBlock(lane) => return Step::Stay(Flow::Enter(lane)),
+                Ran::Locked => return Step::Stay(Flow::Lock(lane)),
+                Ran::Blocked => {
+                    self.session.pause_attempts(server);
+                    return Step::Stay(Flow::Count);
+                }
+                Ran::NeedsMemory(size) => {
+                    self.large_answer = size;
+                    return Step::Stay(Flow::Run);
+                }
+            };
         (self.large_answer, self.session.lock) = (0, None);
         self.session.end_wait(true);
         self.session.expects_short_scripts = true;
         self.session.tracked(call.command);
-        self.note_writes(call.command, !shards.is_empty());
+        self.note_writes(call.command, awaits_sync);
         let end = self.replies.len();
-        Span { bytes: begin..end, answers: 1, shards }.add_to(&mut self.spans);
+        if awaits_sync {
+            Span { bytes: begin..end, answers: 1 }.add_to(&mut self.spans);
+        }
         // The answer of a transaction that has written belongs to its span.
-        self.after_answer(if shards.is_empty() { begin } else { end })
+        self.after_answer(if awaits_sync { end } else { begin })
     }
 
     /// Decides whether the next command may run at once. The last answer begins at the byte `begin`.

@@ -11,7 +11,6 @@ use crate::backend::prefetch;
 use crate::commands::command::Flags;
 use crate::commands::{Command, CommandError, Context, dispatch, transaction};
 use crate::connection::outbox::Span;
-use crate::keyspace::Touched;
 use crate::keyspace::view::{Evaluation, View};
 use crate::server::Server;
 use crate::stats::counters::Tally;
@@ -206,10 +205,10 @@ impl Connection {
         share.last.inspect(|command| transaction::after(&mut self.session, command));
         self.note_writes(share.last, share.has_writes);
         self.consume(share.len);
-        let mut shards = Touched::default();
-        server.keyspace.only_shard.filter(|_| share.has_writes).inspect(|only| shards.add(*only));
-        Span { bytes: share.begin..self.replies.len(), answers: share.count, shards }
-            .add_to(&mut self.spans);
+        if share.has_writes {
+            Span { bytes: share.begin..self.replies.len(), answers: share.count }
+                .add_to(&mut self.spans);
+        }
         if has_called && share.has_effects {
             self.session.hold = server.clients.waiters.hold();
         }

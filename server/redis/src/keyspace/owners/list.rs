@@ -7,6 +7,9 @@
 //! The links of older keys are loaded from the owner rows when a key is first replaced or removed. Until then, the list
 //! records such keys as **doubts**.
 //!
+//! The shards of a commit report in any order, so a head may come before or after its owner row, and the new name of a key
+//! before or after the removal of the old one. At worst, a live id becomes a suspect.
+//!
 //! Observers take the lock under the shard lock, so its holder never calls the store.
 
 use super::{Owner, owner_id, part_key, size_of_parts};
@@ -479,7 +482,7 @@ impl Observing {
     fn put_meta(&self, key: &[u8], row: &[u8]) {
         if let Some((id, owner)) = owner_id(key).zip(Owner::decode(row)) {
             self.owners.with(|list| {
-                // Its head follows in the same batch, unless that has replaced the head again, or this is a build.
+                // Its head is in the same batch, unless that has replaced the head again, or this is a build.
                 if list.row_of(id).is_none() {
                     list.discard(id, Some(owner.summary(id)));
                     list.suspects.insert(id);

@@ -1,10 +1,10 @@
 //! The end of an evaluation: a commit to the store, or a write set for a cluster's log.
 
-use super::{Evaluation, Part, View};
+use super::{Evaluation, View};
 use crate::effects::Effects;
 use crate::keyspace::build::Building;
+use crate::keyspace::receipt;
 use crate::keyspace::tables::Slot;
-use crate::keyspace::{Touched, receipt};
 use crate::lanes;
 use crate::types::value::Value;
 use slotcask::{Batch, Error, Transaction};
@@ -12,18 +12,13 @@ use slotcask_raft::store::WriteSet;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-impl Part {
-    fn into_transaction(self) -> Transaction {
-        Rc::into_inner(self.transaction).expect("collections end with their command")
-    }
+fn unshared(transaction: Rc<Transaction>) -> Transaction {
+    Rc::into_inner(transaction).expect("collections end with their command")
 }
 
 impl View<'_> {
-    /// Applies all writes together, then calls `deliver`. Returns the shards that must be synced before the
-    /// answer is sent. Returns `None` and writes nothing if another writer has changed a key that was read.
-    ///
-    /// Writes to several shards are atomic on each shard. Other commands see them all at once, but a crash may keep
-    /// only some shards' writes.
+    /// Applies all writes together, then calls `deliver`. Returns whether the answer must wait for a sync. Returns `None` and
+    /// writes nothing if another writer has changed a key that was read.
     ///
     /// # Errors
     /// Errors of the table. [`Error::Conflict`] if the evaluation must be repeated with a lock of all keys.
@@ -32,29 +27,26 @@ impl View<'_> {
         &mut self,
         is_write: bool,
         deliver: impl FnOnce(Effects),
-    ) -> Result<Option<Touched>, Error> {
+    ) -> Result<Option<bool>, Error> {
         self.close_all()?;
         // Release the snapshot, or the commit would keep old rows for it.
         self.evaluation.snapshot.take();
-        let Evaluation { parts, cleared, absent, effects, written, .. } = &*self.evaluation;
+        let Evaluation { transaction, cleared, absent, effects, has_written_directly, .. } =
+            &*self.evaluation;
         // A plain `SET` has already written its value.
-        if parts.is_empty() && cleared.is_empty() && absent.is_empty() && effects.is_empty() {
-            return Ok(Some(*written));
+        if transaction.is_none() && cleared.is_empty() && absent.is_empty() && effects.is_empty() {
+            return Ok(Some(*has_written_directly));
         }
-        let mut shards = *written;
-        if !cleared.is_empty() {
-            // A clear is durable at once, but followers must confirm it on every shard.
-            shards = Touched::all(self.keyspace.store().shard_count());
-        }
-        // Even a write command that changed nothing has an answer that depends on its reads, so sync their shards too.
-        if is_write || self.evaluation.has_write_commands {
-            parts.iter().for_each(|part| shards.add(part.shard));
-        }
+        // A clear is durable at once, but followers must confirm it. Even a write command that changed nothing has an answer
+        // that depends on its reads.
+        let awaits_sync = *has_written_directly
+            || !cleared.is_empty()
+            || transaction.is_some() && (is_write || self.evaluation.has_write_commands);
         if !self.stage_notes()? {
             return Ok(None);
         }
         if self.evaluation.builds.is_empty() && self.evaluation.excess == 0 {
-            return Ok(self.apply(deliver)?.then_some(shards));
+            return Ok(self.apply(deliver)?.then_some(awaits_sync));
         }
         // Builds cost too much to risk a conflict.
         self.evaluation.needs_lock = true;
@@ -63,7 +55,7 @@ impl View<'_> {
         }
         let mut building = self.take_builds();
         building.write(self.keyspace)?;
-        Ok(self.apply(deliver)?.then_some(shards))
+        Ok(self.apply(deliver)?.then_some(awaits_sync))
     }
 
     /// Takes the builds, whose rows must be written before the commit.
@@ -80,20 +72,16 @@ impl View<'_> {
             deliver(effects);
         });
         if applied.as_ref().is_err_and(|it| !matches!(it, Error::WouldBlock | Error::Conflict)) {
-            // A clear, or the writes to one shard, may have taken effect.
+            // A clear may have taken effect.
             keyspace.invalidate(keys.as_deref(), None);
         }
         applied
     }
 
     fn write_all(&mut self, deliver: impl FnOnce(Effects)) -> Result<bool, Error> {
-        let (mut parts, effects) = (
-            std::mem::take(&mut self.evaluation.parts),
-            std::mem::take(&mut self.evaluation.effects),
-        );
-        let Evaluation { cleared, quiet, .. } = &*self.evaluation;
-        let written = parts.iter().filter(|part| part.has_writes).count();
-        let has_writes = !cleared.is_empty() || written > 0;
+        let effects = std::mem::take(&mut self.evaluation.effects);
+        let Evaluation { cleared, quiet, has_writes, .. } = &*self.evaluation;
+        let has_writes = !cleared.is_empty() || *has_writes;
         let (keyspace, store) = (self.keyspace, self.keyspace.store());
         if quiet.is_some() && !has_writes && effects.is_empty() {
             // All reads belong to the moment of the snapshot.
@@ -101,7 +89,7 @@ impl View<'_> {
         }
         // A command with a snapshot is long, and must not meet a second conflict.
         self.evaluation.needs_lock |= quiet.is_some();
-        let Some(access) = self.access(&parts, has_writes)? else { return Ok(false) };
+        let Some(access) = self.access(has_writes)? else { return Ok(false) };
         let Evaluation { cleared, is_exclusive, absent, swapped, .. } = &*self.evaluation;
         let _writing = has_writes.then(|| keyspace.writing());
         let is_announced = has_writes && !effects.is_empty();
@@ -111,17 +99,13 @@ impl View<'_> {
         {
             return Ok(false);
         }
-        self.count_puts(&parts)?;
-        let _spread = (!cleared.is_empty() || written > 1).then(|| keyspace.spread());
-        // Reads of several shards are consistent only if no multi-shard commit is in progress and the validation below
-        // succeeds.
-        if !has_writes && !access.is_alone && parts.len() > 1 && keyspace.is_spreading() {
-            return Ok(false);
-        }
+        self.count_puts()?;
         if !cleared.is_empty() {
-            // Check the size first: the clear cannot be undone if the writes after it are refused.
-            let sizes = parts.iter().map(|part| part.transaction.with_backend(|all| all.size()));
-            let size = sizes.sum();
+            // The clear cannot be undone if the writes after it are refused.
+            if self.evaluation.has_writes {
+                keyspace.require_waves()?;
+            }
+            let size = self.evaluation.size();
             if size > store.batch_len_max() {
                 return Err(Error::BatchTooLarge { found: size, max: store.batch_len_max() });
             }
@@ -129,26 +113,17 @@ impl View<'_> {
                 store.clear_table(keyspace.existing(slot)?.cask.name())?;
             }
         }
-        // Commit deletes last. If a rename's target shard refuses the value, the old key then still has it.
-        parts.sort_by_key(|part| part.has_deletes);
-        // A command cannot run again after its write to one of several shards, or after it has counted a put of a key that
-        // it watches.
-        let may_repeat = parts.len() == 1 && cleared.is_empty() && absent.is_empty();
+        // A command cannot run again after it has counted a put of a key that it watches.
+        let (may_repeat, swapped) = (absent.is_empty(), *swapped);
+        let transaction = self.evaluation.transaction.take().map(unshared);
         if access.is_alone {
-            let written = parts.into_iter().filter(|part| part.has_writes);
-            written.map(|part| Batch::from(part.into_transaction())).try_for_each(Batch::commit)?;
+            let written = transaction.filter(|_| self.evaluation.has_writes);
+            written.map_or(Ok(()), |transaction| Batch::from(transaction).commit())?;
             swapped.inspect(|mapping| keyspace.note_mapping(*mapping));
-        } else {
-            // A conflict on one shard cannot undo the writes to another, so rerun with a lock of the keys.
-            if has_writes && parts.len() > 1 && parts.iter().any(|part| part.has_reads) {
-                self.evaluation.needs_lock = true;
+        } else if let Some(transaction) = transaction {
+            let commit = || store.commit(transaction);
+            if !(if may_repeat { lanes::write(commit) } else { commit() })? {
                 return Ok(false);
-            }
-            for part in parts {
-                let commit = || store.commit(part.into_transaction());
-                if !(if may_repeat { lanes::write(commit) } else { commit() })? {
-                    return Ok(false);
-                }
             }
         }
         deliver(effects);
@@ -156,14 +131,14 @@ impl View<'_> {
     }
 
     /// Counts the puts of keys that were watched without a value.
-    fn count_puts(&self, parts: &[Part]) -> Result<(), Error> {
+    fn count_puts(&self) -> Result<(), Error> {
         let absent = &self.keyspace.absent;
         if absent.is_empty() {
             return Ok(());
         }
         for slot in self.evaluation.staged.iter().filter(|slot| *slot < Slot::PARTS) {
             let table = &self.keyspace.existing(slot)?.cask;
-            let writes = parts.iter().flat_map(|part| part.transaction.writes(table));
+            let writes = self.evaluation.writes(table);
             // The last write is a delete only if the key had a value, perhaps from an earlier write of this evaluation.
             writes.for_each(|(key, _)| absent.count(slot, &key));
         }
@@ -180,7 +155,7 @@ impl View<'_> {
         for slot in evaluation.cleared.iter() {
             writes.clear(self.keyspace.existing(slot)?.cask.name());
         }
-        let Some(part) = evaluation.parts.into_iter().find(|part| part.has_writes) else {
+        let Some(transaction) = evaluation.transaction.filter(|_| evaluation.has_writes) else {
             return Ok(writes);
         };
         let tables = evaluation
@@ -190,7 +165,7 @@ impl View<'_> {
         let tables = tables.collect::<Result<Vec<_>, Error>>()?;
         let slot_of =
             |name: &str| tables.iter().find(|it| it.0 == name).map_or(Slot::FIRST, |it| it.1);
-        let batch = Batch::from(part.into_transaction());
+        let batch = Batch::from(unshared(transaction));
         let is_merged = |slot, value: Option<(&[u8], _)>| {
             slot == Slot::PARTS
                 || value.is_some_and(|(it, _)| matches!(Value::decode(it), Value::Head(..)))

@@ -115,7 +115,9 @@ impl<'a> View<'a> {
         }
         self.writable(Slot::PARTS)?;
         let mapping = self.mapping()?.swapped(one, other);
-        self.stage(Slot::META, MAPPING_KEY, Some((&mapping.0.to_le_bytes(), WriteOptions::new())))?;
+        for key in self.keyspace.copies_of_mapping().chain([MAPPING_KEY.to_vec()]) {
+            self.stage(Slot::META, &key, Some((&mapping.0.to_le_bytes(), WriteOptions::new())))?;
+        }
         self.evaluation.swapped = Some(mapping);
         for db in [one, other] {
             Notice::Wake(db, None).add_to(&mut self.evaluation.effects.messages);

@@ -130,10 +130,10 @@ impl View<'_> {
     /// Records a keyspace event for a key of the selected database. `class` is its letter in `notify-keyspace-events`.
     #[inline]
     pub fn notify(&mut self, class: u8, name: &'static str, key: &[u8]) {
-        let Evaluation { events, written, db, .. } = &mut *self.evaluation;
+        let Evaluation { events, has_written_directly, db, .. } = &mut *self.evaluation;
         if !self.keyspace.audience.may_listen() {
             events.has_skipped = true;
-        } else if written.is_empty() {
+        } else if !*has_written_directly {
             // The record of `put_last` implies its events.
             events.add(Event { db: *db, class, name, key: key.to_vec() });
         }
@@ -216,8 +216,9 @@ impl View<'_> {
         self.evaluation.events.implied += 1;
     }
 
-    /// Adds notes to the writes of each shard, if they need any and have room for them. Returns false if the evaluation
-    /// must be repeated, because the first subscriber came while it ran.
+    /// Adds notes to the writes, if they need any and have room for them. A watch gets each shard's part of a commit alone,
+    /// so each part has the notes of its keys. Returns false if the evaluation must be repeated, because the first
+    /// subscriber came while it ran.
     pub(super) fn stage_notes(&mut self) -> Result<bool, Error> {
         let keyspace = self.keyspace;
         let events = &self.evaluation.events;
@@ -235,11 +236,15 @@ impl View<'_> {
             // A write must not fail for the sake of its events.
             Err(_) => return Ok(true),
         };
-        for part in self.evaluation.parts.iter().filter(|part| part.has_writes) {
-            let size = part.transaction.with_backend(|all| all.size());
+        let Evaluation { transaction, has_writes, shards, events, .. } = &*self.evaluation;
+        let Some(transaction) = transaction.as_ref().filter(|_| *has_writes) else {
+            return Ok(true);
+        };
+        for shard in keyspace.only_shard.iter().chain(shards) {
+            let size = transaction.with_backend(|all| all.size());
             let room = keyspace.store().batch_len_max().saturating_sub(size);
-            if let Some((key, value)) = self.evaluation.events.row(keyspace, part.shard, room) {
-                part.transaction.put_with(meta, key, &value, &WriteOptions::new())?;
+            if let Some((key, value)) = events.row(keyspace, *shard, room) {
+                transaction.put_with(meta, key, &value, &WriteOptions::new())?;
             }
         }
         Ok(true)
@@ -247,7 +252,7 @@ impl View<'_> {
 
     /// The keys of the pending writes, for [`Keyspace::invalidate`]. Also `None` if there are no trackers yet.
     pub(super) fn tracked_writes(&self) -> Option<Vec<Vec<u8>>> {
-        let Evaluation { parts, staged, cleared, swapped, .. } = &*self.evaluation;
+        let Evaluation { staged, cleared, swapped, .. } = &*self.evaluation;
         if !cleared.is_empty() || swapped.is_some() {
             return None;
         }
@@ -257,9 +262,7 @@ impl View<'_> {
                 return None;
             }
             let table = &self.keyspace.existing(slot).ok()?.cask;
-            keys.extend(
-                parts.iter().flat_map(|part| part.transaction.writes(table)).map(|(key, _)| key),
-            );
+            keys.extend(self.evaluation.writes(table).map(|(key, _)| key));
         }
         Some(keys)
     }

@@ -39,12 +39,13 @@ impl View<'_> {
         if !self.evaluation.is_exclusive || self.evaluation.uncommitted.is_some() {
             return Err(Error::Conflict);
         }
-        let (table, parts) = (self.keyspace.find(slot)?, &self.evaluation.parts);
-        Ok(self.evaluation.own.entry(slot).or_insert_with(|| {
-            let of_table = |it: &Table| parts.first().map(|part| part.transaction.writes(&it.cask));
-            let writes = table.and_then(of_table).into_iter().flatten();
-            writes.map(|(key, value)| (key, value.is_some())).collect()
-        }))
+        let mut own = OwnKeys::new();
+        if let Some(table) = self.keyspace.find(slot)?
+            && !self.evaluation.own.contains_key(&slot)
+        {
+            own.extend(self.evaluation.writes(&table.cask).map(|(key, it)| (key, it.is_some())));
+        }
+        Ok(self.evaluation.own.entry(slot).or_insert(own))
     }
 
     /// Calls `f` with each key until it returns false.

@@ -3,7 +3,7 @@
 //! No thread waits for a lock. The command ends with [`Error::WouldBlock`], its connection takes the request
 //! with [`View::take_lock`], and runs the command again when the lock is granted.
 
-use super::{Evaluation, Part, View};
+use super::{Evaluation, View};
 use crate::keyspace::locks::{Lock, Mode, Name};
 use crate::keyspace::tables::Slot;
 use parking_lot::RwLockReadGuard;
@@ -87,16 +87,12 @@ impl<'a> View<'a> {
         self.evaluation.lock.as_mut().map(|lock| lock.enter().map(|()| lock.mode())).transpose()
     }
 
-    /// Takes the locks for a commit of `parts`. Returns `None` if the command must run again, with a lock of its keys.
+    /// Takes the locks for the commit. Returns `None` if the command must run again, with a lock of its keys.
     ///
     /// # Errors
     /// [`Error::WouldBlock`] if the command must wait for a lock. [`Error::Conflict`] if it needs a lock of all keys.
     #[inline]
-    pub(super) fn access(
-        &mut self,
-        parts: &[Part],
-        has_writes: bool,
-    ) -> Result<Option<Access<'a>>, Error> {
+    pub(super) fn access(&mut self, has_writes: bool) -> Result<Option<Access<'a>>, Error> {
         let Evaluation { is_exclusive, cleared, quiet, absent, .. } = &*self.evaluation;
         if *is_exclusive {
             return Ok(Some(Access { is_alone: true, ..Access::default() }));
@@ -114,7 +110,7 @@ impl<'a> View<'a> {
                 return Ok(Some(Access { _unlisted: unlisted.flatten(), ..Access::default() }));
             }
         }
-        self.lock_writes(parts).map(|()| Some(Access::default()))
+        self.lock_writes().map(|()| Some(Access::default()))
     }
 
     /// Locks the keys that an evaluation with a snapshot has used beyond its lock.
@@ -140,16 +136,16 @@ impl<'a> View<'a> {
     /// Locks the written keys for the commit. With watched keys that are missing, the lock is exclusive and includes them:
     /// no validation would notice a put and a delete.
     #[cold]
-    fn lock_writes(&mut self, parts: &[Part]) -> Result<(), Error> {
-        let Evaluation { staged, reached, absent, lock, .. } = &mut *self.evaluation;
+    fn lock_writes(&mut self) -> Result<(), Error> {
+        let Evaluation { staged, reached, absent, .. } = &*self.evaluation;
         let mode = if absent.is_empty() { Mode::Shared } else { Mode::Keys };
         let mut names: Vec<_> = absent.iter().map(|key| Name::of(key.key())).collect();
         names.extend(reached.iter());
         for slot in staged.iter().filter(|slot| *slot < Slot::PARTS) {
             let table = &self.keyspace.existing(slot)?.cask;
-            let writes = parts.iter().flat_map(|part| part.transaction.writes(table));
-            names.extend(writes.map(|(key, _)| Name::of(&key)));
+            names.extend(self.evaluation.writes(table).map(|(key, _)| Name::of(&key)));
         }
+        let lock = &mut self.evaluation.lock;
         lock.take_if(|lock| lock.mode() < mode || !names.iter().all(|name| lock.covers(*name)));
         let lock = lock.get_or_insert_with(|| self.keyspace.locks.request(mode, names).into());
         lock.enter()

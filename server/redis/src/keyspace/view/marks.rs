@@ -27,18 +27,23 @@ impl Mark {
 impl Evaluation {
     /// Upper bound on the size of the last write to each key as a record, in bytes.
     pub(super) fn live_size(&self) -> usize {
-        self.parts.iter().map(|part| part.transaction.with_backend(|all| all.live_size())).sum()
+        self.transaction.as_ref().map_or(0, |it| it.with_backend(|all| all.live_size()))
+    }
+
+    /// Upper bound on the size of the records that a commit would write now, in bytes.
+    pub(super) fn size(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |it| it.with_backend(|all| all.size()))
     }
 }
 
 impl View<'_> {
-    /// Opens a savepoint. Valid only for transactions, whose writes lie on one shard.
+    /// Opens a savepoint.
     ///
     /// A transaction may drop a write that a later one replaces, but not across an open savepoint. The commands of
     /// different clients, whose savepoints are never released, therefore keep their own records.
     pub fn mark(&self) -> Mark {
-        let Evaluation { ref parts, count, cleared, swapped, .. } = *self.evaluation;
-        let writes = parts.first().map(|part| part.transaction.with_backend(|all| all.mark()));
+        let Evaluation { ref transaction, count, cleared, swapped, .. } = *self.evaluation;
+        let writes = transaction.as_ref().map(|it| it.with_backend(|all| all.mark()));
         let (builds, events) = (self.evaluation.builds.len(), self.evaluation.events.len());
         let changes = self.evaluation.open.as_ref().map_or(0, |open| open.changes());
         Mark {
@@ -54,8 +59,8 @@ impl View<'_> {
 
     /// Closes `mark` and all later savepoints, and keeps the writes.
     pub fn release(&mut self, mark: Mark) {
-        if let Some(part) = self.evaluation.parts.first() {
-            part.transaction.with_backend(|all| all.release(mark.writes));
+        if let Some(transaction) = &self.evaluation.transaction {
+            transaction.with_backend(|all| all.release(mark.writes));
         }
     }
 
@@ -73,10 +78,10 @@ impl View<'_> {
         evaluation.events.is_irregular = true;
         (evaluation.count, evaluation.cleared, evaluation.swapped) =
             (mark.count, mark.cleared, mark.swapped);
-        for part in &mut evaluation.parts {
-            part.transaction.with_backend(|all| all.undo(mark.writes));
-            part.has_writes = part.transaction.with_backend(|all| all.live_size()) > 0;
+        if let Some(transaction) = &evaluation.transaction {
+            transaction.with_backend(|all| all.undo(mark.writes));
         }
+        evaluation.has_writes = evaluation.live_size() > 0;
     }
 
     /// Counts a write, or remembers that it was refused because the transaction is too large.
@@ -105,9 +110,7 @@ impl View<'_> {
     /// Upper bound on the size of the writes as records, in bytes. It includes a write that was
     /// refused as too large.
     pub fn size(&self) -> usize {
-        let parts = self.evaluation.parts.iter();
-        let size: usize = parts.map(|part| part.transaction.with_backend(|all| all.size())).sum();
-        size.max(self.evaluation.refused_size.unwrap_or(0))
+        self.evaluation.size().max(self.evaluation.refused_size.unwrap_or(0))
     }
 
     /// Returns whether the evaluation clears a table, swaps databases or has builds. A cluster's batch ends after these.

@@ -2,19 +2,18 @@
 
 mod reader;
 
+use super::excerpts::Stored;
 use super::{Scope, View};
 use crate::error::CommandError;
 use crate::keyspace::Until;
-use crate::keyspace::build::{Build, Changes, size_of_changes};
+use crate::keyspace::build::{Build, Changes, RECORD_REST, size_of_changes};
 use crate::keyspace::owners::{Owner, owner_key, part_key, size_of_parts};
 use crate::keyspace::tables::Slot;
 use crate::lanes::may_block;
 use crate::types::value::{self, Value};
 use reader::{Fetched, Reader, Rows, new_id};
 use slotcask::{Error, WriteOptions};
-use slotcask_collections::{
-    self as collections, Collection, Finished, Source, Summary, UNSPLIT_MAX,
-};
+use slotcask_collections::{self as collections, Collection, Finished, Source, Summary};
 use slotcask_format::record::VALUE_LEN_MAX;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -23,24 +22,36 @@ use std::sync::Arc;
 const BUILDS_MAX: usize = 4 << 30;
 
 impl View<'_> {
-    /// Returns whether a value may get parts. They must lie on the shard of their head.
+    /// Returns whether a value may get parts now.
     pub fn may_split(&self) -> bool {
-        self.keyspace.only_shard.is_some()
-            && (matches!(self.keyspace.find(Slot::PARTS), Ok(Some(_)))
-                || self.keyspace.may_extend().is_ok())
+        self.keyspace.may_span() && self.may_have_types()
+    }
+
+    /// Returns whether a value gets parts when it becomes too large for one row.
+    pub fn would_split(&self) -> bool {
+        self.may_have_types() && (self.keyspace.may_span() || self.keyspace.may_get_waves())
+    }
+
+    fn may_have_types(&self) -> bool {
+        matches!(self.keyspace.find(Slot::PARTS), Ok(Some(_))) || self.keyspace.may_extend().is_ok()
     }
 
     fn rows(&self, summary: Summary) -> Result<Option<Rows>, Error> {
         let Some(table) = self.keyspace.find(Slot::PARTS)? else { return Ok(None) };
-        let (evaluation, id) = (&*self.evaluation, summary.id);
+        let (evaluation, id, stored) = (&*self.evaluation, summary.id, self.stored_rows()?);
+        if self.keyspace.only_shard.is_none() && matches!(stored, Stored::Current) {
+            // Stamps reveal only parts that are newer than their head. A commit or a follower's wave is applied shard by
+            // shard, so the parts of the head that was read may still be older.
+            self.keyspace.store().await_changes();
+        }
         Ok(Some(Rows {
             table: table.cask.clone(),
             summary,
             open: evaluation.open_parts(id),
-            pending: evaluation.parts.first().map(|part| Rc::clone(&part.transaction)),
+            pending: evaluation.transaction.clone(),
             uncommitted: evaluation.uncommitted.clone(),
             build: evaluation.builds.get(id),
-            stored: self.stored_rows()?,
+            stored,
             fetched: Fetched::default(),
         }))
     }
@@ -73,6 +84,13 @@ impl View<'_> {
         (self.keyspace.transaction_max() / 2).min(VALUE_LEN_MAX / 2)
     }
 
+    /// Returns whether a string is too long for one row with its key. More shards have smaller segments, and so smaller rows.
+    #[inline]
+    pub fn exceeds_row(&self, key: &[u8], string: &[u8]) -> bool {
+        string.len() > VALUE_LEN_MAX
+            || key.len() + string.len() + 2 * RECORD_REST > self.keyspace.store().batch_len_max()
+    }
+
     /// Refuses a length that no value can have.
     pub fn check_value_len(&self, len: usize) -> Result<(), CommandError> {
         if len > VALUE_LEN_MAX {
@@ -88,14 +106,21 @@ impl View<'_> {
             error @ CommandError::Store(Error::NoSuchTable { .. }) => {
                 self.keyspace.check_names().err().unwrap_or(error)
             }
+            CommandError::Store(Error::BatchTooLarge { .. } | Error::ValueTooLong { .. })
+                if !self.keyspace.may_span() && self.may_have_types() =>
+            {
+                self.repeat_with_parts()
+            }
             CommandError::Store(error) => self.repeat_if_over(error).into(),
             CommandError::Collection(collections::Error::Unsplit) => {
                 match self.keyspace.may_extend() {
-                    Err(error) if self.keyspace.only_shard.is_some() => error,
-                    _ => CommandError::Text(format!(
-                        "ERR while the keys lie on several shards, a collection has at most {UNSPLIT_MAX} bytes, and a string with its key about {}: copy the store to one shard with slotcask reshard",
-                        self.keyspace.transaction_max().min(VALUE_LEN_MAX)
-                    )),
+                    Err(error) => error,
+                    Ok(()) if !self.keyspace.may_span() => self.repeat_with_parts(),
+                    // The obstacle has gone since the command began.
+                    Ok(()) if !self.is_stable() => Error::Conflict.into(),
+                    Ok(()) => {
+                        CommandError::text("ERR the value is too large for one row: try again")
+                    }
                 }
             }
             CommandError::Collection(error @ collections::Error::Full) => {
@@ -106,6 +131,11 @@ impl View<'_> {
             )),
             error => error,
         }
+    }
+
+    /// Gives the store waves, without which no value gets parts. Returns the error that repeats the command, or the refusal.
+    fn repeat_with_parts(&self) -> CommandError {
+        self.keyspace.require_waves().err().unwrap_or(Error::Conflict).into()
     }
 
     /// Opens a head that this view has read. Drop the collection before the commit.

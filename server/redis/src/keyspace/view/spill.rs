@@ -81,8 +81,8 @@ impl View<'_> {
 
     fn set_excess(&mut self, excess: usize) {
         self.evaluation.excess = excess;
-        for part in &self.evaluation.parts {
-            part.transaction.with_backend(|all| all.allow_excess(excess));
+        if let Some(transaction) = &self.evaluation.transaction {
+            transaction.with_backend(|all| all.allow_excess(excess));
         }
     }
 
@@ -148,18 +148,15 @@ impl View<'_> {
             }
             _ => true,
         };
-        for part in &self.evaluation.parts {
-            part.transaction.with_backend(|all| all.retain(is_kept));
+        if let Some(transaction) = &self.evaluation.transaction {
+            transaction.with_backend(|all| all.retain(is_kept));
         }
         Ok(())
     }
 
     /// The keys that can spill. Those whose copies cost least come first.
     fn candidates(&self) -> Result<Vec<Candidate>, CommandError> {
-        let writes = |slot| {
-            let table = &self.keyspace.existing(slot)?.cask;
-            Ok::<_, Error>(self.evaluation.parts.iter().flat_map(|it| it.transaction.writes(table)))
-        };
+        let writes = |slot| self.keyspace.existing(slot).map(|it| self.evaluation.writes(&it.cask));
         let (mut changed, mut all) = (HashMap::<u64, usize>::new(), Vec::new());
         for (key, part) in writes(Slot::PARTS)? {
             let size = RECORD_REST + key.len() + part.map_or(0, |part| part.len());
