@@ -14,7 +14,8 @@ impl FollowerSession {
         let shards = self.own.map_or(0, |own| usize::from(own.shard_count));
         let is_fit = |own: &u64| *own == last || records.is_empty() && *own > last;
         let own = position.get(usize::from(self.shard)).filter(|_| position.len() == shards);
-        if !position.is_empty() && !(own.is_some_and(is_fit) && self.window.streams) {
+        let is_valid = position.is_empty() || own.is_some_and(is_fit) && self.window.streams;
+        if !is_valid {
             let text = format!("records up to {last} came with the position {position:?}");
             return Err(SessionEnd::Protocol(text));
         }
