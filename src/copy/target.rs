@@ -211,8 +211,8 @@ impl ReplicaWriter {
         };
         // Remove the records that came with the image from the log. The image lacks rows that were deleted while it was
         // read, so their deletes were logged without effect. Another follower may still have these rows, and must not
-        // replay this part of the log.
-        if complete && has_log {
+        // replay this part of the log. Nor would any reader find the waves in it, because the shards have flushed alone.
+        if complete && (has_log || store.has_waves()) {
             store.rotate()?;
             store.checkpoint()?;
         }
