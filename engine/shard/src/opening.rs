@@ -39,7 +39,7 @@ pub fn open_shards(
     let numbers: Vec<u8> = (0..count as u8).collect();
     let open = |number: &u8| open_log(context, *number);
     let mut logs = numbers.iter().map(open).collect::<Result<Vec<_>>>()?;
-    agree(&mut Vec::from_iter(logs.iter_mut().map(Some)), &context.history)
+    agree(&mut Vec::from_iter(logs.iter_mut().map(Some)), &context.history, true)
         .map_err(|error| Error::of_log(error, 0))?;
     let mut read = on_each(context, numbers.into_iter().zip(logs).collect(), read_shard)?;
     taken()?;

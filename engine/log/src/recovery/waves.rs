@@ -37,14 +37,18 @@ impl Tail {
 }
 
 /// Makes the scans of a store's logs drop the parts of an incomplete wave. `openings` has the log of each shard, or `None`
-/// where that cannot be read. Such a shard counts as complete.
+/// where that cannot be read. Such a shard counts as complete. With `trusts_close`, logs that were all closed are not read.
 ///
 /// # Errors
 /// [`LogError::Corrupt`] if a log lacks its part of a wave that was durable.
-pub fn agree(openings: &mut [Option<&mut Opening>], history: &History) -> Result<()> {
+pub fn agree(
+    openings: &mut [Option<&mut Opening>],
+    history: &History,
+    trusts_close: bool,
+) -> Result<()> {
     let before_epoch = history.epochs.last().map(|epoch| epoch.cuts.clone()).unwrap_or_default();
     openings.iter_mut().flatten().for_each(|it| it.before_epoch.clone_from(&before_epoch));
-    let is_closed = openings.iter().flatten().all(|it| it.state().clean.is_some());
+    let is_closed = trusts_close && openings.iter().flatten().all(|it| it.state().clean.is_some());
     if openings.len() < 2 || is_closed || mutants::active("opening_keeps_partial_wave") {
         return Ok(());
     }
