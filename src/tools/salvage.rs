@@ -4,8 +4,9 @@ use crate::copy::{Sequences, begin_copy};
 use crate::large::LargeTable;
 use crate::options::Options;
 use crate::store::NamedTable;
-use slotcask_directory::tools::{Finding, Salvage, Tables, history_of};
+use slotcask_directory::tools::{Finding, LogEnds, Salvage, Tables, history_of};
 use slotcask_directory::{Target, kept_closed, look};
+use slotcask_format::feature::Feature;
 use slotcask_io::Env;
 use slotcask_shard::{ClockMarks, Result, ShardContext};
 use std::cmp::Reverse;
@@ -27,6 +28,9 @@ pub struct SalvageReport {
 /// Each key gets its newest undamaged record. So if the newest record is damaged, the key has an older value or is
 /// missing, and a deleted key may be back. If nothing is damaged, the new store has the same rows.
 ///
+/// With waves, the salvage drops the last flushes that an opening drops, so a crash splits no transaction. Damage may,
+/// and the first finding then says so.
+///
 /// Takes about 100 bytes of memory for each key of a fixed or cask table. The keys of large tables take none.
 ///
 /// # Errors
@@ -47,12 +51,15 @@ fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
     slotcask_directory::tools::check_keys(env, root, superblock.shard_count.get())?;
     let (history, lost) = history_of(env, root, &superblock);
     let has_no_history = lost.is_some();
-    let mut report = SalvageReport { rows: 0, findings: lost.into_iter().collect() };
+    let context = || ShardContext::to_read(env, root, &superblock, &history);
+    let has_waves = superblock.features_required.get() & Feature::WAVES.bit != 0;
+    let mut ends = if has_waves { LogEnds::find(&context()) } else { LogEnds::default() };
+    let findings = lost.into_iter().chain(ends.short.take()).collect();
+    let mut report = SalvageReport { rows: 0, findings };
     let mut shards = Vec::new();
     for number in 0..superblock.shard_count.get() as u8 {
-        let context = || ShardContext::to_read(env, root, &superblock, &history);
         let dir = context().ident(number).dir;
-        match Salvage::read(context(), number, has_no_history) {
+        match Salvage::read(context(), number, has_no_history, &ends) {
             Ok(found) => {
                 report.findings.extend_from_slice(found.findings());
                 shards.push(found);
@@ -83,6 +90,10 @@ fn take_over(env: &Env, root: &Path, to: &Path) -> Result<SalvageReport> {
         copy.end_live(number, last)?;
         sequences.push(last);
     }
+    if let Some(first) = report.findings.first_mut().filter(|_| has_waves) {
+        first.reason += "; transactions may be partial";
+    }
+    report.findings.extend(ends.torn);
     // Only the new store knows which rows of the layers are left.
     let tables: Vec<NamedTable> = copy.inner.names.read().values().cloned().collect();
     for table in tables {

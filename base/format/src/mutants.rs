@@ -538,6 +538,7 @@ pub const ARCHIVE: &[(&str, &str)] = &[
     ("epoch_repeats", "a restored store may begin an epoch that the archive has already"),
     ("archive_uncommitted_entry", "a leader archives entries that no majority has"),
     ("archive_in_plain", "the archive of an encrypted store is not encrypted"),
+    ("tools_keep_partial_wave", "`check`, `dump` and `salvage` keep an incomplete wave"),
 ];
 
 /// Planted bugs of the ownership of hash slots, each with its effect.

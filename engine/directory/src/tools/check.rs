@@ -2,6 +2,7 @@
 
 use crate::tools::keys::check_keys;
 use crate::tools::layers::read_file;
+use crate::tools::logs::{drops_wave, open_logs};
 use crate::tools::salvage::frames::{End, Finder, Frames};
 use crate::{kept_closed, look, read_history};
 use slotcask_cask::name_of;
@@ -152,7 +153,7 @@ pub fn check_closed(
     for number in 0..shards {
         let dir = root.join(shard_dir(number as u8));
         let mut size = 0;
-        // `check_shard` reports a directory that cannot be listed.
+        // `open_logs` reports a directory that cannot be listed.
         for entry in env.disk.list(&dir).unwrap_or_default() {
             report.files += 1;
             size += entry.stat.len;
@@ -161,17 +162,30 @@ pub fn check_closed(
         sizes.push(size);
     }
     let (mut done, mut seen_ms) = (0, 0);
-    for number in 0..shards {
+    let context = || ShardContext::to_read(env, root, &header.superblock, &header.history);
+    let (logs, contradiction) = open_logs(&context());
+    for (number, log) in (0..shards).zip(logs) {
         let (mut read, total) = (done, report.bytes);
         let end = done + sizes[number as usize];
         let mut advance = |bytes: u64| {
             read = end.min(read + bytes);
             progress(read, total);
         };
-        let last_ms = check_shard(env, root, &header, number as u8, &mut report, &mut advance);
-        seen_ms = seen_ms.max(last_ms);
+        let check = |log| check_shard(&context(), (number as u8, log), &mut report, &mut advance);
+        match log.and_then(check) {
+            Ok(last_ms) => seen_ms = seen_ms.max(last_ms),
+            Err(error) => report.add_error(&root.join(shard_dir(number as u8)), &error),
+        }
         done += sizes[number as usize];
         progress(done, report.bytes);
+    }
+    // Damage within a log also makes it look short.
+    let is_explained = |error: &Error| {
+        let mut damage = report.findings.iter().filter(|it| it.severity == Severity::Damage);
+        matches!(error, Error::Corrupt { path, .. } if damage.any(|it| it.path.starts_with(path)))
+    };
+    if let Some(error) = contradiction.filter(|error| !is_explained(error)) {
+        report.add_error(root, &error);
     }
     if let Some(warning) = time_ahead(seen_ms, env.clock.wall_ms()) {
         report.add(Severity::Notice, root, 0, warning);
@@ -181,32 +195,12 @@ pub fn check_closed(
 
 /// Returns the time of the shard's last write in milliseconds since 1970, or 0 if the shard cannot be read.
 fn check_shard(
-    env: &Env,
-    root: &Path,
-    header: &StoreHeader,
-    number: u8,
-    report: &mut CheckReport,
-    advance: &mut dyn FnMut(u64),
-) -> u64 {
-    let context = ShardContext::to_read(env, root, &header.superblock, &header.history);
-    let dir = root.join(shard_dir(number));
-    try_shard(&context, number, header, report, advance).unwrap_or_else(|error| {
-        report.add_error(&dir, &error);
-        0
-    })
-}
-
-fn try_shard(
     context: &ShardContext,
-    number: u8,
-    header: &StoreHeader,
+    (number, mut opening): (u8, Opening),
     report: &mut CheckReport,
     advance: &mut dyn FnMut(u64),
 ) -> Result<u64> {
-    let shard = u32::from(number);
     let ident = context.ident(number);
-    let mut opening = Opening::read(&context.env, &ident, &context.log)
-        .map_err(|error| Error::of_log(error, shard))?;
     if opening.manifest().torn {
         let manifest = opening.manifest();
         report.add(
@@ -243,7 +237,13 @@ fn try_shard(
     if let Some(scan) = &scan {
         context.known_log(number, scan)?;
         report.records += scan.records;
-        if scan.truncated_flushes > 0 {
+        if drops_wave(scan) {
+            let reason = format!(
+                "the flush after sequence {} belongs to an incomplete wave; recovery drops it",
+                scan.last_sequence
+            );
+            report.add(Severity::Notice, &ident.dir, 0, reason);
+        } else if scan.truncated_flushes > 0 {
             let reason = format!(
                 "after sequence {}, {} bytes belong to an incomplete flush; recovery drops them",
                 scan.last_sequence, scan.truncated_bytes
@@ -257,7 +257,7 @@ fn try_shard(
         report.keys += part.estimated_len();
         check_layers(context, number, (name, &part.layers()), report, advance)?;
     }
-    let valid = |epoch: u32, sequence: u64| header.history.holds(number, epoch, sequence);
+    let valid = |epoch: u32, sequence: u64| context.history.holds(number, epoch, sequence);
     for (_, loading) in redo.into_loadings() {
         let hash = |key: &[u8]| index_hash(context.hash_seed, key);
         let (found, loaded) = match &scan {

@@ -2,6 +2,7 @@
 
 use crate::kept_closed;
 use crate::tools::check::read_header;
+use crate::tools::logs::{Accepted, open_logs};
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::flush::FlushHeader;
 use slotcask_format::record::{self, Record};
@@ -36,6 +37,14 @@ fn shards(shard: Option<u32>, count: u8) -> Result<std::ops::Range<u8>> {
             reason: format!("there is no shard {one}, only {count}"),
         }),
     }
+}
+
+/// Opens the chosen logs. Their ends depend on the other logs, whose damage is left to `check`.
+fn logs(
+    context: &ShardContext,
+    chosen: std::ops::Range<u8>,
+) -> impl Iterator<Item = (u8, Result<Opening>)> {
+    (0..=u8::MAX).zip(open_logs(context).0).filter(move |(number, _)| chosen.contains(number))
 }
 
 struct Printer<'a> {
@@ -77,7 +86,7 @@ impl LogVisitor for Printer<'_> {
     }
 }
 
-/// Passes the valid part of the log to `out`: a line for each flush, followed by a line for each of its records.
+/// Passes the flushes that an opening accepts to `out`: a line for each, followed by a line for each of its records.
 ///
 /// # Errors
 /// [`Error::Locked`] at once if the store is open for writing. If the store could not be locked and was written to
@@ -91,25 +100,11 @@ pub fn dump_log(
 ) -> Result<()> {
     kept_closed(env, root, || {
         let (context, count) = context(env, root)?;
-        for number in shards(shard, count)? {
-            let of_log = |error| Error::of_log(error, u32::from(number));
-            let mut opening = Opening::read(&context.env, &context.ident(number), &context.log)
-                .map_err(of_log)?;
-            opening.scan(1, &mut Printer { shard: number, out })?;
+        for (number, opening) in logs(&context, shards(shard, count)?) {
+            opening?.scan(1, &mut Printer { shard: number, out })?;
         }
         Ok(())
     })
-}
-
-/// Ignores all records: the scan only finds the end of the log.
-struct Ignore;
-
-impl LogVisitor for Ignore {
-    type Error = Error;
-
-    fn record(&mut self, _record: &Record<'_>) -> Result<()> {
-        Ok(())
-    }
 }
 
 /// Passes the changes that a reader of the log would receive to `out`: a line for each run of records, followed by a
@@ -127,11 +122,10 @@ pub fn dump_changes(
 ) -> Result<()> {
     kept_closed(env, root, || {
         let (context, count) = context(env, root)?;
-        for number in shards(shard, count)? {
+        for (number, opening) in logs(&context, shards(shard, count)?) {
             let of_log = |error| Error::of_log(error, u32::from(number));
-            let ident = context.ident(number);
-            let mut opening = Opening::read(&context.env, &ident, &context.log).map_err(of_log)?;
-            opening.scan(u64::MAX, &mut Ignore)?;
+            let (ident, mut opening) = (context.ident(number), opening?);
+            opening.scan(u64::MAX, &mut Accepted::default())?;
             let log = opening.reader();
             let mut at = log.cursor(from.unwrap_or_else(|| log.oldest())).map_err(|gone| {
                 let reason = format!("shard {number}: {gone}");

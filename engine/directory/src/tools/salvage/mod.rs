@@ -10,6 +10,7 @@ mod out;
 
 use crate::read_history;
 use crate::tools::check::Finding;
+use crate::tools::logs::LogEnds;
 use finders::{First, Second};
 use frames::{End, Frames};
 use out::Out;
@@ -140,11 +141,16 @@ impl Salvage {
         }
     }
 
-    /// Reads all files of the shard.
+    /// Reads all files of the shard, but its log only up to `ends`.
     ///
     /// # Errors
     /// Fails if no record of the manifest can be read, because no other file says which files belong to the shard.
-    pub fn read(context: ShardContext, number: u8, has_no_history: bool) -> Result<Self> {
+    pub fn read(
+        context: ShardContext,
+        number: u8,
+        has_no_history: bool,
+        ends: &LogEnds,
+    ) -> Result<Self> {
         let ident = context.ident(number);
         let (mut generations, mut segments) = (Vec::new(), Vec::new());
         for entry in context.env.disk.list(&ident.dir)? {
@@ -176,6 +182,11 @@ impl Salvage {
         found.findings.extend(damage);
         found.open();
         found.read_heads(&scan.path, scan.sequence);
+        if let Some(accepted) = ends.shards.get(usize::from(number)) {
+            for opened in found.files.iter_mut().filter(|opened| opened.is_log) {
+                opened.end = *accepted.0.get(&opened.generation).unwrap_or(&opened.end);
+            }
+        }
         found.read_files()?;
         found.apply_changes();
         found.read_slots()?;
