@@ -59,7 +59,7 @@ impl ReshardOptions {
 /// Copies the store in `root` to the directory `to`, which is empty or missing, as a store with `shards` shards. Table
 /// options, expiry times, leases and the types of maps are preserved. If a table is pinned to a shard that the copy
 /// does not have, the table goes to shard 0. The copy has its own identity, so followers and watch positions of the
-/// source cannot continue on it.
+/// source cannot continue on it. If the source has several shards without waves, the copy has none either.
 ///
 /// The source does not change, and is locked against writers until the end. The copy cannot be opened before it is
 /// complete.
@@ -88,6 +88,7 @@ pub fn reshard_with(
     let closed = Options::new().create(false).read_only(true).lock_timeout(Duration::ZERO);
     let source = closed.open_in(env.clone(), root)?;
     let (superblock, _) = look(env, root)?.store(root)?;
+    let asked = asked.independent_shards(source.shard_count() > 1 && !source.has_waves());
     let copy = like(asked, &superblock, shards).open_in(env.clone(), target.dir())?;
     copy.inner.succeed(&source.inner, &superblock)?;
     source.inner.timer.pass_on(env, target.dir())?;
@@ -126,11 +127,15 @@ fn fill(source: &Store, copy: &Store, together: &[String]) -> Result<ReshardRepo
     tables.retain(|table| !is_left_over(table) && table.schema.name != FIXED_TYPES);
     // The table that stands for the feature `guards` precedes all guards.
     tables.sort_unstable_by_key(|table| (table.schema.name != GUARDS_TABLE, table.id));
-    // A table must lie on the shard of its indexes.
+    // A table must lie on the shard of its indexes, unless waves have let it spread.
     let with_guard = |table: &NamedTable| {
         let (GuardKind::Indexes, guarded) = GuardKind::of_name(&table.schema.name)? else {
             return None;
         };
+        let rows = tables.iter().find(|table| table.schema.name == guarded);
+        if source.has_waves() && rows.is_some_and(|it| it.schema.placement == Placement::Hashed) {
+            return None;
+        }
         let shard = match table.schema.placement {
             Placement::Pinned(shard) if !together.iter().any(|name| name == guarded) => shard,
             _ => 0,
