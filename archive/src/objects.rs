@@ -109,6 +109,8 @@ pub enum PieceKind {
     Log = 3,
     /// Live records after a pause. Merges may have moved some that the base has already, so these appear again.
     LiveAgain = 4,
+    /// In a chunk: the part of a wave. Its other parts lie beside it, with the same time. It needs all earlier pieces.
+    Wave = 5,
 }
 
 /// Records of one stream, in a chunk or a part of a base.
@@ -151,6 +153,7 @@ impl<'a> Piece<'a> {
                 2 => PieceKind::LiveEnd,
                 3 => PieceKind::Log,
                 4 => PieceKind::LiveAgain,
+                5 => PieceKind::Wave,
                 found => {
                     return Err(Reason::Unknown { what: "kind of piece", found: found.into() });
                 }

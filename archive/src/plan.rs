@@ -4,7 +4,7 @@ use crate::bucket::Bucket;
 use crate::error::{Error, Result};
 use crate::lines::Chunk;
 use crate::names::{self, GROUP, LineId, Series};
-use crate::objects::{Base, ChunkHead, Kind, Line, Piece};
+use crate::objects::{Base, ChunkHead, Kind, Line, Piece, PieceKind};
 use crate::survey::{Chain, Span, Survey};
 use crate::time::Time;
 use slotcask_format::mutants;
@@ -306,7 +306,7 @@ impl Plan {
     }
 
     /// Reads the chunks in order. Passes on the pieces that are dated up to the plan's time, and that end after the base.
-    /// The first piece of a stream may begin inside the base.
+    /// The first piece of a stream may begin inside the base. No wave follows a piece that is left out.
     ///
     /// # Errors
     /// As [`Plan::read_base`].
@@ -334,7 +334,10 @@ impl Plan {
                 // The clock of a new leader may lag, so a piece may be dated before the previous one.
                 let stream = usize::from(piece.stream);
                 has_ended[stream] |= piece.time_ms > self.time.ms() && piece.last > ends[stream];
-                !has_ended[stream] && piece.last > ends[stream]
+                let needs_all =
+                    piece.kind == PieceKind::Wave && !mutants::active("restore_skips_late_wave");
+                let is_late = if needs_all { has_ended.contains(&true) } else { has_ended[stream] };
+                !is_late && piece.last > ends[stream]
             });
             reached_ms = reached_ms.max(chunk.time_ms);
             visit(&pieces, *size)

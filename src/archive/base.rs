@@ -157,12 +157,10 @@ impl BaseReader for StoreBase {
         let (sequences, time_ms, tables) = {
             // No change of the catalogue is under way, so all shards have the same tables.
             let _catalogue = inner.catalogue.lock();
-            // No deadlock: other threads hold at most one of these locks.
-            let guards: Vec<_> = inner.shards.iter().map(|shard| shard.lock()).collect();
+            let (sequences, guards) = inner.end_wave();
             let tables = guards[0].state_ref().catalogue.tables.iter();
             let tables = tables.map(|(id, entry)| (*id, entry.schema.name.clone())).collect();
-            let time_ms = self.dating.now_ms(inner);
-            (Vec::from_iter(guards.iter().map(|guard| guard.last_sequence())), time_ms, tables)
+            (sequences, self.dating.now_ms(inner), tables)
         };
         self.shards.iter_mut().zip(&sequences).for_each(|(part, end)| part.end = Some(*end));
         let (superblock, _) = look(&inner.env, &inner.root)?.store(&inner.root)?;

@@ -2,7 +2,7 @@
 //! the records, each for its own shards.
 //!
 //! Shards do not wait for each other, because records find their tables by id (`store/catalogue/copy.rs`). At the end,
-//! each shard gets the changes of the catalogue that the time of the restore has split.
+//! each shard gets the changes of the catalogue that the time of the restore has split, if the store had no waves.
 
 use crate::archive::restore::Replay;
 use crate::archive::source::PIECE;
@@ -13,7 +13,7 @@ use slotcask_archive::{Description, Error, Kind, Piece, PieceKind, Result};
 use slotcask_format::history::History;
 use slotcask_format::record::take_apart;
 use slotcask_format::schema::Ddl;
-use slotcask_format::{Reason, StoreId};
+use slotcask_format::{Reason, StoreId, mutants};
 use std::collections::BTreeMap;
 
 /// Tasks that may wait for all threads together.
@@ -156,7 +156,9 @@ impl<'a> Copy<'a> {
                     PieceKind::Live => Task::Apply(bytes.to_vec(), Sequences::Own),
                     PieceKind::LiveAgain => Task::ApplyNew(bytes.to_vec()),
                     PieceKind::LiveEnd => Task::EndLive(*last),
-                    PieceKind::Log => Task::Apply(bytes.to_vec(), Sequences::UpTo(*end)),
+                    PieceKind::Log | PieceKind::Wave => {
+                        Task::Apply(bytes.to_vec(), Sequences::UpTo(*end))
+                    }
                 };
                 pass(shard, task)?;
             }
@@ -173,6 +175,10 @@ impl<'a> Copy<'a> {
         let (mut runs, all) = (vec![Vec::new(); ends.len()], Sequences::UpTo(u64::MAX));
         plan.read_log(&mut |pieces, size| {
             for piece in pieces {
+                // The base may be older than the first wave.
+                if piece.kind == PieceKind::Wave && !mutants::active("restore_lacks_later_waves") {
+                    self.store.inner.require_waves()?;
+                }
                 let shard = usize::from(piece.stream);
                 let new = after(piece.bytes, ends[shard]).map_err(|reason| plan.damaged(reason))?;
                 if ends.len() > 1 {

@@ -7,7 +7,7 @@ use crate::archive::standing::{Own, standing};
 use crate::archive::watched::first_seen_ms;
 use crate::store::{Store, StoreInner};
 use parking_lot::Mutex;
-use slotcask_archive::writer::{BaseReader, LogReader, Moment, Source, Standing, Writer};
+use slotcask_archive::writer::{BaseReader, LogReader, Moment, Source, Standing, Wave, Writer};
 use slotcask_archive::{Error, Kind, Line, NodeId, Result};
 use slotcask_directory::look;
 use slotcask_format::file_name::ShardFile;
@@ -112,7 +112,7 @@ pub(super) fn read_log(
         Some(cursor) if cursor.next() == after + 1 => cursor,
         _ => {
             let new = shard.log.cursor(after + 1).map_err(|_| Error::LogGone)?;
-            cursor.insert(if by_flush { new.by_flush() } else { new })
+            cursor.insert(if by_flush { new.by_flush().by_wave() } else { new })
         }
     };
     match shard.log.read_run(cursor, PIECE, out) {
@@ -197,8 +197,7 @@ impl Source for StoreSource {
         inner.check_open()?;
         // A flush of this millisecond may still begin.
         let time_ms = self.now_ms().saturating_sub(1);
-        let ends: Vec<u64> =
-            inner.shards.iter().map(|shard| shard.lock().last_sequence()).collect();
+        let (ends, _) = inner.end_wave();
         inner
             .shards
             .iter()
@@ -208,11 +207,9 @@ impl Source for StoreSource {
     }
 
     fn reader(&self) -> Box<dyn LogReader> {
-        Box::new(Cursors(
-            self.store.inner.shards.iter().map(|shard| (Arc::clone(shard), None)).collect(),
-            Arc::clone(&self.dating),
-            Arc::clone(&self.read),
-        ))
+        let shards = self.store.inner.shards.iter().map(|it| (Arc::clone(it), None)).collect();
+        let (dating, read) = (Arc::clone(&self.dating), Arc::clone(&self.read));
+        Box::new(Cursors { shards, dating, read, wave: None })
     }
 
     fn ends(&self) -> Vec<u64> {
@@ -257,13 +254,31 @@ impl Source for StoreSource {
     }
 }
 
-struct Cursors(Vec<(Arc<Shard>, Option<Cursor>)>, Arc<Dating>, Arc<[AtomicU64]>);
+struct Cursors {
+    shards: Vec<(Arc<Shard>, Option<Cursor>)>,
+    dating: Arc<Dating>,
+    read: Arc<[AtomicU64]>,
+    wave: Option<Wave>,
+}
 
 impl LogReader for Cursors {
     fn read(&mut self, stream: usize, after: u64, out: &mut Vec<u8>) -> Result<(u64, u64)> {
-        let (shard, cursor) = &mut self.0[stream];
-        read_log(shard, (cursor, true), after, out)
-            .inspect(|run| self.2[stream].store(run.last, Ordering::Relaxed))
-            .map(|run| (run.last, run.time_floor_ms.saturating_add_signed(self.1.offset_ms())))
+        let (shard, cursor) = &mut self.shards[stream];
+        let run = read_log(shard, (cursor, true), after, out)?;
+        self.read[stream].store(run.last, Ordering::Relaxed);
+        self.wave = wave_of(&run, &shard.history.lock());
+        Ok((run.last, run.time_floor_ms.saturating_add_signed(self.dating.offset_ms())))
     }
+
+    fn wave(&self) -> Option<Wave> {
+        self.wave
+    }
+}
+
+fn wave_of(run: &Run, history: &History) -> Option<Wave> {
+    // A later epoch may have discarded the end of a follower's wave. Only its rewritten parts know that.
+    let later = || history.epochs.iter().rev().take_while(|epoch| epoch.number > run.epoch);
+    let kept = |(at, last): (usize, &u64)| later().map(|it| it.cuts[at]).fold(*last, u64::min);
+    let records = run.position.as_ref()?.iter().enumerate().map(kept).sum();
+    Some(Wave { epoch: run.epoch, time_ms: run.time_floor_ms, records })
 }

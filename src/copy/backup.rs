@@ -2,15 +2,16 @@
 
 use crate::copy::steps::{Backup, BackupPart};
 use crate::options::{Durability, Options};
-use crate::store::{Store, forward};
+use crate::store::{Store, StoreInner, forward};
 use slotcask_directory::{Origin, look, write_history, write_superblock};
 use slotcask_format::feature::Feature;
 use slotcask_format::history::History;
+use slotcask_format::mutants;
 use slotcask_format::superblock::{
     FEATURE_COPY, FEATURE_SORTED_FILES, FEATURE_TORN_PAGE_PROTECTION, Superblock,
 };
 use slotcask_io::Env;
-use slotcask_shard::{Error, Result};
+use slotcask_shard::{Error, Result, ShardGuard};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -65,7 +66,7 @@ impl Store {
         path: impl AsRef<Path>,
         progress: &(dyn Fn(u64) + Sync),
     ) -> Result<BackupReport> {
-        if slotcask_format::mutants::active("backup_in_plain") {
+        if mutants::active("backup_in_plain") {
             return self.backup_in(&Options::new().env(), path, progress);
         }
         self.backup_in(&self.inner.outside, path, progress)
@@ -122,6 +123,18 @@ impl Store {
             return Err(Error::Replication { reason });
         }
         shard.skip_to(up_to + 1)
+    }
+}
+
+impl StoreInner {
+    /// Locks all shards, and ends the open wave if there is one. Returns the last sequence of each shard, and the locks.
+    pub(crate) fn end_wave(&self) -> (Vec<u64>, Vec<ShardGuard<'_>>) {
+        // No deadlock: all threads take these locks in ascending order.
+        let mut guards = Vec::from_iter(self.shards.iter().map(|shard| shard.lock()));
+        if self.is_in_waves() && !mutants::active("moment_within_wave") {
+            guards.iter_mut().for_each(|guard| guard.split_flush());
+        }
+        (guards.iter().map(|guard| guard.last_sequence()).collect(), guards)
     }
 }
 

@@ -8,6 +8,7 @@ use crate::copy::backup::{BackupReport, begin_copy};
 use crate::options::Options;
 use crate::store::Store;
 use slotcask_directory::{Target, look};
+use slotcask_format::mutants;
 use slotcask_io::Env;
 use slotcask_log::{Cursor, LogError};
 use slotcask_shard::{Error, Image, Result};
@@ -93,10 +94,9 @@ impl Backup {
     /// Makes the current state of the source the content of the backup. All shards must have copied their live records.
     pub fn choose_moment(&self, parts: &mut [BackupPart]) {
         debug_assert!(parts.iter().all(|part| part.last.is_some()));
-        // No deadlock: other threads hold at most one of these locks.
-        let guards: Vec<_> = self.source.inner.shards.iter().map(|shard| shard.lock()).collect();
+        let (ends, _) = self.source.inner.end_wave();
         for part in parts {
-            part.end = Some(guards[part.shard].last_sequence());
+            part.end = Some(ends[part.shard]);
         }
     }
 
@@ -115,6 +115,10 @@ impl Backup {
                 return Err(self.cause_of(Error::corrupt(&shard.log.ident().dir, 0, reason)));
             }
             sequences.push(found);
+        }
+        // The first wave may have come during the backup.
+        if self.source.has_waves() && !mutants::active("backup_lacks_later_waves") {
+            self.copy.inner.require_waves()?;
         }
         self.source.inner.timer.pass_on(&self.copy.inner.outside, self.copy.path())?;
         self.copy.release(self.source.history(), &sequences)?;

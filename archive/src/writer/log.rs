@@ -3,6 +3,9 @@
 //! A **round** takes a moment of the source, and reads all streams up to it, in the order of their times. It makes one
 //! chunk, or several if the records exceed the size of an object. No record is dated at or before the time of an earlier
 //! chunk, so a restore to a time gives the same state whenever it runs.
+//!
+//! Waves keep their order, and each lies in one chunk, with one date. So the archive ends between two waves whenever its
+//! writer stops, and a follower with other times can continue it.
 
 use crate::bucket::Sealed;
 use crate::eras::SKEW_MS_MAX;
@@ -13,7 +16,7 @@ use crate::objects::{ChunkHead, Piece, PieceKind, Pieces};
 use crate::writer::claim::Claim;
 use crate::writer::clones::Watch;
 use crate::writer::pace::Pace;
-use crate::writer::{LOOK_EVERY, LogReader, Moment, RETRY_MAX, Retry, Tip, Writer};
+use crate::writer::{LOOK_EVERY, LogReader, Moment, RETRY_MAX, Retry, Tip, Wave, Writer};
 use slotcask_format::mutants;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,6 +31,9 @@ const CLAIM_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A source in standby keeps its log for this time beyond an interval, so that it can continue the archive once it leads.
 /// The archive of an idle leader ends earlier, but then no changes lie in between.
 const STANDBY_TIME: Duration = Duration::from_secs(60);
+
+/// Bytes of pieces beyond which a chunk might be too large for a reader.
+const CHUNK_LEN_MAX: usize = 1 << 30;
 
 /// The actor that claims a line and uploads its chunks.
 pub struct LogWriter {
@@ -64,8 +70,16 @@ struct Open {
 
 struct Round {
     moment: Moment,
-    /// The next records of each stream, with their last position and their time.
-    ahead: Vec<Option<(Vec<u8>, u64, u64)>>,
+    /// The next records of each stream.
+    ahead: Vec<Option<Ahead>>,
+}
+
+#[derive(Clone)]
+struct Ahead {
+    records: Vec<u8>,
+    last: u64,
+    time_ms: u64,
+    wave: Option<Wave>,
 }
 
 impl LogWriter {
@@ -335,7 +349,8 @@ impl Open {
         let earliest_ms = self.made.time_ms + 1;
         let latest_ms = writer.source.now_ms() + SKEW_MS_MAX;
         let dated_ms = self.continues_ms.map(|end_ms| self.dates_from(writer, end_ms)..=latest_ms);
-        let mut spare = Vec::new();
+        // The wave and the date of the last piece.
+        let (mut spare, mut last_wave, mut last_ms) = (Vec::new(), None, 0);
         let time_ms = loop {
             for (stream, ahead) in round.ahead.iter_mut().enumerate() {
                 if ahead.is_none() && ends[stream] < round.moment.ends[stream] {
@@ -345,26 +360,37 @@ impl Open {
                     if dated_ms.as_ref().is_some_and(|it| time_ms > 0 && !it.contains(&time_ms)) {
                         return Err(Error::LogGone);
                     }
-                    *ahead = Some((records, last, time_ms.min(latest_ms).max(earliest_ms)));
+                    let time_ms = time_ms.min(latest_ms).max(earliest_ms);
+                    *ahead = Some(Ahead { records, last, time_ms, wave: self.reader.wave() });
                 }
             }
-            let times =
-                round.ahead.iter().enumerate().filter_map(|(at, it)| Some((it.as_ref()?.2, at)));
-            let Some((time_ms, stream)) = times.min() else {
+            let next = round.ahead.iter().zip(0..);
+            let next = next.filter_map(|(it, at)| it.as_ref().map(|it| (it.wave, it.time_ms, at)));
+            let Some((wave, time_ms, stream)) = next.min() else {
                 self.continues_ms = None;
                 break round.moment.time_ms.max(earliest_ms);
             };
-            if pieces.0.len() >= writer.settings.object_size {
+            let is_in_wave = wave.is_some() && wave == last_wave;
+            let may_end = !is_in_wave || mutants::active("chunk_ends_within_wave");
+            if may_end && pieces.0.len() >= writer.settings.object_size {
                 // Records that the moment does not cover may follow with earlier times.
                 let complete_ms = (time_ms - 1).min(round.moment.time_ms).max(self.made.time_ms);
                 self.round = Some(round);
                 break complete_ms;
             }
-            let (records, last, _) = round.ahead[stream].take().expect("it has a time");
+            let Ahead { records, last, .. } = round.ahead[stream].take().expect("it has a time");
+            // Only a wave of many large batches gets this far. A base takes its place.
+            if is_in_wave && pieces.0.len() + records.len() > CHUNK_LEN_MAX {
+                return Err(Error::LogGone);
+            }
+            // The wall clock may be set between the reads of two parts.
+            if !is_in_wave || mutants::active("parts_have_own_dates") {
+                (last_wave, last_ms) = (wave, time_ms);
+            }
             pieces.push(&Piece {
-                kind: PieceKind::Log,
+                kind: if wave.is_some() { PieceKind::Wave } else { PieceKind::Log },
                 stream: stream as u8,
-                time_ms,
+                time_ms: last_ms,
                 last,
                 bytes: &records,
             });

@@ -23,7 +23,7 @@ pub use backup::back_up;
 pub use bases::BaseWriter;
 pub use claim::take_over;
 pub use log::LogWriter;
-pub use source::{BaseReader, LogReader, Moment, Source, Standing};
+pub use source::{BaseReader, LogReader, Moment, Source, Standing, Wave};
 pub use standby::Standby;
 pub use status::{Phase, Status};
 pub use succession::{Build, check_owner, pass_on, succeed};

@@ -116,7 +116,7 @@ pub enum Standing {
 pub struct Moment {
     /// No record after `ends` is dated this time or earlier.
     pub time_ms: u64,
-    /// The position of each stream.
+    /// The position of each stream. With waves, a wave ends there.
     pub ends: Vec<u64>,
 }
 
@@ -128,6 +128,22 @@ pub trait LogReader: Send {
     /// # Errors
     /// [`crate::Error::LogGone`]; errors of the store.
     fn read(&mut self, stream: usize, after: u64, out: &mut Vec<u8>) -> Result<(u64, u64)>;
+
+    /// The wave of the records that were read last, which are then its whole part. `None` without waves.
+    fn wave(&self) -> Option<Wave> {
+        None
+    }
+}
+
+/// Identifies a wave: flushes of several streams that count only together. A later wave compares greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Wave {
+    /// Its epoch. The time of a store may be reset between epochs.
+    pub epoch: u32,
+    /// Its time by the store's own clock.
+    pub time_ms: u64,
+    /// The records of all streams up to its end, which tell the waves of one millisecond apart.
+    pub records: u64,
 }
 
 /// Reads a base while writers continue: the live records, and the log up to a moment after them.

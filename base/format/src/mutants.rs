@@ -538,6 +538,12 @@ pub const ARCHIVE: &[(&str, &str)] = &[
     ("epoch_repeats", "a restored store may begin an epoch that the archive has already"),
     ("archive_uncommitted_entry", "a leader archives entries that no majority has"),
     ("archive_in_plain", "the archive of an encrypted store is not encrypted"),
+    ("moment_within_wave", "the moment of a chunk does not end its wave"),
+    ("chunk_ends_within_wave", "a full chunk ends between the parts of a wave"),
+    ("parts_have_own_dates", "a step of the clock gives the parts of a wave different dates"),
+    ("restore_skips_late_wave", "a restore leaves out a wave, and applies a later one"),
+    ("restore_lacks_later_waves", "a restored store has no waves if its base had none"),
+    ("backup_lacks_later_waves", "a backup has no waves if its source got them meanwhile"),
     ("tools_keep_partial_wave", "`check`, `dump` and `salvage` keep an incomplete wave"),
 ];
 
