@@ -11,6 +11,7 @@ pub mod mishaps;
 mod model;
 mod node;
 pub mod steps;
+pub mod transfers;
 mod trial;
 mod world;
 

@@ -271,6 +271,9 @@ enum Command {
         /// Run the directed cases instead of random simulations.
         #[arg(long, conflicts_with_all = ["seeds", "seed"])]
         directed: bool,
+        /// Audit transfers between shards instead: in restores, backups, and the results of the tools after crashes.
+        #[arg(long, conflicts_with = "directed")]
+        transfers: bool,
     },
     /// Manifests that lost their last records.
     Manifest {
@@ -448,6 +451,7 @@ fn run(args: Args, started: Instant) -> ExitCode {
         Command::Crash { component: Lives::Raft, .. }
         | Command::Lengths
         | Command::Archives { directed: true, .. }
+        | Command::Archives { transfers: true, .. }
             if large =>
         {
             eprintln!(
@@ -586,6 +590,15 @@ fn run(args: Args, started: Instant) -> ExitCode {
         Command::Archives { directed: true, .. } => {
             let (cases, violation) = archives::directed::run();
             (json!({"cases": cases}), violation.into_iter().collect())
+        }
+        Command::Archives { seeds, seed, transfers: true, .. } => {
+            let (counts, violation) = archives::transfers::run(seeds, seed);
+            let object = json!({
+                "seeds": counts.worlds, "restores": counts.restores, "backups": counts.backups,
+                "promotions without a gap": counts.continued, "crashes": counts.crashes,
+                "within a wave": counts.partial_waves,
+            });
+            (object, violation.into_iter().collect())
         }
         Command::Archives { seeds, seed, .. } => {
             let (counts, violation) = archives::run(seeds, seed, large);

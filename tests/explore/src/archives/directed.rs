@@ -2,19 +2,21 @@
 
 use super::Site;
 use super::steps::{DAY, archived, count_up, findings, put, refusal, refused, take_over, value_at};
+use super::transfers::directed::writes_during_a_round_are_archived_whole;
 use slotcask::archive::{Error, Phase};
 use slotcask::{EncryptionKeys, Lock, Store};
 use slotcask_io::Clock;
 use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex};
 
-const CASES: [fn(); 6] = [
+const CASES: [fn(); 7] = [
     one_of_two_rivals_wins,
     an_encrypted_store_has_an_encrypted_archive,
     hole_is_refused,
     epochs_never_repeat,
     a_base_waits_for_its_parts,
     a_shard_that_lags_in_a_base_brings_no_dropped_table_back,
+    writes_during_a_round_are_archived_whole,
 ];
 
 /// Runs the cases until one fails. Returns the number of cases that ran, and the violation.

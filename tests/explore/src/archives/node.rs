@@ -70,6 +70,8 @@ pub struct Site {
     pub keys: Option<EncryptionKeys>,
     /// The shards of new stores.
     pub shards: u32,
+    /// Stores open with independent shards, as those of release 0.3.
+    pub independent: bool,
     /// The machine and the volume of new archivers.
     pub place: u64,
     /// The source of seeds.
@@ -103,6 +105,7 @@ impl Site {
             settings: settings(),
             keys,
             shards,
+            independent: false,
             place: 0,
             random: Random(seed),
         }
@@ -134,6 +137,7 @@ impl Site {
             Options::new().background(false).huge_pages(false).lock_timeout(Duration::ZERO);
         let options = options
             .shards(self.shards)
+            .independent_shards(self.independent)
             .segment_size(16 << 10)
             .log_size(u64::from(self.shards) << 17);
         let options = options.durability(Durability::Buffered).history_time(Duration::from_secs(1));

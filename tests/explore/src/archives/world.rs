@@ -69,6 +69,7 @@ struct World<'a> {
 pub(super) fn live(seed: u64, large: bool, counts: &mut Counts) -> Verdict {
     let mut random = Random(seed);
     let mut site = Site::new(random.word(), 1 + random.below(3) as u32);
+    site.independent = seed.is_multiple_of(2);
     site.tick = Duration::from_micros(random.below(2) * 300);
     site.settings.object_size = 256 << random.below(6);
     site.settings.backlog = if random.below(4) == 0 { 32 << 10 } else { 1 << 30 };

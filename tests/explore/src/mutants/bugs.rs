@@ -62,6 +62,7 @@ fn expected_panic(name: &str) -> Option<&'static str> {
         "archive_in_plain" => "the archive has a value in plain text",
         "claim_without_listing" => "both rivals have a line",
         "epoch_repeats" => "an epoch or a token repeats",
+        "moment_within_wave" => "a round splits a wave",
         _ => return None,
     })
 }
@@ -87,7 +88,15 @@ fn catcher(name: &str, component: &str) -> &'static str {
         | "done_before_parts"
         | "archive_in_plain"
         | "claim_without_listing"
+        | "moment_within_wave"
         | "epoch_repeats" => "archives-directed",
+        "parts_have_own_times"
+        | "parts_have_own_dates"
+        | "chunk_ends_within_wave"
+        | "restore_skips_late_wave"
+        | "restore_lacks_later_waves"
+        | "backup_lacks_later_waves"
+        | "tools_keep_partial_wave" => "archives-transfers",
         _ if component == "archives" => "archives",
         _ if component == "waves" => "waves",
         _ if component == "large tables" => "ends-large",

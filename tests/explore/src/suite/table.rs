@@ -52,6 +52,7 @@ pub const ROWS: &[Row] = &[
     random("replication-large",   [    10,      60,     20], "replication --large --seeds {}"),
     random("archives",            [    26,     150,     26], "archives --seeds {}"),
     random("archives-large",      [     4,      60,      8], "archives --large --seeds {}"),
+    random("archives-transfers",  [    18,      90,      8], "archives --transfers --seeds {}"),
     fixed("archives-directed",    [     1,       1,      1], "archives --directed"),
     random("waves",               [     6,      40,      6], "waves --seeds {}"),
     random("copies",              [    15,      90,     30], "copies --seeds {}"),

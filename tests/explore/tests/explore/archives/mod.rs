@@ -6,6 +6,7 @@ mod mishaps;
 mod outages;
 mod retention;
 mod successors;
+mod waves;
 mod writers;
 
 use slotcask_explore::archives::steps::{
@@ -32,5 +33,5 @@ fn restores_equal_the_model() {
 
 #[test]
 fn directed_cases_pass() {
-    assert_eq!(archives::directed::run(), (6, None));
+    assert_eq!(archives::directed::run(), (7, None));
 }
