@@ -24,7 +24,6 @@ use crate::options::{Durability, Options, WriteOptions};
 use crate::pool::Pool;
 use crate::reentry::{CLOSURE, Closure, refuse_in_update};
 use crate::stats::Stats;
-#[cfg(feature = "replication")]
 pub(crate) use accept::release_all;
 use catalogue::Catalogue;
 pub(crate) use catalogue::{FIXED_TYPES, finds_tables_by_name, is_hidden, is_left_over};

@@ -4,13 +4,14 @@
 //! requested durability.
 
 use crate::options::WriteOptions;
-use crate::store::{StoreHandle, StoreInner};
+use crate::store::{StoreHandle, StoreInner, release_all};
 use slotcask_format::record::RecordKind;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::{TableKind, TableSchema};
 use slotcask_shard::EXTENSION_ROOM;
 use slotcask_shard::{
     Change, Error, HashedKey, Result, Row, ShardGuard, TableHead, WaitPolicy, WriteBlocked,
+    try_lock_with_room,
 };
 use std::time::Duration;
 
@@ -257,7 +258,10 @@ pub(crate) fn put_many<T: WriteTable, K: AsRef<[u8]>, V: AsRef<[u8]>>(
         for (shard, key, _) in staged.iter().flatten() {
             table.prefetch_more(*shard, *key);
         }
-        for first in 0..group.len() {
+        if store.shards.len() > 1 {
+            put_by_shard(store, &mut staged, &mut last, policy)?;
+        }
+        for first in 0..GROUP {
             if let Some((shard, ..)) = staged[first] {
                 let write = |guard: &mut ShardGuard<'_>| put_staged(guard, shard, &mut staged);
                 last[shard] = Some(store.accept(shard, policy, write)?);
@@ -265,6 +269,41 @@ pub(crate) fn put_many<T: WriteTable, K: AsRef<[u8]>, V: AsRef<[u8]>>(
         }
     }
     store.finish_all(&last, options, deadline)
+}
+
+/// Stores a group of a cask table shard by shard, which lets the pairs form runs. Nobody sees that order, because all their
+/// shards are locked, and in one wave. Leaves the group to the caller if that needs a wait.
+#[inline(never)]
+fn put_by_shard(
+    store: &StoreInner,
+    group: &mut [Staged<'_>; GROUP],
+    last: &mut [Option<u64>],
+    policy: WaitPolicy,
+) -> Result<()> {
+    if !matches!(group[0], Some((_, HashedKey::Cask(..), _))) {
+        return Ok(());
+    }
+    let shard_of = |staged: &Staged<'_>| staged.map(|(shard, ..)| shard);
+    // The sort is stable, so the later of two pairs with one key stays.
+    let mut order: [usize; GROUP] = std::array::from_fn(|at| at);
+    order.sort_by_key(|at| shard_of(&group[*at]));
+    let parts = order.chunk_by(|one, other| shard_of(&group[*one]) == shard_of(&group[*other]));
+    let sizes = parts.filter_map(|part| {
+        let size = part.iter().filter_map(|at| Some(group[*at].as_ref()?.2.size())).sum();
+        Some((&*store.shards[shard_of(&group[part[0]])?], size))
+    });
+    let Some(mut guards) = try_lock_with_room(sizes) else { return Ok(()) };
+    *group = order.map(|at| group[at]);
+    for guard in &mut guards {
+        let shard = usize::from(guard.shard().number);
+        guard.pin(true);
+        let stored = put_staged(guard, shard, group);
+        guard.pin(false);
+        // With its room, only a refusal stops a put to a cask table. The caller meets that again.
+        let Ok(sequence) = stored else { break };
+        last[shard] = Some(sequence);
+    }
+    release_all(guards, policy)
 }
 
 /// Stores the next pairs of a group, as far as they belong to `shard`. Returns the last sequence.

@@ -37,7 +37,7 @@ pub use load::{LoadFile, LoadPlan};
 pub use posted::Turn;
 pub use range::{KeyRange, RangeRemoval, TableRef, prefix_end};
 pub use run::{Hashed, Paged};
-pub use spanning::{Blocked, write_spanning};
+pub use spanning::{Blocked, try_lock_with_room, write_spanning};
 pub use wait::{WaitPolicy, WriteBlocked, without_disk_waits};
 
 pub(crate) use brake::Brake;

@@ -3,6 +3,7 @@
 
 use crate::apply::{Absent, HashedKey, ShardGuard, Step, WriteBlocked};
 use crate::error::Error;
+use crate::shard::Shard;
 use slotcask_format::mutants;
 
 /// The index of a guard, and why its shard does not take its part.
@@ -38,6 +39,20 @@ pub fn write_spanning(
     guards.iter_mut().zip(&plans).for_each(|(guard, planned)| guard.apply_planned(planned));
     mark(guards);
     Ok(())
+}
+
+/// Locks shards for puts of these sizes that readers and crashes must see together. Returns `None` unless that needs no
+/// wait: all are free, and have the room in one wave.
+pub fn try_lock_with_room<'a>(
+    sizes: impl Iterator<Item = (&'a Shard, usize)>,
+) -> Option<Vec<ShardGuard<'a>>> {
+    let has_room = |guard: &ShardGuard<'_>, size| {
+        guard.state_ref().accepts_records() && guard.has_unchecked_room(size)
+    };
+    let lock =
+        |(shard, size): (&'a Shard, _)| shard.try_lock().filter(|guard| has_room(guard, size));
+    let guards: Vec<_> = sizes.map(lock).collect::<Option<_>>()?;
+    guards.windows(2).all(|pair| pair[0].wave() == pair[1].wave()).then_some(guards)
 }
 
 /// Calls `reserve` for each guard until all have their room in the same wave. It returns whether its shard needs any.

@@ -1,5 +1,7 @@
 //! The writes of a life, and every state that they lead through.
 
+#![expect(clippy::big_endian_bytes, reason = "keys must sort as their numbers do")]
+
 use super::{Outcome, SHARDS};
 use crate::random::Random;
 use slotcask::{CaskOptions, Result, Store, TableOptions, Ticket};
