@@ -259,9 +259,6 @@ impl<S> Guard<'_, S> {
         // A small flush whose wave another thread has ended is no sign of load, and that thread sees to the wave.
         let is_overtaken = closing < config.gather_size / 2
             && writer.open_flush.as_ref().is_some_and(|open| open.count > 0 && open.wave != wave);
-        if is_overtaken {
-            writer.stream.interrupt(config.stream_size());
-        }
         writer.close_gather();
         if rolls {
             writer.roll(self.log);

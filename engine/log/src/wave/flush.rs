@@ -159,13 +159,17 @@ impl<S> ShardLog<S> {
         let open =
             writer.open_flush.as_ref().filter(|it| it.count > 0 && it.wave <= wave && !skips);
         if let Some(size) = open.map(OpenFlush::size) {
-            match is_cut_short || size < self.config.gather_size / 2 {
-                true => writer.stream.interrupt(self.config.stream_size()),
-                false => writer.stream.count(size),
+            if size >= self.config.gather_size / 2 && !is_cut_short {
+                writer.stream.count(size);
             }
             writer.close_gather();
         }
-        (writer.queue.front()?.wave <= wave).then(|| writer.take_queued())?
+        let part = (writer.queue.front()?.wave <= wave).then(|| writer.take_queued())??;
+        // A small part alone ends no stream: another shard may have reached the end of its file.
+        if is_cut_short {
+            writer.stream.interrupt(self.config.stream_size());
+        }
+        Some(part)
     }
 
     fn finish_part(&self, part: OpenFlush, written: Written) {

@@ -51,6 +51,7 @@ fn batch(rng: &Rng, leader: &MemoryStore) -> Frame {
     let flags = [0, 1, 2, 4, 8][rng.below(5)];
     let live = flags == 2 || empty || flags == 8;
     Frame::SlotBatch(SlotBatch {
+        position: Vec::new(),
         first: if live { 0 } else { run.first },
         last: if rng.one_in(3) { number(rng) } else { run.last },
         end: number(rng),
