@@ -193,6 +193,17 @@ impl Commit {
         state.flushing && (sequence <= state.in_flight || state.waiting[state.next_row] > 0)
     }
 
+    /// Yields until all writers of the last flush have run, so that their next records join the coming one. That pays if
+    /// a flush costs several syncs. The caller holds the flush role.
+    pub(crate) fn gather(&self) {
+        const YIELDS_MAX: usize = 64;
+        let are_waking = || {
+            let state = self.state.lock();
+            state.waiting[state.next_row ^ 1] > 0
+        };
+        (0..YIELDS_MAX).take_while(|_| are_waking()).for_each(|_| yield_now());
+    }
+
     /// Runs `flush` if the flush role is free; returns whether it ran.
     pub fn try_lead(&self, flush: impl FnOnce()) -> bool {
         {

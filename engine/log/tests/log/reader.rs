@@ -62,7 +62,7 @@ fn batches_stay_whole() {
     let mut at = log.cursor(1).unwrap();
     let mut runs = Vec::new();
     while let Some(run) = log.read_run(&mut at, 300, &mut bytes).unwrap() {
-        records(run, &bytes);
+        records(run.clone(), &bytes);
         bytes.clear();
         runs.push((run.first, run.last));
     }
