@@ -218,6 +218,12 @@ impl Batch {
         self.numbers().iter().map(|shard| &*self.store.shards[*shard])
     }
 
+    /// The shard of the batch, if it has exactly one.
+    #[inline]
+    pub(crate) fn only_shard(&self) -> Option<&Shard> {
+        Some(&self.store.shards[self.shard.filter(|_| self.spanned.is_empty())?])
+    }
+
     /// The newest write of this batch to each key of a table.
     pub(crate) fn writes(&self, table: u32) -> Writes {
         let of_table = self.operations.iter().filter(|operation| operation.table.id() == table);

@@ -57,6 +57,7 @@ impl Read {
 
     /// As [`Read::all_hold`], under the shard locks. Handles learn of a drop only when it is durable, but a write must
     /// conflict as soon as the drop is in the log.
+    #[inline]
     pub(crate) fn all_hold_in(reads: &[Self], guards: &[ShardGuard<'_>]) -> bool {
         let has_table = |read: &Self| match &read.0 {
             What::Slot { table, route, .. } => guards.iter().all(|guard| {

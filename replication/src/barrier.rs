@@ -104,6 +104,12 @@ impl Barriers {
         }
     }
 
+    /// Returns whether all shards have reached the change of the catalogue with this number.
+    #[must_use]
+    pub fn have_all_reached(&self, number: u64) -> bool {
+        self.reached.iter().all(|shard| shard.catalogue >= number)
+    }
+
     fn passage(&mut self, barrier: &Barrier) -> Passage {
         self.release();
         match barrier {
@@ -115,7 +121,7 @@ impl Barriers {
                 if passes { Passage::Begin } else { Passage::Closed }
             }
             Barrier::Catalogue(number) => {
-                let all = self.reached.iter().all(|shard| shard.catalogue >= *number);
+                let all = self.have_all_reached(*number);
                 let passes = all || mutants::active("change_passes_alone");
                 if passes || *number <= self.released { Passage::Open } else { Passage::Closed }
             }
@@ -141,7 +147,7 @@ impl Barriers {
                     }
                 }
                 Some(Barrier::Catalogue(number)) => {
-                    if self.reached.iter().all(|shard| shard.catalogue >= *number) {
+                    if self.have_all_reached(*number) {
                         return;
                     }
                     lowest = lowest.min(*number);

@@ -104,6 +104,11 @@ impl ShardBarrier {
                     let reason = "other shards have begun another epoch than the leader announced";
                     return Err(StoreError::Unavailable(reason.into()));
                 }
+                (Passage::Open, Barrier::Catalogue(number))
+                    if state.barriers.have_all_reached(*number) =>
+                {
+                    store.reached_by_all(*number);
+                }
                 _ => {}
             }
             // This may have been the last shard that others waited for.

@@ -339,6 +339,10 @@ pub trait FollowerStore: Send + Sync {
         Ok(Some(Applied { last: self.held(shard).applied, ..Applied::default() }))
     }
 
+    /// Notes that each shard has applied all records before this change of the catalogue. So the first shard that applies
+    /// it may do so for all.
+    fn reached_by_all(&self, _number: u64) {}
+
     /// Discards the staged runs of `shard`. Its progress then stays as it is.
     fn unstage(&self, _shard: u8) {}
 

@@ -121,7 +121,8 @@ impl Batch {
             early.unwrap_or_else(|| holds(guards)) && (expiries.kept.is_empty() || keeps())
         };
         let pins = expiries.leases.iter().map(|(lease, shard)| store.attach_to(*lease, *shard));
-        let pins = pins.collect::<Result<Vec<_>>>()?;
+        // Collecting results costs a short transaction a percent, even if there are none.
+        let pins = if pins.len() == 0 { Vec::new() } else { pins.collect::<Result<Vec<_>>>()? };
         if !self.spanned.is_empty() {
             let ends = self.accept_spanning(steps, deadline, &is_current)?;
             drop(pins);

@@ -7,7 +7,6 @@ use crate::store::{Store, StoreHandle, finds_tables_by_name};
 use crate::write::WriteTable;
 use slotcask_format::record::{
     FLAG_BATCH, FLAG_BATCH_LAST, FLAG_LZ4, Record, RecordKind, deadline_of, decode, is_evicted,
-    record_size,
 };
 use slotcask_format::{Reason, mutants};
 use slotcask_shard::{
@@ -185,11 +184,12 @@ impl<'a> Checked<'a> {
     }
 
     /// What the range deletes need besides their steps: bytes of log, and whether they change a large table.
+    #[cfg(feature = "replication")]
     pub(super) fn beyond_steps(&self) -> (usize, bool) {
         let all = self.records.iter().zip(&self.tables);
         let ranges = all.filter(|(record, _)| record.kind == RecordKind::RangeDelete);
         ranges.fold((0, false), |(len, has_large), (record, table)| {
-            let more = record.size() - record_size(0, record.key.len(), 0);
+            let more = record.size() - slotcask_format::record::record_size(0, record.key.len(), 0);
             (len + more, has_large || matches!(table, Some(AnyTable::Large(_))))
         })
     }
@@ -203,6 +203,7 @@ impl<'a> Checked<'a> {
     }
 
     /// The indexes of the records of each batch.
+    #[cfg(feature = "replication")]
     pub(super) fn batches(&self) -> impl Iterator<Item = Range<usize>> {
         let ends = self.records.iter().enumerate().filter(|(_, record)| !is_open(record));
         ends.scan(0, |first, (last, _)| Some(std::mem::replace(first, last + 1)..last + 1))

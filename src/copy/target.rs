@@ -24,6 +24,7 @@ use slotcask_shard::Error;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The follower's write access to its copy, which is either complete or still being made.
@@ -41,6 +42,8 @@ pub struct ReplicaWriter {
     turned: Condvar,
     time: LeaderTime,
     staged: Staged,
+    /// See [`FollowerStore::reached_by_all`].
+    reached_by_all: AtomicU64,
 }
 
 #[derive(Default)]
@@ -142,6 +145,7 @@ impl ReplicaWriter {
             turned,
             time,
             staged: Staged::default(),
+            reached_by_all: AtomicU64::new(0),
         }
     }
 
@@ -488,7 +492,9 @@ impl FollowerStore for ReplicaWriter {
         if self.is_new {
             failed(store.inner.know_epoch(run.epoch))?;
         }
-        failed(store.apply(usize::from(shard), &run.records, Sequences::Same))?;
+        let reached = self.reached_by_all.load(Ordering::Acquire);
+        let rest = failed(store.inner.clear_at_once(usize::from(shard), &run.records, reached))?;
+        failed(store.apply(usize::from(shard), rest, Sequences::Same))?;
         self.staged.note(&store, usize::from(shard), None);
         self.complete_if_whole(&store);
         Ok(())
@@ -519,6 +525,10 @@ impl FollowerStore for ReplicaWriter {
         applied.inspect(|applied| self.goes_on(shard, applied.time_ms));
         self.complete_if_whole(&store);
         Ok(applied)
+    }
+
+    fn reached_by_all(&self, number: u64) {
+        self.reached_by_all.store(number, Ordering::Release);
     }
 
     fn unstage(&self, shard: u8) {

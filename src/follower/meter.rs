@@ -363,6 +363,10 @@ impl FollowerStore for Metered {
         Ok(applied)
     }
 
+    fn reached_by_all(&self, number: u64) {
+        self.target.reached_by_all(number);
+    }
+
     fn unstage(&self, shard: u8) {
         self.target.unstage(shard);
     }

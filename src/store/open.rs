@@ -14,6 +14,7 @@ use slotcask_directory::{
     poison_when_lost, read_history, swap, write_history, write_superblock,
 };
 use slotcask_format::StoreId;
+use slotcask_format::feature::Feature;
 use slotcask_format::history::{Epoch, EpochKind, History};
 use slotcask_format::superblock::{FEATURE_COPY, FEATURES_NEW, Superblock};
 use slotcask_io::Handle;
@@ -202,8 +203,9 @@ impl Store {
         let mut context = context(&env, root, &options, superblock, &history);
         let marks = ClockMarks::read(&env, root)?;
         context.clock_mark = marks.newest().filter(|_| !context.reset_time);
+        let has_waves = superblock.features_required.get() & Feature::WAVES.bit != 0;
         // Write the new identity of an adopted copy first.
-        let opened = open_shards(&context, shard_count, || {
+        let opened = open_shards(&context, shard_count, has_waves, || {
             if options.went_on.is_some() {
                 // From now on, each opening cuts the logs at this epoch.
                 write_history(&env, root, id, &history, shard_count as u8)?;

@@ -7,6 +7,7 @@
 use crate::batch::Batch;
 use crate::reads::Read;
 use slotcask_shard::{ReadSetId, Shard, ShardGuard, between_writes};
+use std::iter::once;
 use std::sync::Arc;
 
 /// Maximum number of keys that a transaction compares repeatedly.
@@ -57,11 +58,19 @@ impl Conflicts {
     }
 
     /// Returns whether all reads belong to one state of the shards of `batch`.
+    #[inline]
     pub(super) fn are_consistent(&mut self, batch: &Batch, reads: &[Read]) -> bool {
+        let last = match batch.only_shard() {
+            Some(shard) => between_writes(once(shard), || shard.log.changes().sequence()),
+            None => between_writes(batch.shards(), || last_of(batch)),
+        };
+        Some(last) == self.compared || self.compare(batch, reads)
+    }
+
+    /// As [`Conflicts::are_consistent`], after a write to one of the shards.
+    #[inline(never)]
+    fn compare(&mut self, batch: &Batch, reads: &[Read]) -> bool {
         let last = || last_of(batch);
-        if Some(between_writes(batch.shards(), last)) == self.compared {
-            return true;
-        }
         if !self.has_read_set() && reads.iter().map(Read::key_count).sum::<usize>() <= COMPARED_MAX
         {
             self.compared = between_writes(batch.shards(), || Read::all_hold(reads).then(last));
@@ -116,5 +125,6 @@ impl Conflicts {
 /// The sum of the last sequences of a batch's shards.
 #[inline]
 fn last_of(batch: &Batch) -> u64 {
-    batch.shards().map(|shard| shard.log.changes().sequence()).fold(0, u64::wrapping_add)
+    let last = |shard: &Shard| shard.log.changes().sequence();
+    batch.only_shard().map_or_else(|| batch.shards().map(last).fold(0, u64::wrapping_add), last)
 }

@@ -409,7 +409,7 @@ pub enum Error {
     },
     /// A batch does not fit in one flush.
     #[error(
-        "a batch or transaction of {found} bytes is over the maximum of {max}, which is 32 MiB, or a segment of the log if that is smaller, as on a small disk; divide it"
+        "a batch or transaction of {found} bytes is over the maximum of {max}, which is 32 MiB, or a segment of the log if that is smaller, as with several shards or on a small disk; divide it"
     )]
     BatchTooLarge {
         /// Size of the batch's records in bytes.

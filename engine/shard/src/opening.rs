@@ -30,16 +30,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 /// Opens all shards, in parallel if threads are allowed. All shards are read and validated before any is written, so a
-/// rejected store remains unchanged. The callback `taken` runs between the two phases.
+/// rejected store remains unchanged. The callback `taken` runs between the two phases. If the store `has_waves`, even logs
+/// that were closed must agree, because one may have been replaced by an older copy.
 pub fn open_shards(
     context: &ShardContext,
     count: u32,
+    has_waves: bool,
     taken: impl FnOnce() -> Result<()>,
 ) -> Result<Vec<OpenedShard>> {
     let numbers: Vec<u8> = (0..count as u8).collect();
     let open = |number: &u8| open_log(context, *number);
     let mut logs = numbers.iter().map(open).collect::<Result<Vec<_>>>()?;
-    agree(&mut Vec::from_iter(logs.iter_mut().map(Some)), &context.history, true)
+    agree(&mut Vec::from_iter(logs.iter_mut().map(Some)), &context.history, !has_waves)
         .map_err(|error| Error::of_log(error, 0))?;
     let mut read = on_each(context, numbers.into_iter().zip(logs).collect(), read_shard)?;
     taken()?;

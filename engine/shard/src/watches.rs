@@ -154,7 +154,11 @@ impl Watches {
         // This temporary watch makes the shards log expired keys in full from now on.
         let marker = self.watch(ask.clone())?;
         let source = Shards::new(self.shards.clone(), self.ident);
-        let ends = || self.shards.iter().map(|shard| shard.lock().last_sequence()).collect();
+        // All shards are locked at once, so that no batch lies on both sides of the ends.
+        let ends = || {
+            let guards = Vec::from_iter(self.shards.iter().map(|shard| shard.lock()));
+            guards.iter().map(|guard| guard.last_sequence()).collect()
+        };
         let mut oldest = marker.position();
         for _ in 0..SCANS {
             let from: Vec<u64> = ends();

@@ -1,4 +1,4 @@
-//! Changes of the catalogue on copies. Each shard applies them at its own pace.
+//! Changes of the catalogue on copies. Each shard applies them at its own pace, except for a follower's clears.
 //!
 //! During a backup or a first copy, the shards may be many changes apart: one shard may still fill a table that another
 //! has dropped and created again under the same name. So records find their tables by id, and names serve only readers.
@@ -101,6 +101,46 @@ impl StoreInner {
             at.wait_durable(sequence, None)?;
         }
         gone.into_iter().try_for_each(|id| at.forget_table(id))
+    }
+
+    /// If the records of a follower's shard begin with a clear that all shards have `reached`, applies it to all, so that
+    /// neither readers nor crashes see a part of it. Another shard may have done that. Returns the remaining records.
+    #[cfg(feature = "replication")]
+    pub(crate) fn clear_at_once<'a>(
+        &self,
+        shard: usize,
+        records: &'a [u8],
+        reached: u64,
+    ) -> Result<&'a [u8]> {
+        use slotcask_format::record::take_apart;
+        let first =
+            take_apart(records).ok().filter(|(it, _)| it.kind.is_ddl() && self.is_in_waves());
+        let Some((record, size)) = first else { return Ok(records) };
+        let ddl = Ddl::decode(record.value).map_err(|reason| self.bad_record(shard, reason))?;
+        if ddl.action != DdlAction::Clear || ddl.number != reached {
+            return Ok(records);
+        }
+        let mut catalogue = self.catalogue.lock();
+        let shards = Vec::from_iter(self.shards.iter().map(|shard| &**shard));
+        let numbers =
+            Vec::from_iter(shards.iter().map(|it| it.lock().state_ref().catalogue.number()));
+        let last = shards[shard].lock().last_sequence();
+        if (numbers[shard], last) == (ddl.number, record.sequence) {
+            return Ok(&records[size..]);
+        }
+        // The shards of a fresh copy may be further apart.
+        if last + 1 != record.sequence || numbers.iter().any(|number| number + 1 != ddl.number) {
+            return Ok(records);
+        }
+        for mut guard in shards.iter().map(|shard| shard.lock()) {
+            if guard.epoch() < record.epoch {
+                guard.set_epoch(record.epoch);
+            }
+        }
+        let mut new = Vec::from_iter(shards.iter().map(|_| NewTable::Nothing));
+        slotcask_shard::log_ddl(&shards, &ddl, &mut new)?;
+        catalogue.ddl_last = catalogue.ddl_last.max(ddl.number);
+        Ok(&records[size..])
     }
 
     /// Registers the tables that any shard of a newly opened copy has.

@@ -203,3 +203,62 @@ fn no_flush_holds_more_than_the_largest_batch() {
         assert_eq!(flushes() - before, expected, "{excess} bytes beyond the limit");
     }
 }
+
+#[test]
+fn the_scan_of_a_watch_has_whole_transfers() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options::new().shards(4).log_size(16 << 20).durability(Durability::Buffered);
+    let store = options.open(dir.path()).unwrap();
+    let scan = || {
+        let (rows, _) = accounts(&store).watch().scan().unwrap();
+        assert_eq!(rows.iter().map(|(_, balance)| balance).sum::<i64>(), 0);
+    };
+    under_load(2, 40_000, |n| transfer(&store, n).unwrap(), scan);
+}
+
+#[cfg(feature = "replication")]
+#[test]
+fn a_follower_shows_whole_clears() {
+    use slotcask::{Leader, LeaderOptions};
+    let (dir, patience) = (tempfile::tempdir().unwrap(), std::time::Duration::from_secs(120));
+    let options = || Options::new().log_size(16 << 20).leader_timeout(patience);
+    let store = options().shards(4).open(dir.path().join("leader")).unwrap();
+    let map = accounts(&store);
+    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let copy = options().leader_addr(leader.address()).open(dir.path().join("copy")).unwrap();
+    let fill = || store.transact(|tx| (0..ACCOUNTS).try_for_each(|id| tx.put(&map, &id, &1)));
+    let write = |_| {
+        fill().and_then(|()| map.clear()).and_then(|()| fill()).unwrap();
+        leader.wait_replicas(1, patience).unwrap();
+    };
+    let rows = accounts(&copy);
+    let read = || {
+        let snapshot = copy.snapshot().unwrap();
+        match rows.at(&snapshot).iter().collect::<Result<Vec<_>>>() {
+            Ok(rows) => assert!([0, ACCOUNTS].contains(&(rows.len() as u64)), "{rows:?}"),
+            Err(error) => assert!(matches!(error, Error::SnapshotOver { .. }), "{error}"),
+        }
+    };
+    under_load(1, 60, write, read);
+    assert_eq!(sum(&copy), 32);
+}
+
+#[test]
+fn a_closed_store_with_an_older_copy_of_one_shard_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, older) = (dir.path().join("store"), dir.path().join("older"));
+    let open = || Options::new().shards(4).log_size(16 << 20).open(&root);
+    let live = || {
+        let store = open().unwrap();
+        (0..ACCOUNTS).for_each(|n| transfer(&store, n).unwrap());
+        store.close().unwrap();
+    };
+    live();
+    let shard = root.join("shard-001");
+    let copied = std::process::Command::new("cp").arg("-R").args([&shard, &older]).status();
+    assert!(copied.unwrap().success());
+    live();
+    std::fs::remove_dir_all(&shard).unwrap();
+    std::fs::rename(&older, &shard).unwrap();
+    assert_says(&open().unwrap_err(), &["shard-001", "restore the store"]);
+}

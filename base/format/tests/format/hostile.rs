@@ -51,7 +51,7 @@ fn a_newer_version_is_refused_by_name() {
             seen += 1;
         }
     });
-    assert_eq!(seen, 15, "layouts with a version");
+    assert_eq!(seen, 16, "layouts with a version");
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn one_failed_shard_does_not_keep_others_from_being_flushed() {
     for polls in [false, true] {
         let disk = SimDisk::new(SimOptions::default());
         let open = |disk: &SimDisk| {
-            let options = options(false).shards(3).log_size(768 << 10);
+            let options = options(false).shards(3).independent_shards(true).log_size(768 << 10);
             options.open_in(env_of(1, disk), ROOT).unwrap()
         };
         let store = open(&disk);
