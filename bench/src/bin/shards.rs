@@ -34,7 +34,7 @@ fn open(dir: &Path, durability: Durability) -> Outcome<Store> {
 }
 
 fn key(number: u64) -> [u8; 8] {
-    (number % KEYS).wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes()
+    (number % KEYS).wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes()
 }
 
 fn rate(count: u64, work: impl FnOnce() -> Outcome<()>) -> Outcome<f64> {
