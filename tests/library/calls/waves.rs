@@ -193,7 +193,8 @@ fn no_flush_holds_more_than_the_largest_batch() {
     // A record has 40 bytes besides its key and value.
     let put = |size: usize| table.put([0; 8], vec![0; size - 48]).unwrap();
     let flushes = || store.stats().unwrap().shards[0].flushes;
-    put(store.batch_len_max());
+    // The longest value leaves room for an expiry time.
+    put(store.batch_len_max() - 16);
     for (excess, expected) in [(0, 1), (8, 2)] {
         store.rotate().and_then(|()| store.sync()).unwrap();
         let before = flushes();
@@ -255,10 +256,14 @@ fn a_closed_store_with_an_older_copy_of_one_shard_is_refused() {
     };
     live();
     let shard = root.join("shard-001");
-    let copied = std::process::Command::new("cp").arg("-R").args([&shard, &older]).status();
-    assert!(copied.unwrap().success());
+    let copy = |from, to| {
+        assert!(
+            std::process::Command::new("cp").arg("-R").args([from, to]).status().unwrap().success()
+        );
+    };
+    copy(&shard, &older);
     live();
     std::fs::remove_dir_all(&shard).unwrap();
-    std::fs::rename(&older, &shard).unwrap();
+    copy(&older, &shard);
     assert_says(&open().unwrap_err(), &["shard-001", "restore the store"]);
 }

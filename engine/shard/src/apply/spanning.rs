@@ -73,6 +73,10 @@ pub(crate) fn in_one_wave(
         if is_one || mutants::active("batch_spans_waves") {
             return Ok(());
         }
+        // With this planted bug, no shard would ever leave its wave.
+        if mutants::active("write_ignores_counter") {
+            guards.iter_mut().for_each(|guard| guard.split_flush());
+        }
     }
 }
 
