@@ -343,8 +343,9 @@ fn keeps_log_until_caught_up(shards: u32) {
         follower.follow(&source, 3);
         assert!(keeps_log(&store, &source, &follower.dir.ends()), "while it catches up");
         // The sessions take turns, and each stops at the first wave that the other has yet to receive.
-        for _ in 0..3 * shards.pow(3) {
-            follower.follow(&source, usize::MAX);
+        let mut before = None;
+        while before.replace(follower.dir.ends()) != Some(follower.dir.ends()) {
+            (0..3).for_each(|_| follower.follow(&source, usize::MAX));
         }
         assert_eq!(follower.dir.ends(), ends(&store));
         assert!(!keeps_log(&store, &source, &follower.dir.ends()), "after it has caught up");
