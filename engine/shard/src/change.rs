@@ -59,12 +59,12 @@ pub fn log_ddl(shards: &[&Shard], ddl: &Ddl, new: &mut [NewTable]) -> Result<u64
 
 /// Takes the upkeep locks of all these shards. While one is busy with a checkpoint, the others go on with theirs.
 fn lock_upkeeps<'a>(shards: &[&'a Shard]) -> Vec<MutexGuard<'a, Upkeep>> {
-    for _ in 0..UPKEEP_ATTEMPTS {
+    let attempts = if shards.len() > 1 { UPKEEP_ATTEMPTS } else { 0 };
+    for _ in 0..attempts {
         let try_lock = |shard: &&'a Shard| shard.upkeep.try_lock_for(UPKEEP_WAIT).ok_or(*shard);
         match shards.iter().map(try_lock).collect() {
             Ok(all) => return all,
-            Err(busy) if shards.len() > 1 => drop(busy.upkeep.lock()),
-            Err(_) => break,
+            Err(busy) => drop(busy.upkeep.lock()),
         }
     }
     shards.iter().map(|shard| shard.upkeep.lock()).collect()

@@ -169,26 +169,29 @@ fn catalogue_changes_go_on_between_the_steps_of_a_merge() {
     let world = World::new();
     let store = world.open();
     let table = store.cask("c").unwrap();
-    for _ in 0..4 {
-        for key in 0..20_000_u32 {
+    let merges = || store.stats().unwrap().shards[0].merges;
+    // Returns whether the merge has read before and after a whole change.
+    let changes_within_merge = || {
+        for key in (0..80_000_u32).map(|number| number % 20_000) {
             table.put(key.to_le_bytes(), [7; 300]).unwrap();
         }
-    }
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
-    let merges = |store: &Store| store.stats().unwrap().shards[0].merges;
-    let before = merges(&store);
-    std::thread::scope(|scope| {
-        let merging = scope.spawn(|| store.merge().unwrap());
-        let mut changes = 0;
-        while !merging.is_finished() {
-            store.create_cask("d", &CaskOptions::new()).unwrap();
-            store.drop_table("d").unwrap();
-            changes += 1;
-        }
-        assert!(merging.join().unwrap());
-        assert!(changes > 1, "{changes} changes beside a merge");
-    });
-    assert!(merges(&store) > before);
+        store.rotate().unwrap();
+        store.checkpoint().unwrap();
+        let (before, first, mut spans) = (merges(), world.reads(), Vec::new());
+        std::thread::scope(|scope| {
+            let merging = scope.spawn(|| store.merge().unwrap());
+            while !merging.is_finished() {
+                let began = world.reads();
+                store.create_cask("d", &CaskOptions::new()).unwrap();
+                spans.push((began, world.reads()));
+                store.drop_table("d").unwrap();
+            }
+            assert!(merging.join().unwrap());
+        });
+        assert!(merges() > before);
+        spans.iter().any(|(began, ended)| first < *began && *ended < world.reads())
+    };
+    // On a busy machine, a merge can end while this thread waits for a processor.
+    assert!((0..20).any(|_| changes_within_merge()), "no change within any merge");
     assert!((0..20_000_u32).all(|key| table.contains(key.to_le_bytes()).unwrap()));
 }
