@@ -235,6 +235,8 @@ fn attempt(
     let reading = if has_memory { None } else { answer_memory::take(context, command, arguments)? };
     let ran = waiting::run(context, command, arguments).and_then(|()| context.view.fit());
     match ran.map_err(|error| context.view.explain(error)) {
+        Err(error @ CommandError::ScriptEnded(_)) => return Err(error),
+        _ if context.view.overlaps_flush() => return Ok(Attempt::Conflict),
         _ if isolation == Isolation::BetweenBatches && is_torn() => return Ok(Attempt::Conflict),
         Err(CommandError::WrongType | CommandError::NotAnInteger | CommandError::Text(_))
             if is_torn() =>

@@ -31,7 +31,7 @@ use crate::tracking::registry::Tracking;
 use parking_lot::{Mutex, MutexGuard};
 use slotcask::{CaskTable, Error, Expiry, Placement, Store, WriteOptions};
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering, fence};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -68,6 +68,18 @@ pub struct Keyspace {
     pub absent: Arc<AbsentKeys>,
     /// Odd from [`Keyspace::begin_quiet`] until the next write ends. Writers only read it otherwise.
     quiet: AtomicU64,
+    /// Odd during a commit that clears tables, because it takes several steps.
+    flushes: AtomicU64,
+}
+
+/// Guard for a commit that clears tables. See [`view::View::overlaps_flush`].
+#[derive(Debug)]
+pub struct Flushing<'a>(&'a AtomicU64);
+
+impl Drop for Flushing<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_add(1, Ordering::SeqCst);
+    }
 }
 
 /// A period without writes of clients. Expiry and eviction do not end it.
@@ -160,6 +172,7 @@ impl Keyspace {
             publishers: Mutex::new(()),
             absent: Arc::default(),
             quiet: AtomicU64::new(0),
+            flushes: AtomicU64::new(0),
         }
     }
 
@@ -211,6 +224,19 @@ impl Keyspace {
     /// Begins a write. The caller may commit its keys.
     pub const fn writing(&self) -> Writing<'_> {
         Writing(&self.quiet)
+    }
+
+    /// Begins a commit that clears tables. The caller has locked all keys.
+    pub fn flushing(&self) -> Flushing<'_> {
+        self.flushes.fetch_add(1, Ordering::SeqCst);
+        Flushing(&self.flushes)
+    }
+
+    /// A number that is odd during such a commit, and changes with each.
+    #[inline]
+    pub fn flush_mark(&self) -> u64 {
+        fence(Ordering::Acquire);
+        self.flushes.load(Ordering::Acquire)
     }
 
     /// Returns the period that the next write ends.

@@ -64,6 +64,8 @@ pub struct Evaluation {
     db: u8,
     /// The map of databases as it was read.
     mapping: Cell<Option<Mapping>>,
+    /// [`Keyspace::flush_mark`] before the first read.
+    flush_mark: OnceCell<u64>,
     /// The map after a pending `SWAPDB`.
     swapped: Option<Mapping>,
     /// Tables that a read found missing.
@@ -174,13 +176,22 @@ impl<'a> View<'a> {
     /// # Errors
     /// Errors of the store.
     pub fn begin_snapshot(&mut self) -> Result<(), Error> {
-        let Evaluation { transaction, absent, frozen, snapshot, quiet, is_exclusive, .. } =
-            &mut *self.evaluation;
+        let Evaluation {
+            transaction,
+            absent,
+            frozen,
+            snapshot,
+            quiet,
+            is_exclusive,
+            flush_mark,
+            ..
+        } = &mut *self.evaluation;
         if transaction.is_none()
             && absent.is_empty()
             && frozen.is_none()
             && snapshot.get().is_none()
         {
+            flush_mark.get_or_init(|| self.keyspace.flush_mark());
             *quiet = (!*is_exclusive).then(|| self.keyspace.begin_quiet());
             *snapshot = self.keyspace.store().snapshot()?.into();
         }

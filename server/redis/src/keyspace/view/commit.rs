@@ -28,6 +28,9 @@ impl View<'_> {
         is_write: bool,
         deliver: impl FnOnce(Effects),
     ) -> Result<Option<bool>, Error> {
+        if self.overlaps_flush() {
+            return Ok(None);
+        }
         self.close_all()?;
         // Release the snapshot, or the commit would keep old rows for it.
         self.evaluation.snapshot.take();
@@ -100,7 +103,8 @@ impl View<'_> {
             return Ok(false);
         }
         self.count_puts()?;
-        if !cleared.is_empty() {
+        let flushing = (!cleared.is_empty()).then(|| keyspace.flushing());
+        if flushing.is_some() {
             // The clear cannot be undone if the writes after it are refused.
             if self.evaluation.has_writes {
                 keyspace.require_waves()?;

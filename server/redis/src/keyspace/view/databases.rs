@@ -33,6 +33,7 @@ impl<'a> View<'a> {
         if let Some(mapping) = self.evaluation.swapped.or(self.evaluation.mapping.get()) {
             return Ok(mapping);
         }
+        self.evaluation.flush_mark.get_or_init(|| self.keyspace.flush_mark());
         let mapping = match &self.evaluation.frozen {
             Some(frozen) => {
                 let meta = self.keyspace.find(Slot::META)?;
@@ -60,6 +61,15 @@ impl<'a> View<'a> {
             }
         }
         self.evaluation.mapping.get().map_or(Ok(true), |read| Ok(read == self.keyspace.mapping()?))
+    }
+
+    /// Returns whether the reads may have seen a part of another client's flush, or of its transaction. The command must
+    /// then run again. A lock of keys waits for the flush, and keeps further ones away.
+    #[inline]
+    pub fn overlaps_flush(&self) -> bool {
+        let is_torn = |mark: &u64| mark % 2 == 1 || *mark != self.keyspace.flush_mark();
+        self.evaluation.flush_mark.get().is_some_and(is_torn)
+            && !self.evaluation.has_written_directly
     }
 
     /// Returns a table for reading, if it exists.
