@@ -1,25 +1,45 @@
 //! Checks whether a table has rows that have not expired.
 
 use crate::cask::{CaskIter, CaskTable};
+use crate::ordered::writers_of;
 use crate::reentry::refuse_in_update;
+use crate::store::StoreInner;
 use crate::table::Table;
 use slotcask_cask::{KeyHash, KeyPlace, Location};
+use slotcask_shard::between_writes;
+use slotcask_shard::scan::Writers;
 
 /// Number of records to sample before consulting the shard's list of expired keys.
 const READ_FIRST: usize = 16;
 
+impl StoreInner {
+    /// Calls `read` while no shard changes, unless this thread may hold a shard lock.
+    pub(crate) fn between_writes(&self, read: impl Fn() -> bool) -> bool {
+        match writers_of(&self.shards) {
+            Writers::Of(shards) if self.gate().is_none() => {
+                between_writes(shards.iter().map(|shard| &**shard), read)
+            }
+            _ => read(),
+        }
+    }
+}
+
 impl Table {
-    /// Returns true if some value has not expired. Usually this reads only one row.
+    /// For a table with rows: returns true if some value has not expired. Usually this reads only one row.
     pub(crate) fn has_live(&self) -> bool {
         !self.shared.schema.deadlines || self.iter().next().is_some()
     }
 }
 
 impl CaskTable {
-    /// Returns true if some value has not expired, or cannot be read. Usually one of the first records is live.
+    /// For a table with rows: returns true if some value has not expired, or cannot be read. Usually one of the first records is live.
     /// Otherwise, skips the records that are known to have expired.
     pub(crate) fn has_live(&self) -> bool {
         if refuse_in_update().is_err() || self.store.gate().is_some() {
+            return true;
+        }
+        let shards = &self.store.shards;
+        if !shards.is_empty() && !shards.iter().any(|shard| shard.has_expiring(self.shared.id)) {
             return true;
         }
         let keydirs = self.shared.keydirs.iter().enumerate();

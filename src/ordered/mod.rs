@@ -11,3 +11,4 @@ pub use range::{Keys, Page, Pair, Range};
 pub(crate) use remove::pop;
 pub use tables::OrderedTable;
 pub(crate) use tables::sources;
+pub(crate) use tables::writers_of;

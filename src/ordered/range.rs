@@ -20,7 +20,8 @@ pub type Pair = (Vec<u8>, Vec<u8>);
 /// two calls.
 ///
 /// The scan copies keys in groups, and each group shows all shards at one moment. So if keys are added in the order of
-/// the scan, it skips none of them. On several shards, a copy may wait for a write in progress.
+/// the scan, it skips none of them. A scan does not look empty because a writer moves its only row. A copy may wait for a
+/// write in progress.
 #[derive(Debug)]
 pub struct Range<T: OrderedTable> {
     table: T,
@@ -178,12 +179,13 @@ impl<T: OrderedTable> Range<T> {
         mut seen: S,
         mut before: impl FnMut(&T, &Cursor) -> S,
     ) -> Result<Option<Seen<'_, S>>> {
+        let is_first = self.cursor.returned() == 1;
         loop {
             if !T::HAS_PAGES {
                 self.look_ahead();
             }
             let value = match self.table.fetch(&self.cursor, &mut self.ahead, &mut self.value)? {
-                Fetched::Nothing if !self.cursor.advance_among(|| self.table.writers()) => {
+                Fetched::Nothing if !advance(&self.table, &mut self.cursor, is_first) => {
                     return check_end(&self.table, &self.cursor).map(|()| None);
                 }
                 Fetched::Nothing => {
@@ -211,6 +213,17 @@ impl<T: OrderedTable> Range<T> {
         let hits = (first..=AHEAD).map_while(|steps| self.cursor.ahead(steps));
         hits.for_each(|hit| self.table.prefetch_hit(hit));
     }
+}
+
+/// Moves to the next key. A scan that `has_no_row` yet may begin again instead of ending.
+#[inline]
+fn advance(table: &impl OrderedTable, cursor: &mut Cursor, has_no_row: bool) -> bool {
+    while !cursor.advance_among(|| table.writers()) {
+        if !has_no_row || !cursor.begin_again(table.writers()) {
+            return false;
+        }
+    }
+    true
 }
 
 /// Returns an error if the cursor has run dry early: its snapshot has ended, or it needed the shard locks inside an
@@ -251,9 +264,15 @@ impl<T: OrderedTable> Keys<T> {
     /// As [`Range::next_ref`].
     #[inline]
     pub fn next_ref(&mut self) -> Result<Option<&[u8]>> {
+        self.next_key(self.range.cursor.returned() == 0)
+    }
+
+    /// As [`Keys::next_ref`]. If the caller `has_no_row` yet, it may get keys again.
+    #[inline]
+    pub(super) fn next_key(&mut self, has_no_row: bool) -> Result<Option<&[u8]>> {
         let Range { table, cursor, left, .. } = &mut self.range;
         table.check_readable()?;
-        while *left > 0 && cursor.advance_among(|| table.writers()) {
+        while *left > 0 && advance(table, cursor, has_no_row) {
             if table.is_there(cursor)? {
                 *left -= 1;
                 return Ok(Some(cursor.key()));

@@ -137,7 +137,7 @@ pub(crate) fn pop<T: RemoveMany, A>(
     let range = Range::new::<&[u8]>(table, ..)?;
     let range = if direction == Direction::Descending { range.descending() } else { range };
     let mut keys = range.expect(POPPED).keys();
-    while let Some(key) = keys.next_ref()?.map(<[u8]>::to_vec) {
+    while let Some(key) = keys.next_key(true)?.map(<[u8]>::to_vec) {
         keys.prepare_next();
         let taken = conditional::take(table, &key, deadline, |value| read(&key, value))?;
         // If another caller has taken the key, try the next key.

@@ -40,7 +40,7 @@ mod sealed {
         fn for_scan(&self) -> Self;
         /// Returns the sorted keys of the table.
         fn sources(&self) -> Result<Sources>;
-        /// How a scan of several shards deals with their writers.
+        /// How a scan deals with the writers of its shards.
         fn writers(&self) -> Writers<'_>;
         fn check_readable(&self) -> Result<()>;
         /// Prefetches the slot or the keydir entry of a key.
@@ -66,7 +66,7 @@ pub(crate) fn sources(table: &impl OrderedTable) -> Result<Sources> {
 }
 
 /// The writers of a store, as this thread can deal with them.
-fn writers_of(shards: &[Arc<Shard>]) -> Writers<'_> {
+pub(crate) fn writers_of(shards: &[Arc<Shard>]) -> Writers<'_> {
     // This thread may hold a shard lock inside an `update` or a waker.
     let may_lock = refuse_in_update().is_ok() && !slotcask_log::is_waking();
     if may_lock { Writers::Of(shards) } else { Writers::Unstoppable }

@@ -1,5 +1,6 @@
 //! Range scans: merges the sorted keys of a table from all shards.
 
+mod emptiness;
 mod sources;
 mod together;
 
@@ -104,6 +105,7 @@ pub struct Cursor {
     passed: usize,
     has_begun: bool,
     is_disturbed: bool,
+    retries: emptiness::Retries,
     /// Values are copied from pages along with their keys.
     with_values: bool,
     /// Number of keys that the caller will probably read, and whether it has said so itself.
@@ -137,6 +139,7 @@ impl Cursor {
             passed: 0,
             has_begun: false,
             is_disturbed: false,
+            retries: emptiness::Retries::default(),
             with_values: false,
             expected: GUESS_FIRST,
             is_told: false,
@@ -160,7 +163,10 @@ impl Cursor {
         self.expected = count;
     }
 
-    fn returned(&self) -> usize {
+    /// Number of keys up to the current one.
+    #[must_use]
+    #[inline]
+    pub const fn returned(&self) -> usize {
         self.passed + self.at
     }
 
@@ -207,7 +213,7 @@ impl Cursor {
         self.is_disturbed = false;
         for stream in &mut self.streams {
             stream.chunk.clear();
-            (stream.low, stream.high) = (0, 0);
+            (stream.low, stream.high, stream.changes) = (0, 0, None);
         }
     }
 
@@ -280,11 +286,11 @@ impl Cursor {
         self.advance_among(|| Writers::Ignored)
     }
 
-    /// Moves to the next key. Returns false at the end. Only a scan of several shards calls `writers`.
+    /// Moves to the next key. Returns false at the end.
     #[inline]
     pub fn advance_among<'a>(&mut self, writers: impl FnOnce() -> Writers<'a>) -> bool {
         if self.at == self.merged.len() {
-            self.merge(if self.streams.len() > 1 { writers() } else { Writers::Ignored });
+            self.merge(writers());
             if self.merged.is_empty() {
                 return false;
             }
@@ -392,12 +398,10 @@ impl Cursor {
             self.streams.iter_mut().for_each(|stream| stream.has_more = true);
             self.next = self.expected.clamp(1, MERGED_MAX);
         }
-        if let Writers::Ignored = writers {
-            for number in 0..self.streams.len() {
-                self.fill(number);
-            }
-        } else {
-            self.fill_together(writers);
+        match (writers, self.streams.len()) {
+            (Writers::Of(shards), 1) if self.passed == 0 => self.fill_first(shards),
+            (Writers::Ignored, _) | (_, 1) => (0..self.streams.len()).for_each(|at| self.fill(at)),
+            _ => self.fill_together(writers),
         }
         self.merged.clear();
         let max = self.next;

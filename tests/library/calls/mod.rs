@@ -25,6 +25,7 @@ mod many_threads;
 #[cfg(feature = "serde")]
 mod maps;
 mod metrics;
+mod moving_row;
 mod open_or_create;
 mod put_options;
 mod ranges_over_shards;

@@ -17,7 +17,7 @@ const ATTEMPTS: u32 = 2;
 /// A thread that must not lock gives up after this many attempts. It holds a shard lock, which soon stops most writers.
 const ATTEMPTS_UNLOCKED: u32 = 1000;
 
-/// How a scan of several shards deals with their writers.
+/// How a scan deals with the writers of its shards.
 #[derive(Debug, Clone, Copy)]
 pub enum Writers<'a> {
     /// The scan copies each shard on its own. For callers that have a snapshot, or detect changes themselves.
@@ -69,7 +69,7 @@ impl Cursor {
         }
     }
 
-    fn copy_between_writes(&mut self, last: Option<&[u8]>, shards: &[Arc<Shard>]) {
+    pub(super) fn copy_between_writes(&mut self, last: Option<&[u8]>, shards: &[Arc<Shard>]) {
         // Copy first, so that writers of other tables have only a short check to disturb or to wait for. If a shard
         // changes during its own copy, further attempts without the locks would be wasted.
         let count = self.streams.len();

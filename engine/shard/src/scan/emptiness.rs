@@ -1,0 +1,55 @@
+//! Makes sure that a scan without rows has not missed one that a writer has moved.
+
+use super::{Cursor, Sources, Writers};
+use crate::between_writes::between_writes;
+use crate::shard::Shard;
+use std::sync::Arc;
+
+/// A scan does not begin again once it has passed this many keys without a row. They have probably expired.
+const PASSED_MAX: usize = 1000;
+
+/// The earlier attempts of a scan.
+#[derive(Debug, Default)]
+pub(super) struct Retries {
+    /// Number of keys that they have passed.
+    passed: usize,
+    /// Number of changes to the table before the last attempt.
+    changes: Option<u64>,
+}
+
+impl Cursor {
+    /// Copies the first keys of a single shard. If there are none, that must not be the middle of a batch.
+    #[inline]
+    pub(super) fn fill_first(&mut self, shards: &[Arc<Shard>]) {
+        let shard = shards.get(self.streams[0].shard);
+        let mark = || shard.map_or(0, |shard| shard.batch_mark.get());
+        let before = mark();
+        self.fill(0);
+        if self.streams[0].chunk.is_empty() && (before % 2 == 1 || before != mark()) {
+            (self.streams[0].changes, self.streams[0].next_len) = (None, self.chunk_len(0));
+            self.copy_between_writes(None, shards);
+        }
+    }
+
+    /// For a scan that has ended, and whose keys all had lost their rows: begins again, unless the table is unchanged. A
+    /// new row may lie among the keys that the scan has passed. Returns whether it did.
+    #[cold]
+    pub fn begin_again(&mut self, writers: Writers<'_>) -> bool {
+        if self.passed == 0 || self.is_disturbed || matches!(self.sources, Sources::Past(_)) {
+            return false;
+        }
+        // A delete in progress has removed the row, but may not have counted yet.
+        let shards = if let Writers::Of(shards) = writers { shards } else { &[] };
+        let numbers = || self.streams.iter().map(|stream| stream.shard);
+        let shards = numbers().filter_map(|shard| Some(&**shards.get(shard)?));
+        let changes = between_writes(shards, || numbers().map(|it| self.sources.changes(it)).sum());
+        self.retries.passed += self.passed;
+        if self.retries.changes.replace(changes) == Some(changes)
+            || self.retries.passed > PASSED_MAX
+        {
+            return false;
+        }
+        self.restart();
+        true
+    }
+}
