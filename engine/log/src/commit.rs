@@ -5,9 +5,13 @@
 //! the current flush, and one for later records. When a flush ends, the whole first queue is woken, plus one writer of
 //! the second queue, which takes the role. No writer is woken needlessly.
 //!
+//! A [gathering](Commit::gathering) role stays free until most writers of the first queue have run. One of them then wakes
+//! that writer of the second queue.
+//!
 //! Invariants
 //!  1. `durable` only grows, and only after the sync of the flush that holds the sequence.
-//!  2. A waiter that was woken to take the flush role takes it, or passes the wake-up on to another waiter.
+//!  2. A waiter that was woken to take the flush role takes it, passes the wake-up on to another waiter, or leaves that
+//!     to the writers that are still gathering.
 //!  3. If a flush panics, the log is poisoned and the role is then released.
 //!  4. After a failure, waiting succeeds only for sequences that were already durable.
 
@@ -39,8 +43,18 @@ struct State {
     waiting: [usize; 2],
     /// Number of writers that waited for the previous flush.
     woken: usize,
+    /// See [`Commit::gathering`].
+    stragglers_max: Option<usize>,
     poison: Option<Cause>,
     wakers: Vec<(u64, Waker)>,
+}
+
+impl State {
+    /// Returns whether a waiter may take the flush role.
+    fn is_free(&self) -> bool {
+        !self.flushing
+            && self.stragglers_max.is_none_or(|max| self.waiting[self.next_row ^ 1] <= max)
+    }
 }
 
 /// Guard of the flush role. If the holder panics, the state of the disk is unknown, as after a
@@ -97,6 +111,15 @@ impl Commit {
         }
     }
 
+    /// Creates a cursor at 0 for flushes that cost several syncs. Waiters begin the next one only when all but
+    /// `stragglers_max` writers of the last one have run, so that their next records join it.
+    #[must_use]
+    pub fn gathering(stragglers_max: usize) -> Self {
+        let commit = Self::new(0);
+        commit.state.lock().stragglers_max = Some(stragglers_max);
+        commit
+    }
+
     /// Highest sequence that is durable.
     #[must_use]
     #[inline]
@@ -137,8 +160,11 @@ impl Commit {
         let (mut state, mut waited_in) = (self.state.lock(), None);
         loop {
             if self.durable() >= sequence {
-                // The writers of a finished flush were all woken, so none of them has another's wake-up.
-                if waited_in == Some(state.next_row) {
+                // The writers of a finished flush were all woken, so none of them has another's wake-up. But one of
+                // them ends the gathering.
+                let ends_gathering =
+                    state.stragglers_max == Some(state.waiting[state.next_row ^ 1]);
+                if waited_in.is_some_and(|row| row == state.next_row || ends_gathering) {
                     self.pass_on(state);
                 }
                 return Ok(());
@@ -156,9 +182,9 @@ impl Commit {
                     left => left,
                 },
             };
-            if !state.flushing {
+            if state.is_free() {
                 state.flushing = true;
-                let crowd = state.woken > 1;
+                let crowd = state.woken > 1 && state.stragglers_max.is_none();
                 drop(state);
                 let role = Role::of(self);
                 if crowd {
@@ -175,7 +201,8 @@ impl Commit {
                 state = self.state.lock();
                 continue;
             }
-            let row = if sequence <= state.in_flight { state.next_row ^ 1 } else { state.next_row };
+            let is_in_flight = state.flushing && sequence <= state.in_flight;
+            let row = if is_in_flight { state.next_row ^ 1 } else { state.next_row };
             state.waiting[row] += 1;
             state = match left {
                 None => self.rows[row].wait(state),
@@ -190,18 +217,7 @@ impl Commit {
     /// writer may time out, and a flush may fail.
     pub fn is_flush_coming(&self, sequence: u64) -> bool {
         let state = self.state.lock();
-        state.flushing && (sequence <= state.in_flight || state.waiting[state.next_row] > 0)
-    }
-
-    /// Yields until all writers of the last flush have run, so that their next records join the coming one. That pays if
-    /// a flush costs several syncs. The caller holds the flush role.
-    pub(crate) fn gather(&self) {
-        const YIELDS_MAX: usize = 64;
-        let are_waking = || {
-            let state = self.state.lock();
-            state.waiting[state.next_row ^ 1] > 0
-        };
-        (0..YIELDS_MAX).take_while(|_| are_waking()).for_each(|_| yield_now());
+        !state.is_free() && (sequence <= state.in_flight || state.waiting[state.next_row] > 0)
     }
 
     /// Runs `flush` if the flush role is free; returns whether it ran.
@@ -311,13 +327,13 @@ impl Commit {
     /// Releases the flush role. Wakes all writers of the finished flush, and one later writer to
     /// take the role. The lock is released first, because every woken thread takes it.
     fn end(&self) {
-        let (next, waiting) = {
+        let (next, waiting, is_free) = {
             let mut state = self.state.lock();
             state.flushing = false;
             state.woken = state.waiting[state.next_row ^ 1];
-            (state.next_row, state.waiting)
+            (state.next_row, state.waiting, state.is_free())
         };
-        if waiting[next] > 0 {
+        if waiting[next] > 0 && is_free {
             self.rows[next].notify_one();
         }
         if waiting[next ^ 1] > 0 {
@@ -328,7 +344,7 @@ impl Commit {
     /// Passes the wake-up on to another waiter, because the leaving waiter may have been woken to take the flush role.
     fn pass_on(&self, state: MutexGuard<'_, State>) {
         let next = state.next_row;
-        let orphaned = !state.flushing && state.waiting[next] > 0;
+        let orphaned = state.is_free() && state.waiting[next] > 0;
         drop(state);
         if orphaned {
             self.rows[next].notify_one();

@@ -94,7 +94,6 @@ impl<S> Waves<S> {
             let has_led = Cell::new(false);
             let flush = || {
                 has_led.set(true);
-                self.commit.gather();
                 self.flush(log);
             };
             let waited = self.commit.wait(wave, deadline, || log.env.clock.monotonic(), flush);

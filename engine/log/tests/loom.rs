@@ -29,12 +29,11 @@ struct Log {
 
 impl Log {
     fn new(fails_from: u64) -> Arc<Self> {
-        Arc::new(Self {
-            commit: Commit::new(0),
-            appended: Mutex::new(0),
-            flushed: AtomicU64::new(0),
-            fails_from,
-        })
+        Self::with(Commit::new(0), fails_from)
+    }
+
+    fn with(commit: Commit, fails_from: u64) -> Arc<Self> {
+        Arc::new(Self { commit, appended: Mutex::new(0), flushed: AtomicU64::new(0), fails_from })
     }
 
     fn append(&self) -> u64 {
@@ -107,6 +106,23 @@ fn three_writers_are_all_acknowledged() {
         }
         assert_eq!(log.commit.durable(), 3);
     });
+}
+
+#[test]
+fn a_gathering_role_acknowledges_writers_that_leave_and_one_that_returns() {
+    for has_background in [false, true] {
+        model(3, move || {
+            let log = Log::with(Commit::gathering(0), u64::MAX);
+            let (first, second) = (log.clone(), log.clone());
+            let first = thread::spawn(move || first.wait(first.append()).unwrap());
+            let second = thread::spawn(move || match has_background {
+                true => _ = second.commit.try_lead(|| second.flush()),
+                false => second.wait(second.append()).unwrap(),
+            });
+            (0..2).for_each(|_| log.wait(log.append()).unwrap());
+            [first, second].into_iter().for_each(|thread| thread.join().unwrap());
+        });
+    }
 }
 
 #[test]

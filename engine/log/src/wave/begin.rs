@@ -6,6 +6,10 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// A wave does not wait for this many writers of the last one. A few writers thus never wait for each other's turn on a
+/// processor.
+const STRAGGLERS_MAX: usize = 3;
+
 impl<S> Waves<S> {
     /// Makes the logs of `members` flush in waves from now on, unless they do. They are all shards of a store, in order.
     /// Writers may go on meanwhile. The caller holds no shard lock.
@@ -30,7 +34,7 @@ impl<S> Waves<S> {
         let shard = |(member, end): (_, &u64)| (Arc::downgrade(member), AtomicU64::new(*end));
         let waves = Arc::new(Self {
             counter: Arc::new(WaveCounter::default()),
-            commit: Commit::new(0),
+            commit: Commit::gathering(STRAGGLERS_MAX),
             begun: AtomicU64::new(0),
             shards: members.iter().zip(&*ends).map(shard).collect(),
             position: Mutex::new(logs().map(|log| log.durable()).collect()),

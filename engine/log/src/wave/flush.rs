@@ -50,8 +50,9 @@ impl<S> Waves<S> {
         if members.len() < self.shards.len() {
             return self.poison(&"the store was dropped".into());
         }
-        if self.commit.is_poisoned() {
-            return;
+        // The role alone knows of a panic of its holder between two waves.
+        if let Some(cause) = self.commit.poison_cause() {
+            return own.commit.poison(&cause);
         }
         let _flushing = Flushing { waves: self, is_offered: false };
         let wave = self.commit.durable() + 1;
