@@ -96,11 +96,17 @@ impl Watches {
     /// [`Error::ReadOnly`].
     pub fn end(&self) -> Result<Position> {
         let source = self.source()?;
-        let ends = Vec::from_iter(self.shards.iter().map(|shard| shard.lock().last_sequence()));
+        let ends = self.ends();
         // Read last, so that its history has all these records.
         let epoch = source.epoch(None);
         let places = ends.into_iter().map(|sequence| Place { epoch, sequence });
         Ok(Position::new(self.ident.store, Vec::from_iter(places)))
+    }
+
+    /// The last sequence of each shard. All are locked at once, so that no batch lies on both sides.
+    fn ends(&self) -> Vec<u64> {
+        let guards = Vec::from_iter(self.shards.iter().map(|shard| shard.log.lock()));
+        guards.iter().map(|guard| guard.last_sequence()).collect()
     }
 
     /// Returns whether the store has accepted all records up to `position`. One that `follows` may get them later.
@@ -154,17 +160,12 @@ impl Watches {
         // This temporary watch makes the shards log expired keys in full from now on.
         let marker = self.watch(ask.clone())?;
         let source = Shards::new(self.shards.clone(), self.ident);
-        // All shards are locked at once, so that no batch lies on both sides of the ends.
-        let ends = || {
-            let guards = Vec::from_iter(self.shards.iter().map(|shard| shard.lock()));
-            guards.iter().map(|guard| guard.last_sequence()).collect()
-        };
         let mut oldest = marker.position();
         for _ in 0..SCANS {
-            let from: Vec<u64> = ends();
+            let from = self.ends();
             let kept: Vec<Keeping> = self.shards.iter().map(|shard| shard.log.keep_all()).collect();
             let mut pairs = read()?;
-            let to: Vec<u64> = ends();
+            let to = self.ends();
             for (shard, to) in self.shards.iter().zip(&to) {
                 shard.wait_durable(*to, None)?;
             }
