@@ -760,7 +760,7 @@ const fn advice_for_len(found: usize) -> &'static str {
     if found > VALUE_LEN_MAX {
         "split it: no table takes more than 16 MiB"
     } else {
-        "split it, or create the store with larger log segments"
+        "split it, or create the store with larger log segments: see log_size and segment_size"
     }
 }
 

@@ -53,6 +53,7 @@ fn object(store: &Store) -> Result<Value, Failure> {
         "id": store.id().to_string(),
         "shard_count": store.shard_count(),
         "encrypted": store.is_encrypted(),
+        "waves": store.has_waves(),
         "tables": tables(store)?.iter().map(table_object).collect::<Vec<_>>(),
         "shards": stats.shards.iter().map(shard_object).collect::<Vec<_>>(),
         "recovery": recovery_object(store.recovery()),
@@ -164,6 +165,9 @@ fn text(store: &Store) -> Result<String, Failure> {
     lines.extend(tables(store)?.iter().map(table_line));
     for shard in &store.stats()?.shards {
         lines.extend(shard_lines(shard));
+    }
+    if store.has_waves() {
+        lines.push("the shards flush together, in waves".to_owned());
     }
     lines.extend(recovery_lines(store.recovery()));
     Ok(lines.join("\n") + "\n")

@@ -56,6 +56,7 @@ pub fn persistence(server: &Serving, text: &mut String) {
         "rdb_bgsave_in_progress": u8::from(running),
         "rdb_last_save_time": server.backups.last_or_start(),
         "rdb_last_bgsave_status": if failed { "err" } else { "ok" },
+        "slotcask_waves": u8::from(server.store.has_waves()),
     );
     if let Some(archive) = server.archiving.status() {
         fields!(text,
