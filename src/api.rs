@@ -546,11 +546,7 @@ macro_rules! counted {
             /// Returns true if the table has no keys. Expired keys do not count.
             #[must_use]
             pub fn is_empty(&self) -> bool {
-                let behind = self.behind(Entry::New);
-                let table = behind.as_ref().unwrap_or(self);
-                // A count beside a writer can miss a row that moves.
-                let has_none = || table.len() == 0;
-                has_none() && table.store.between_writes(has_none) || !table.has_live()
+                !self.behind(Entry::New).as_ref().unwrap_or(self).has_rows()
             }
         }
     };

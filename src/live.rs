@@ -3,18 +3,29 @@
 use crate::cask::{CaskIter, CaskTable};
 use crate::ordered::writers_of;
 use crate::reentry::refuse_in_update;
+use crate::snapshot::Snapshot;
 use crate::store::StoreInner;
 use crate::table::Table;
 use slotcask_cask::{KeyHash, KeyPlace, Location};
-use slotcask_shard::between_writes;
 use slotcask_shard::scan::Writers;
+use slotcask_shard::{Reads, between_writes};
 
 /// Number of records to sample before consulting the shard's list of expired keys.
 const READ_FIRST: usize = 16;
 
+/// A table with at most this many rows, all of which seem to have expired, is read again at a snapshot.
+const CONFIRMED_MAX: u64 = 16;
+
 impl StoreInner {
-    /// Calls `read` while no shard changes, unless this thread may hold a shard lock.
-    pub(crate) fn between_writes(&self, read: impl Fn() -> bool) -> bool {
+    /// Calls `read` while no row is on its way to another key, unless this thread may hold a shard lock.
+    fn between_moves(&self, read: impl Fn() -> bool) -> bool {
+        // One shard has one count, which only a batch can falsify.
+        if let [shard] = &*self.shards {
+            let (mark, result) = (shard.batch_mark.get(), read());
+            if mark % 2 == 0 && mark == shard.batch_mark.get() {
+                return result;
+            }
+        }
         match writers_of(&self.shards) {
             Writers::Of(shards) if self.gate().is_none() => {
                 between_writes(shards.iter().map(|shard| &**shard), read)
@@ -24,22 +35,43 @@ impl StoreInner {
     }
 }
 
+macro_rules! has_rows {
+    ($table:ty) => {
+        impl $table {
+            /// Returns true if some value has not expired. A count or a search beside a writer can miss a row that moves,
+            /// so their failure needs a confirmation.
+            pub(crate) fn has_rows(&self) -> bool {
+                let has_none = || self.len() == 0;
+                if has_none() && self.store.between_moves(has_none) {
+                    return false;
+                }
+                let id = self.shared.id;
+                let may_lock = || matches!(writers_of(&self.store.shards), Writers::Of(_));
+                let has_first = |snapshot| matches!(self.at(&snapshot).iter().next(), Some(Ok(_)));
+                self.has_live()
+                    || self.len() <= CONFIRMED_MAX
+                        && may_lock()
+                        && Snapshot::open(&self.store, Reads::Tables(id, id)).is_ok_and(has_first)
+            }
+        }
+    };
+}
+
+has_rows!(Table);
+has_rows!(CaskTable);
+
 impl Table {
     /// For a table with rows: returns true if some value has not expired. Usually this reads only one row.
-    pub(crate) fn has_live(&self) -> bool {
+    fn has_live(&self) -> bool {
         !self.shared.schema.deadlines || self.iter().next().is_some()
     }
 }
 
 impl CaskTable {
-    /// For a table with rows: returns true if some value has not expired, or cannot be read. Usually one of the first records is live.
+    /// Returns true if some value has not expired, or cannot be read. Usually one of the first records is live.
     /// Otherwise, skips the records that are known to have expired.
-    pub(crate) fn has_live(&self) -> bool {
+    fn has_live(&self) -> bool {
         if refuse_in_update().is_err() || self.store.gate().is_some() {
-            return true;
-        }
-        let shards = &self.store.shards;
-        if !shards.is_empty() && !shards.iter().any(|shard| shard.has_expiring(self.shared.id)) {
             return true;
         }
         let keydirs = self.shared.keydirs.iter().enumerate();

@@ -5,7 +5,7 @@
 //! the current flush, and one for later records. When a flush ends, the whole first queue is woken, plus one writer of
 //! the second queue, which takes the role. No writer is woken needlessly.
 //!
-//! A [gathering](Commit::gathering) role stays free until most writers of the first queue have run. One of them then wakes
+//! No waiter takes a [gathering](Commit::gathering) role until most writers of the first queue have run. One of them then wakes
 //! that writer of the second queue.
 //!
 //! Invariants
@@ -51,7 +51,7 @@ struct State {
 
 impl State {
     /// Returns whether a waiter may take the flush role.
-    fn is_free(&self) -> bool {
+    fn admits_waiter(&self) -> bool {
         !self.flushing
             && self.stragglers_max.is_none_or(|max| self.waiting[self.next_row ^ 1] <= max)
     }
@@ -182,7 +182,7 @@ impl Commit {
                     left => left,
                 },
             };
-            if state.is_free() {
+            if state.admits_waiter() {
                 state.flushing = true;
                 let crowd = state.woken > 1 && state.stragglers_max.is_none();
                 drop(state);
@@ -217,7 +217,7 @@ impl Commit {
     /// writer may time out, and a flush may fail.
     pub fn is_flush_coming(&self, sequence: u64) -> bool {
         let state = self.state.lock();
-        !state.is_free() && (sequence <= state.in_flight || state.waiting[state.next_row] > 0)
+        !state.admits_waiter() && (sequence <= state.in_flight || state.waiting[state.next_row] > 0)
     }
 
     /// Runs `flush` if the flush role is free; returns whether it ran.
@@ -327,13 +327,13 @@ impl Commit {
     /// Releases the flush role. Wakes all writers of the finished flush, and one later writer to
     /// take the role. The lock is released first, because every woken thread takes it.
     fn end(&self) {
-        let (next, waiting, is_free) = {
+        let (next, waiting, admits_waiter) = {
             let mut state = self.state.lock();
             state.flushing = false;
             state.woken = state.waiting[state.next_row ^ 1];
-            (state.next_row, state.waiting, state.is_free())
+            (state.next_row, state.waiting, state.admits_waiter())
         };
-        if waiting[next] > 0 && is_free {
+        if waiting[next] > 0 && admits_waiter {
             self.rows[next].notify_one();
         }
         if waiting[next ^ 1] > 0 {
@@ -344,7 +344,7 @@ impl Commit {
     /// Passes the wake-up on to another waiter, because the leaving waiter may have been woken to take the flush role.
     fn pass_on(&self, state: MutexGuard<'_, State>) {
         let next = state.next_row;
-        let orphaned = state.is_free() && state.waiting[next] > 0;
+        let orphaned = state.admits_waiter() && state.waiting[next] > 0;
         drop(state);
         if orphaned {
             self.rows[next].notify_one();

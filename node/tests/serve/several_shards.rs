@@ -193,7 +193,7 @@ fn a_reader_never_sees_the_flush_of_a_transaction_without_its_writes() {
     for place in [Place::new(), four_shards()] {
         let server = Server::start(&place.db(), &[]);
         let (mut writer, is_done) = (server.client(), AtomicBool::new(false));
-        let set = "MSET a 1 b 1 c 1 d 1 e 1 f 1";
+        let set = "MSET a 1 b 1 c 1 d 1 exported 1 f 1";
         assert_eq!(writer.ask(set), "OK");
         let script = "return{redis.call('GET','a'),redis.call('GET','f')}";
         let reads = [
@@ -214,6 +214,15 @@ fn a_reader_never_sees_the_flush_of_a_transaction_without_its_writes() {
                     }
                 });
             }
+            scope.spawn(|| {
+                let mut client = server.client();
+                while !is_done.load(Relaxed) {
+                    // A flush may end the export's snapshot, but must not leave it empty.
+                    let piece = client.ask("SLOTCASK.EXPORT 11");
+                    assert!(piece.starts_with('-') || piece.contains("exported"), "{piece}");
+                    assert_eq!(client.ask("RESET"), "RESET");
+                }
+            });
             let answers = Vec::from_iter((0..40).map(|_| {
                 ["MULTI", "FLUSHDB", set].into_iter().for_each(|line| drop(writer.ask(line)));
                 writer.ask("EXEC")

@@ -69,9 +69,14 @@ impl Export {
                 keyspace.find(slot).map(|it| sum + usize::from(it.is_some()))
             })
         };
-        // A snapshot does not cover later tables. Tables are only added, so the loop ends.
+        // A snapshot does not cover later tables. Tables are only added, and flushes leave gaps, so the loop ends.
         loop {
-            let (before, snapshot) = (count()?, keyspace.store().snapshot()?);
+            let (flush_mark, before) = (keyspace.flush_mark(), count()?);
+            let snapshot = keyspace.store().snapshot()?;
+            if keyspace.has_flushed_since(flush_mark) {
+                std::thread::sleep(std::time::Duration::from_millis(1));
+                continue;
+            }
             let table = |slot| keyspace.find(slot).map(|it| it.map(|it| it.cask.at(&snapshot)));
             let (meta, parts) = (table(Slot::META)?, Parts(table(Slot::PARTS)?));
             let tables: Vec<_> = Slot::all_of_keys().map(table).collect::<Result<_, _>>()?;

@@ -1,7 +1,8 @@
 //! A map whose only row moves from key to key never looks empty, on any number of shards.
 
-use slotcask::{CaskOptions, Durability, Options, Store};
+use slotcask::{CaskOptions, Durability, Options, Store, WriteOptions};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 const MOVES: u64 = 5000;
 
@@ -57,6 +58,20 @@ fn reads_find_a_row_that_moves() {
         never_empty!(store, store.map::<u64, u64>("fixed"), |it| it);
         never_empty!(store, store.map_with::<u64, u64>("cask", CaskOptions::new()), |it| it);
         never_empty!(store, store.large_map::<u64, u64>("large"), Result::unwrap);
+    });
+}
+
+#[test]
+fn a_map_is_not_empty_while_a_row_with_a_time_to_live_moves() {
+    for_each_store(|store| {
+        let map = store.map_with::<u64, u64>("cask", CaskOptions::new()).unwrap();
+        let options = WriteOptions::new().ttl(Duration::from_secs(3600));
+        map.put_with(&0, &0, &options).unwrap();
+        let shift = |from, to| {
+            map.put_with(&to, &0, &options).unwrap();
+            assert!(map.delete(&from).unwrap());
+        };
+        beside_moves(shift, || assert!(!map.is_empty()));
     });
 }
 

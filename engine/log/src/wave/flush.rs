@@ -52,7 +52,10 @@ impl<S> Waves<S> {
         }
         // The role alone knows of a panic of its holder between two waves.
         if let Some(cause) = self.commit.poison_cause() {
-            return own.commit.poison(&cause);
+            if !own.commit.is_poisoned() {
+                own.poison(cause);
+            }
+            return;
         }
         let _flushing = Flushing { waves: self, is_offered: false };
         let wave = self.commit.durable() + 1;

@@ -18,21 +18,24 @@ pub(super) struct Retries {
 }
 
 impl Cursor {
-    /// Copies the first keys of a single shard. If there are none, that must not be the middle of a batch.
+    /// Copies the first keys of a single shard. If it finds none beside a writer, it copies again between writes: a row
+    /// may have moved to a page that was read, or a batch may be about to put it.
     #[inline]
     pub(super) fn fill_first(&mut self, shards: &[Arc<Shard>]) {
-        let shard = shards.get(self.streams[0].shard);
-        let mark = || shard.map_or(0, |shard| shard.batch_mark.get());
-        let before = mark();
+        let shard = self.streams[0].shard;
+        let before = self.sources.changes(shard);
         self.fill(0);
-        if self.streams[0].chunk.is_empty() && (before % 2 == 1 || before != mark()) {
+        let is_in_batch = || shards.get(shard).is_some_and(|it| it.batch_mark.get() % 2 == 1);
+        if self.streams[0].chunk.is_empty()
+            && (is_in_batch() || before != self.sources.changes(shard))
+        {
             (self.streams[0].changes, self.streams[0].next_len) = (None, self.chunk_len(0));
             self.copy_between_writes(None, shards);
         }
     }
 
-    /// For a scan that has ended, and whose keys all had lost their rows: begins again, unless the table is unchanged. A
-    /// new row may lie among the keys that the scan has passed. Returns whether it did.
+    /// For a scan that has ended, and whose keys all had lost their rows: begins again, because a new row may lie among
+    /// the keys that it has passed. Returns false instead if the table has not changed since the last such call.
     #[cold]
     pub fn begin_again(&mut self, writers: Writers<'_>) -> bool {
         if self.passed == 0 || self.is_disturbed || matches!(self.sources, Sources::Past(_)) {

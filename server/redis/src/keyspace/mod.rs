@@ -25,7 +25,7 @@ use crate::keyspace::absent::AbsentKeys;
 use crate::keyspace::audience::Audience;
 use crate::keyspace::locks::Locks;
 use crate::keyspace::owners::Owners;
-use crate::keyspace::tables::{Mapping, Slot, Table};
+use crate::keyspace::tables::{Mapping, Slot, Slots, Table};
 use crate::lanes::may_block;
 use crate::tracking::registry::Tracking;
 use parking_lot::{Mutex, MutexGuard};
@@ -227,8 +227,10 @@ impl Keyspace {
     }
 
     /// Begins a commit that clears tables. The caller has locked all keys.
-    pub fn flushing(&self) -> Flushing<'_> {
-        self.flushes.fetch_add(1, Ordering::SeqCst);
+    pub fn flushing(&self, cleared: Slots) -> Flushing<'_> {
+        let mark = self.flushes.fetch_add(1, Ordering::SeqCst) + 1;
+        let tables = cleared.iter().filter_map(|slot| self.existing(slot).ok());
+        tables.for_each(|table| table.last_flush.store(mark, Ordering::SeqCst));
         Flushing(&self.flushes)
     }
 
@@ -237,6 +239,12 @@ impl Keyspace {
     pub fn flush_mark(&self) -> u64 {
         fence(Ordering::Acquire);
         self.flushes.load(Ordering::Acquire)
+    }
+
+    /// Returns whether such a commit has been in progress at any time since the call that returned `mark`.
+    #[inline]
+    pub fn has_flushed_since(&self, mark: u64) -> bool {
+        mark % 2 == 1 || mark != self.flush_mark()
     }
 
     /// Returns the period that the next write ends.

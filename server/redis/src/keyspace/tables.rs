@@ -12,7 +12,7 @@ use crate::keyspace::Keyspace;
 use crate::lanes::may_block;
 use crate::settings::DATABASES;
 use slotcask::{CaskOptions, CaskTable, Compression, Error, KeyPages, Placement};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Key of the row with the [`Mapping`].
 pub const MAPPING_KEY: &[u8] = b"databases";
@@ -127,11 +127,13 @@ pub struct Table {
     pub cask: CaskTable,
     /// Access to the keys in pages, for `SCAN`.
     pub pages: KeyPages,
+    /// [`Keyspace::flush_mark`] during the last commit that has cleared the table.
+    pub(super) last_flush: AtomicU64,
 }
 
 impl Table {
     pub(super) fn new(cask: CaskTable) -> Self {
-        Self { pages: cask.key_pages(), cask }
+        Self { pages: cask.key_pages(), cask, last_flush: AtomicU64::new(0) }
     }
 
     /// Calls `f` with the value of a key. Returns [`Error::WouldBlock`] if the value is not in memory and this thread must not

@@ -66,6 +66,8 @@ pub struct Evaluation {
     mapping: Cell<Option<Mapping>>,
     /// [`Keyspace::flush_mark`] before the first read.
     flush_mark: OnceCell<u64>,
+    /// Tables of the databases that it has used.
+    used: Cell<Slots>,
     /// The map after a pending `SWAPDB`.
     swapped: Option<Mapping>,
     /// Tables that a read found missing.

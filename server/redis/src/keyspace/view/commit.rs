@@ -103,7 +103,7 @@ impl View<'_> {
             return Ok(false);
         }
         self.count_puts()?;
-        let flushing = (!cleared.is_empty()).then(|| keyspace.flushing());
+        let flushing = (!cleared.is_empty()).then(|| keyspace.flushing(*cleared));
         if flushing.is_some() {
             // The clear cannot be undone if the writes after it are refused.
             if self.evaluation.has_writes {

@@ -1,12 +1,13 @@
 //! The database of a view, and the tables that an evaluation finds or creates.
 
-use super::{Scope, View};
+use super::{Evaluation, Scope, View};
 use crate::effects::notice::Notice;
 use crate::error::CommandError;
 use crate::keyspace::feature::PROBED_WITHIN;
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot, Table};
 use crate::lanes::may_block;
 use slotcask::{Error, WriteOptions};
+use std::sync::atomic::Ordering;
 
 impl<'a> View<'a> {
     /// The selected database.
@@ -49,7 +50,11 @@ impl<'a> View<'a> {
     /// The table of the selected database.
     #[inline]
     pub fn slot(&self) -> Result<Slot, Error> {
-        Ok(self.mapping()?.slot(self.evaluation.db))
+        let (slot, mut used) =
+            (self.mapping()?.slot(self.evaluation.db), self.evaluation.used.get());
+        used.add(slot);
+        self.evaluation.used.set(used);
+        Ok(slot)
     }
 
     /// Returns whether the map of databases is still the one that was read, and the tables that were missing still are.
@@ -67,9 +72,15 @@ impl<'a> View<'a> {
     /// then run again. A lock of keys waits for the flush, and keeps further ones away.
     #[inline]
     pub fn overlaps_flush(&self) -> bool {
-        let is_torn = |mark: &u64| mark % 2 == 1 || *mark != self.keyspace.flush_mark();
-        self.evaluation.flush_mark.get().is_some_and(is_torn)
-            && !self.evaluation.has_written_directly
+        let Evaluation { flush_mark, used, has_written_directly, scope, .. } = &*self.evaluation;
+        let Some(mark) = flush_mark.get().filter(|mark| self.keyspace.has_flushed_since(**mark))
+        else {
+            return false;
+        };
+        let was_cleared = |table: &Table| table.last_flush.load(Ordering::SeqCst) >= (*mark).max(1);
+        // A plain `SET` must not write twice.
+        !(*has_written_directly && *scope == Scope::Command)
+            && used.get().iter().any(|slot| self.keyspace.existing(slot).is_ok_and(was_cleared))
     }
 
     /// Returns a table for reading, if it exists.
