@@ -49,15 +49,18 @@ pub fn run(args: &StatArgs, output: &mut Output) -> Result<Exit, Failure> {
 
 fn object(store: &Store) -> Result<Value, Failure> {
     let stats = store.stats()?;
-    Ok(json!({
+    let mut object = json!({
         "id": store.id().to_string(),
         "shard_count": store.shard_count(),
         "encrypted": store.is_encrypted(),
-        "waves": store.has_waves(),
         "tables": tables(store)?.iter().map(table_object).collect::<Vec<_>>(),
         "shards": stats.shards.iter().map(shard_object).collect::<Vec<_>>(),
         "recovery": recovery_object(store.recovery()),
-    }))
+    });
+    if store.has_waves() {
+        object["waves"] = true.into();
+    }
+    Ok(object)
 }
 
 /// A table, and the maximum lengths of its keys and values in this store.

@@ -1,6 +1,6 @@
 //! Commands whose keys lie on several shards.
 
-use crate::common::{Client, Place, Server, encode_line, run, wait_for};
+use crate::common::{Client, Place, Server, encode_line, json, run, wait_for};
 use crate::redis_types_feature::follower_of_protocol;
 use crate::replicated::{await_answer, follow, lead};
 use std::net::TcpStream;
@@ -230,5 +230,19 @@ fn a_reader_never_sees_the_flush_of_a_transaction_without_its_writes() {
             is_done.store(true, Relaxed);
             assert_eq!(answers, ["[OK OK]"; 40]);
         });
+    }
+}
+
+#[test]
+fn stat_and_info_tell_whether_a_store_has_waves() {
+    for (independent, flag) in [(true, 0), (false, 1)] {
+        let place = Place::new();
+        let options = slotcask::Options::new().shards(4).independent_shards(independent);
+        options.open(place.db()).unwrap().close().unwrap();
+        assert_eq!(run(&["stat", &place.db()], 0).contains("in waves"), !independent);
+        assert_eq!(json(&["stat", &place.db()], 0)["waves"] == true, !independent);
+        let server = Server::start(&place.db(), &[]);
+        let info = server.client().ask("INFO persistence");
+        assert!(info.contains(&format!("slotcask_waves:{flag}")), "{info}");
     }
 }

@@ -34,8 +34,8 @@ impl Cursor {
         }
     }
 
-    /// For a scan that has ended, and whose keys all had lost their rows: begins again, because a new row may lie among
-    /// the keys that it has passed. Returns false instead if the table has not changed since the last such call.
+    /// Restarts a scan that has ended with keys but without a row, because a new row may lie among the keys that it has
+    /// passed. Returns false instead if the table has not changed since the last such call.
     #[cold]
     pub fn begin_again(&mut self, writers: Writers<'_>) -> bool {
         if self.passed == 0 || self.is_disturbed || matches!(self.sources, Sources::Past(_)) {
