@@ -264,12 +264,12 @@ impl<T: OrderedTable> Keys<T> {
     /// As [`Range::next_ref`].
     #[inline]
     pub fn next_ref(&mut self) -> Result<Option<&[u8]>> {
-        self.next_key(self.range.cursor.returned() == 0)
+        self.next_key(false)
     }
 
     /// As [`Keys::next_ref`]. If the caller `has_no_row` yet, it may get keys again.
     #[inline]
-    pub(super) fn next_key(&mut self, has_no_row: bool) -> Result<Option<&[u8]>> {
+    pub(super) fn next_key(&mut self, mut has_no_row: bool) -> Result<Option<&[u8]>> {
         let Range { table, cursor, left, .. } = &mut self.range;
         table.check_readable()?;
         while *left > 0 && advance(table, cursor, has_no_row) {
@@ -277,6 +277,7 @@ impl<T: OrderedTable> Keys<T> {
                 *left -= 1;
                 return Ok(Some(cursor.key()));
             }
+            has_no_row |= cursor.returned() == 1;
         }
         check_end(table, cursor).map(|()| None)
     }
