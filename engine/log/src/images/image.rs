@@ -6,6 +6,7 @@ use slotcask_format::mutants;
 use slotcask_format::record::{Record, take_apart};
 use slotcask_io::{AlignedBuf, BiasedLock};
 use std::fmt;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use zerocopy::FromBytes;
 
@@ -22,8 +23,8 @@ pub(crate) struct Image {
     pub offset: u64,
     body: BiasedLock<Body>,
     /// Bitmap of the records that were read, with one bit per [`MARKED`] bytes. Updates are not
-    /// atomic, so concurrent reads may lose a bit.
-    marks: Box<[AtomicU64]>,
+    /// atomic, so concurrent reads may lose a bit. The first read allocates it, which spares a synced write.
+    marks: OnceLock<Box<[AtomicU64]>>,
     /// Whether the body has become immutable.
     is_final: AtomicBool,
 }
@@ -51,10 +52,8 @@ impl Image {
     /// An image of a single flush, which has `used` bytes so far.
     pub(crate) fn new(generation: u64, offset: u64, mut bytes: AlignedBuf, used: usize) -> Self {
         bytes.set_len(bytes.capacity());
-        let marks = bytes.capacity().div_ceil(MARKED * WORD);
         let body = BiasedLock::new(Body { bytes, used, blocks: Vec::new() });
-        let marks = std::iter::repeat_with(AtomicU64::default).take(marks).collect();
-        Self { generation, offset, body, marks, is_final: AtomicBool::new(false) }
+        Self { generation, offset, body, marks: OnceLock::new(), is_final: AtomicBool::new(false) }
     }
 
     /// Passes the bytes from a location to the end of the image to `f`. Sets the read mark.
@@ -68,7 +67,11 @@ impl Image {
         let from_start = self.distance(generation, offset)?;
         let body = self.body.read();
         let at = body.find(from_start).filter(|at| *at < body.used)?;
-        if let Some(marks) = self.marks.get(at / MARKED / WORD) {
+        let marks = self.marks.get_or_init(|| {
+            let words = body.bytes.capacity().div_ceil(MARKED * WORD);
+            std::iter::repeat_with(AtomicU64::default).take(words).collect()
+        });
+        if let Some(marks) = marks.get(at / MARKED / WORD) {
             let (before, mark) = (marks.load(Ordering::Relaxed), 1 << (at / MARKED % WORD));
             if before & mark == 0 {
                 marks.store(before | mark, Ordering::Relaxed);
@@ -84,7 +87,7 @@ impl Image {
     }
 
     fn is_marked(&self, at: usize) -> bool {
-        let marks = self.marks.get(at / MARKED / WORD);
+        let marks = self.marks.get().and_then(|marks| marks.get(at / MARKED / WORD));
         marks.is_some_and(|marks| marks.load(Ordering::Relaxed) & 1 << (at / MARKED % WORD) != 0)
     }
 
@@ -204,7 +207,7 @@ impl Image {
 
     /// True if any record of the image was read.
     pub(crate) fn was_read(&self) -> bool {
-        self.marks.iter().any(|marks| marks.load(Ordering::Relaxed) != 0)
+        self.marks.get().is_some()
     }
 
     /// Passes each record to `each`, with its offset in the file, its size, and whether it was read.
