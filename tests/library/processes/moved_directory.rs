@@ -33,16 +33,16 @@ fn fill(cask: &CaskTable, round: u64, model: &mut BTreeMap<u64, u64>) -> Option<
 }
 
 /// Opens the store and compares it with the model. A refused version may be there, because its write may have become
-/// durable.
-fn check(path: &Path, model: &BTreeMap<u64, u64>) {
+/// durable. That is also possible if all writes of the store's `last_round` were refused.
+fn check(path: &Path, model: &BTreeMap<u64, u64>, last_round: u64) {
     let store = options(false).create(false).open(path).unwrap();
     let cask = store.open_cask("c").unwrap();
     assert_eq!(cask.len(), model.len() as u64);
-    let highest = model.values().max().unwrap() / 10_000;
     for (key, version) in model {
         let found = cask.get(b(*key)).unwrap().unwrap();
         let found = u64::from_le_bytes(found[..8].try_into().unwrap());
-        assert!(found >= *version && found % 100 == *key && found / 10_000 <= highest, "{key}");
+        let was_put = found % 100 == *key && found / 10_000 <= last_round;
+        assert!(found >= *version && was_put, "{key}: {found}, acknowledged {version}");
     }
     drop(cask);
     store.close().unwrap();
@@ -76,8 +76,8 @@ fn a_store_that_takes_the_place_of_an_open_one_is_left_alone() {
         drop((cask, first));
         assert!(fill(&second_cask, 5, &mut second_model).is_none());
         second.close().unwrap();
-        check(&root, &second_model);
-        check(&moved, &model);
+        check(&root, &second_model, 5);
+        check(&moved, &model, 3);
     }
 }
 
@@ -94,7 +94,7 @@ fn a_store_whose_lock_file_was_removed_stops() {
     drop((cask, first));
     let adopted = options(false).adopt_copy(true).open(dir.path()).unwrap();
     adopted.close().unwrap();
-    check(dir.path(), &model);
+    check(dir.path(), &model, 2);
 }
 
 fn copy_dir(from: &Path, to: &Path) {
@@ -152,7 +152,7 @@ fn a_store_whose_shard_was_moved_stops() {
             Left::LinkToCopy => std::fs::remove_file(&shard).unwrap(),
         }
         std::fs::rename(&aside, &shard).unwrap();
-        check(&root, &model);
+        check(&root, &model, 2);
     }
 }
 
@@ -168,7 +168,7 @@ fn a_shard_behind_a_link_is_no_hindrance() {
     let cask = store.cask("c").unwrap();
     assert!(fill(&cask, 1, &mut model).is_none());
     store.close().unwrap();
-    check(&root, &model);
+    check(&root, &model, 1);
 }
 
 #[test]
@@ -203,5 +203,5 @@ fn change_the_working_directory() {
     assert!(fill(&cask, 1, &mut model).is_none());
     drop(cask);
     store.close().unwrap();
-    check(&dir.path().join("db"), &model);
+    check(&dir.path().join("db"), &model, 1);
 }
