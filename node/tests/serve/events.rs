@@ -38,6 +38,11 @@ const SCRIPT: &[(&str, &[&str])] = &[
     ("INCR l", &[]),
     ("RPOP l", &[]),
     ("EXEC", &["4:l rpush", "4:l rpop", "4:l del"]),
+    ("MSET a 1 b 2", &["4:a set", "4:b set"]),
+    ("MULTI", &[]),
+    ("FLUSHDB", &[]),
+    ("SET b 3", &[]),
+    ("EXEC", &["4:b set"]),
     (
         "EVAL redis.call('zadd',KEYS[1],1,'m')~redis.call('pexpire',KEYS[1],1) 1 z",
         &["4:z zadd", "4:z expire", "4:z expired"],

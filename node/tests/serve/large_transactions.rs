@@ -28,7 +28,7 @@ fn transaction(client: &mut Client, commands: &[String]) -> String {
 }
 
 /// Creates a store whose batches have at most 256 KiB.
-fn create_small(db: &str) {
+pub fn create_small(db: &str) {
     run(&["create", db, "--log-size", "2M", "--table", "keys", "--kind", "cask"], 0);
 }
 

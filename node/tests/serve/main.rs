@@ -36,6 +36,7 @@ mod expiring;
 mod fast_clock;
 mod faults;
 mod field_expiry;
+mod flushes;
 mod foreign;
 mod forged_text;
 mod groups;

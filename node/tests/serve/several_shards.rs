@@ -6,7 +6,7 @@ use crate::replicated::{await_answer, follow, lead};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
-fn four_shards() -> Place {
+pub fn four_shards() -> Place {
     let place = Place::new();
     run(&["create", &place.db(), "--shards", "4", "--table", "keys", "--kind", "cask"], 0);
     place
@@ -185,51 +185,6 @@ fn an_earlier_store_gets_waves_only_for_a_write_that_needs_them() {
         assert_eq!(server.client().ask(&spanning), answer);
         assert!(has_waves(server));
         run(&["check", &place.db()], 0);
-    }
-}
-
-#[test]
-fn a_reader_never_sees_the_flush_of_a_transaction_without_its_writes() {
-    for place in [Place::new(), four_shards()] {
-        let server = Server::start(&place.db(), &[]);
-        let (mut writer, is_done) = (server.client(), AtomicBool::new(false));
-        let set = "MSET a 1 b 1 c 1 d 1 exported 1 f 1";
-        assert_eq!(writer.ask(set), "OK");
-        let script = "return{redis.call('GET','a'),redis.call('GET','f')}";
-        let reads = [
-            ("GET a", "'1'"),
-            ("MGET a f", "['1' '1']"),
-            ("DBSIZE", ":6"),
-            ("KEYS [c]", "['c']"),
-            ("SETNX b 2", ":0"),
-            ("RENAMENX c d", ":0"),
-            (&format!("EVAL_RO {script} 0"), "['1' '1']"),
-        ];
-        std::thread::scope(|scope| {
-            for (command, expected) in reads {
-                let (mut client, is_done) = (server.client(), &is_done);
-                scope.spawn(move || {
-                    while !is_done.load(Relaxed) {
-                        assert_eq!(client.ask(command), expected, "{command}");
-                    }
-                });
-            }
-            scope.spawn(|| {
-                let mut client = server.client();
-                while !is_done.load(Relaxed) {
-                    // A flush may end the export's snapshot, but must not leave it empty.
-                    let piece = client.ask("SLOTCASK.EXPORT 11");
-                    assert!(piece.starts_with('-') || piece.contains("exported"), "{piece}");
-                    assert_eq!(client.ask("RESET"), "RESET");
-                }
-            });
-            let answers = Vec::from_iter((0..40).map(|_| {
-                ["MULTI", "FLUSHDB", set].into_iter().for_each(|line| drop(writer.ask(line)));
-                writer.ask("EXEC")
-            }));
-            is_done.store(true, Relaxed);
-            assert_eq!(answers, ["[OK OK]"; 40]);
-        });
     }
 }
 

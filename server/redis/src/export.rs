@@ -17,6 +17,9 @@ use slotcask_rdb::{Dialect, Key, Version, Writer};
 use std::io::{self, Write};
 use std::rc::Rc;
 
+/// Number of milliseconds for which an export waits for a flush to end.
+const FLUSH_PAUSES: u32 = 30_000;
+
 /// All keys at one moment.
 #[derive(Debug)]
 pub struct Export {
@@ -61,7 +64,7 @@ impl Export {
     /// Takes the snapshot.
     ///
     /// # Errors
-    /// Errors of the store.
+    /// Errors of the store. [`Error::TimedOut`] if a flush does not end.
     pub fn begin(keyspace: &Keyspace) -> Result<Self, Error> {
         let count = || {
             let mut slots = Slot::all_of_keys().chain([Slot::PARTS, Slot::META]);
@@ -69,11 +72,13 @@ impl Export {
                 keyspace.find(slot).map(|it| sum + usize::from(it.is_some()))
             })
         };
-        // A snapshot does not cover later tables. Tables are only added, and flushes leave gaps, so the loop ends.
+        // A snapshot does not cover later tables. Tables are only added, so that repetition ends.
+        let mut pauses = 0..FLUSH_PAUSES;
         loop {
             let (flush_mark, before) = (keyspace.flush_mark(), count()?);
             let snapshot = keyspace.store().snapshot()?;
             if keyspace.has_flushed_since(flush_mark) {
+                pauses.next().ok_or(Error::TimedOut { accepted: false })?;
                 std::thread::sleep(std::time::Duration::from_millis(1));
                 continue;
             }

@@ -68,7 +68,7 @@ pub struct Keyspace {
     pub absent: Arc<AbsentKeys>,
     /// Odd from [`Keyspace::begin_quiet`] until the next write ends. Writers only read it otherwise.
     quiet: AtomicU64,
-    /// Odd during a commit that clears tables, because it takes several steps.
+    /// Odd during a commit that clears tables, because it clears one after the other.
     flushes: AtomicU64,
 }
 

@@ -16,6 +16,7 @@ mod commit;
 mod databases;
 mod events;
 mod excerpts;
+mod flush;
 mod listing;
 mod locking;
 mod marks;
@@ -74,8 +75,10 @@ pub struct Evaluation {
     missing: Cell<Slots>,
     /// Tables that this evaluation has created.
     created: Slots,
-    /// Tables that the commit clears before its writes.
+    /// Tables whose stored rows a flush removes.
     cleared: Slots,
+    /// The writes have deletes in place of these clears.
+    has_deleted_flushed: bool,
     /// Tables with writes.
     staged: Slots,
     /// The written keys by table. Built at the first listing and then kept up to date, so that a loop of `SCAN` and `DEL`

@@ -105,7 +105,7 @@ impl View<'_> {
         self.count_puts()?;
         let flushing = (!cleared.is_empty()).then(|| keyspace.flushing(*cleared));
         if flushing.is_some() {
-            // The clear cannot be undone if the writes after it are refused.
+            // The clear cannot be undone if the notes and deletes after it are refused. See `View::delete_flushed`.
             if self.evaluation.has_writes {
                 keyspace.require_waves()?;
             }

@@ -1,13 +1,12 @@
 //! The database of a view, and the tables that an evaluation finds or creates.
 
-use super::{Evaluation, Scope, View};
+use super::{Scope, View};
 use crate::effects::notice::Notice;
 use crate::error::CommandError;
 use crate::keyspace::feature::PROBED_WITHIN;
 use crate::keyspace::tables::{MAPPING_KEY, Mapping, Slot, Table};
 use crate::lanes::may_block;
 use slotcask::{Error, WriteOptions};
-use std::sync::atomic::Ordering;
 
 impl<'a> View<'a> {
     /// The selected database.
@@ -66,21 +65,6 @@ impl<'a> View<'a> {
             }
         }
         self.evaluation.mapping.get().map_or(Ok(true), |read| Ok(read == self.keyspace.mapping()?))
-    }
-
-    /// Returns whether the reads may have seen a part of another client's flush, or of its transaction. The command must
-    /// then run again. A lock of keys waits for the flush, and keeps further ones away.
-    #[inline]
-    pub fn overlaps_flush(&self) -> bool {
-        let Evaluation { flush_mark, used, has_written_directly, scope, .. } = &*self.evaluation;
-        let Some(mark) = flush_mark.get().filter(|mark| self.keyspace.has_flushed_since(**mark))
-        else {
-            return false;
-        };
-        let was_cleared = |table: &Table| table.last_flush.load(Ordering::SeqCst) >= (*mark).max(1);
-        // A plain `SET` must not write twice.
-        !(*has_written_directly && *scope == Scope::Command)
-            && used.get().iter().any(|slot| self.keyspace.existing(slot).is_ok_and(was_cleared))
     }
 
     /// Returns a table for reading, if it exists.

@@ -252,8 +252,8 @@ impl View<'_> {
 
     /// The keys of the pending writes, for [`Keyspace::invalidate`]. Also `None` if there are no trackers yet.
     pub(super) fn tracked_writes(&self) -> Option<Vec<Vec<u8>>> {
-        let Evaluation { staged, cleared, swapped, .. } = &*self.evaluation;
-        if !cleared.is_empty() || swapped.is_some() {
+        let Evaluation { staged, cleared, has_deleted_flushed, swapped, .. } = &*self.evaluation;
+        if !cleared.is_empty() || *has_deleted_flushed || swapped.is_some() {
             return None;
         }
         let mut keys = Vec::new();

@@ -1,8 +1,7 @@
-//! Commands that list, count or clear all keys of a database. Inside a transaction or script, they lock out other writers
+//! Commands that list or count all keys of a database. Inside a transaction or script, they lock out other writers
 //! and see the pending writes.
 
 use super::{Scope, View};
-use crate::error::CommandError;
 use crate::keyspace::tables::{Slot, Table};
 use slotcask::{CaskTable, Error, Snapshot, TableView, at_one_time};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +34,7 @@ impl View<'_> {
     }
 
     /// Builds the index of the keys that the transaction or script itself has changed in a table.
-    fn index_own_keys(&mut self, slot: Slot) -> Result<&mut OwnKeys, Error> {
+    pub(super) fn index_own_keys(&mut self, slot: Slot) -> Result<&mut OwnKeys, Error> {
         if !self.evaluation.is_exclusive || self.evaluation.uncommitted.is_some() {
             return Err(Error::Conflict);
         }
@@ -164,27 +163,6 @@ impl View<'_> {
             len = len + u64::from(*has_value) - u64::from(had_value);
         }
         Ok(len)
-    }
-
-    /// Removes all keys of the database. The sweeper removes their parts.
-    ///
-    /// # Errors
-    /// [`Error::Conflict`] inside a transaction, if other writers are not excluded yet.
-    pub fn clear(&mut self) -> Result<(), CommandError> {
-        let slot = self.slot()?;
-        if self.evaluation.scope == Scope::Transaction {
-            // The commit clears the table before all writes, so the earlier ones need deletes.
-            let own = std::mem::take(self.index_own_keys(slot)?);
-            for (key, _) in own.iter().filter(|(_, has_value)| **has_value) {
-                self.stage(slot, key, None)?;
-                self.note_delete();
-            }
-            self.evaluation.own.insert(slot, OwnKeys::new());
-        }
-        if self.readable(slot)?.is_some() {
-            self.evaluation.cleared.add(slot);
-        }
-        Ok(())
     }
 }
 

@@ -86,12 +86,16 @@ impl View<'_> {
         }
     }
 
-    /// Spills an evaluation of a single server, if it must. Without a lock, its commit asks for a repetition instead.
+    /// Makes an evaluation of a single server one batch, and spills it if it must. Without a lock, its commit asks for a
+    /// repetition instead.
     ///
     /// # Errors
     /// As [`View::spill`]. [`Error::BatchTooLarge`] if that does not suffice.
     #[inline]
     pub fn fit(&mut self) -> Result<(), CommandError> {
+        if !self.evaluation.cleared.is_empty() {
+            self.delete_flushed()?;
+        }
         if self.evaluation.excess == 0 || !self.is_locked() {
             return Ok(());
         }

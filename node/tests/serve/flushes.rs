@@ -1,0 +1,150 @@
+//! Transactions and scripts that flush a database and also write.
+
+use crate::clusters::{Stop, Trio};
+use crate::common::{Client, Place, Server, run};
+use crate::large_transactions::create_small;
+use crate::replicated::{await_answer, follow, lead};
+use crate::several_shards::four_shards;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+const FILL: &str = "MSET a 1 b 1 c 1 d 1 exported 1 f 1";
+
+/// Commands, and their answers after [`FILL`].
+const READS: &[(&str, &str)] = &[
+    ("GET a", "'1'"),
+    ("MGET a f", "['1' '1']"),
+    ("DBSIZE", ":6"),
+    ("KEYS [c]", "['c']"),
+    ("EVAL_RO return{redis.call('GET','a'),redis.call('GET','f')} 0", "['1' '1']"),
+];
+const WRITES: &[(&str, &str)] = &[("SETNX b 2", ":0"), ("RENAMENX c d", ":0")];
+
+fn transaction(client: &mut Client, commands: &[&str]) -> String {
+    assert_eq!(client.ask("MULTI"), "OK");
+    commands.iter().for_each(|command| assert_eq!(client.ask(command), "QUEUED"));
+    client.ask("EXEC")
+}
+
+/// Flushes and fills the database again and again, while other clients expect the same answers all the time.
+fn refill_beside(writer: &mut Client, others: &[(SocketAddr, &[(&str, &str)])]) {
+    let is_done = &AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _stop = Stop(is_done);
+        for (address, commands) in others {
+            for (command, expected) in *commands {
+                let mut client = Client::to(*address);
+                scope.spawn(move || {
+                    while !is_done.load(Relaxed) {
+                        assert_eq!(client.ask(command), *expected, "{command} at {address}");
+                    }
+                });
+            }
+        }
+        let mut exporter = Client::to(others[0].0);
+        scope.spawn(move || {
+            while !is_done.load(Relaxed) {
+                // A member's flush may end the export's snapshot, but must not leave it empty.
+                let piece = exporter.ask("SLOTCASK.EXPORT 11");
+                assert!(piece.starts_with('-') || piece.contains("exported"), "{piece}");
+                assert_eq!(exporter.ask("RESET"), "RESET");
+            }
+        });
+        for _ in 0..40 {
+            assert_eq!(transaction(writer, &["FLUSHDB", FILL]), "[OK OK]");
+        }
+    });
+}
+
+#[test]
+fn neither_leader_nor_follower_shows_the_flush_without_the_writes() {
+    for place in [Place::new(), four_shards()] {
+        let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
+        let follower = follow(place.path("follower").to_str().unwrap(), &replicate);
+        let mut writer = leader.client();
+        assert_eq!(writer.ask(FILL), "OK");
+        await_answer(follower.address, "MGET a f", "['1' '1']");
+        let others = [(leader.address, READS), (leader.address, WRITES), (follower.address, READS)];
+        refill_beside(&mut writer, &others);
+    }
+}
+
+#[test]
+fn no_member_shows_the_flush_without_the_writes() {
+    let trio = Trio::new();
+    let at = trio.leader(0);
+    let mut writer = trio.client(at);
+    assert_eq!(writer.ask(FILL), "OK");
+    let address = |at: usize| trio.servers[at % 3].address;
+    refill_beside(&mut writer, &[(address(at), READS), (address(at + 1), READS)]);
+}
+
+#[test]
+fn only_the_writes_after_the_flush_remain() {
+    for place in [Place::new(), four_shards()] {
+        let server = Server::start(&place.db(), &[]);
+        let mut client = server.client();
+        let long = format!("RPUSH long{}", format!(" {:0200}", 0).repeat(100));
+        for command in [FILL, "EXPIRE a 1000", "EXPIRE b 1000", &long, "COPY c other DB 1"] {
+            assert!(!client.ask(command).starts_with('-'), "{command}");
+        }
+        let commands =
+            ["INCR c", "SET early 1", "FLUSHALL", "INCR a", "SET b 2 KEEPTTL", "RPUSH long x"];
+        assert_eq!(transaction(&mut client, &commands), "[:2 OK OK :1 OK :1]");
+        drop((client, server));
+        let server = Server::start(&place.db(), &[]);
+        let mut client = server.client();
+        for (command, expected) in [
+            ("DBSIZE", ":3"),
+            ("MGET a b c early", "['1' '2' nil nil]"),
+            ("TTL a", ":-1"),
+            ("TTL b", ":-1"),
+            ("LRANGE long 0 -1", "['x']"),
+            ("SELECT 1", "OK"),
+            ("DBSIZE", ":0"),
+        ] {
+            assert_eq!(client.ask(command), expected, "{command}");
+        }
+        drop((client, server));
+        run(&["check", &place.db()], 0);
+    }
+}
+
+#[test]
+fn deletes_beyond_a_batch_are_refused_and_a_flush_without_writes_is_not() {
+    let place = Place::new();
+    create_small(&place.db());
+    let server = Server::start(&place.db(), &[]);
+    let mut client = server.client();
+    for group in 0..10 {
+        let pairs = String::from_iter((0..200).map(|at| format!(" {group}-{at:0200} 1")));
+        assert_eq!(client.ask(&format!("MSET{pairs}")), "OK");
+    }
+    let refusal = transaction(&mut client, &["FLUSHDB", FILL]);
+    assert!(refusal.starts_with("-ERR") && refusal.ends_with("flush on its own"), "{refusal}");
+    assert_eq!(client.ask("DBSIZE"), ":2000");
+    assert_eq!(transaction(&mut client, &[FILL, "FLUSHDB"]), "[OK OK]");
+    assert_eq!(client.ask("DBSIZE"), ":0");
+}
+
+#[test]
+fn a_reader_of_two_databases_sees_both_flushed_or_neither() {
+    let place = four_shards();
+    let server = Server::start(&place.db(), &[]);
+    let (mut writer, is_done) = (server.client(), &AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let _stop = Stop(is_done);
+        let mut client = server.client();
+        scope.spawn(move || {
+            while !is_done.load(Relaxed) {
+                let seen = transaction(&mut client, &["SELECT 0", "GET a", "SELECT 1", "GET a"]);
+                assert!(["[OK '1' OK '1']", "[OK nil OK nil]"].contains(&&*seen), "{seen}");
+            }
+        });
+        for _ in 0..40 {
+            let fill = ["SELECT 0", "SET a 1", "SELECT 1", "SET a 1"];
+            assert_eq!(transaction(&mut writer, &fill), "[OK OK OK OK]");
+            assert_eq!(writer.ask("FLUSHALL"), "OK");
+        }
+    });
+}
