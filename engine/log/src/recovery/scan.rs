@@ -5,17 +5,17 @@
 //! Flushes that a restart replaces are *void*. The *watermark* in a header is the last sequence that was known to be
 //! durable when the flush was written.
 
+mod beyond;
 mod blame;
 
 use crate::error::LogError;
 use crate::recovery::opening::Opening;
 use crate::recovery::rows::{Decision, Facts, Row};
 use crate::recovery::waves::Tail;
-use slotcask_format::block::SECTOR_SIZE;
 use slotcask_format::checksum::Seed;
 use slotcask_format::file_name::ShardFile;
-use slotcask_format::flush::{FLUSH_MAGIC, FLUSH_RESTART, FlushHeader, flush_seed};
-use slotcask_format::record::{self, Record, RecordHeader};
+use slotcask_format::flush::{FLUSH_RESTART, FlushHeader, flush_seed};
+use slotcask_format::record::{self, Record};
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
 use slotcask_format::{BLOCK_SIZE, Reason, mutants};
 use slotcask_io::{AlignedBuf, File};
@@ -688,113 +688,6 @@ impl<V: LogVisitor> Walk<'_, V> {
             return Err(bad(reason).into());
         }
         Ok(())
-    }
-
-    /// Searches the space after the end of the chain for valid flushes, which must not exist, and for parts of an
-    /// incomplete flush.
-    fn look_beyond(&mut self, at: usize, offset: u64) -> Result<(), V::Error> {
-        let (file, size) = (self.opening.segments[at].file.clone(), self.opening.segments[at].len);
-        let (mut start, mut extent) = (offset, 0);
-        while start < size {
-            let mut buf = self.take_buf(at, start, 0)?;
-            file.read_in_pieces(start, &mut buf, READ_LEN, &mut |_| ControlFlow::Continue(()))
-                .map_err(LogError::from)?;
-            if self.has_flush_beyond(at, offset, (start, &buf)) {
-                return Ok(());
-            }
-            extent = extent.max(self.trace_of_flush(at, offset, (start, &buf)));
-            // The windows overlap, because the header of a record may cross the end of one.
-            let end = start + buf.len() as u64;
-            start = if end < size { end - BLOCK_SIZE as u64 } else { end };
-            self.buf = Some(buf);
-        }
-        if extent > 0 {
-            self.facts.torn = true;
-            self.report.truncated_flushes += 1;
-            self.report.truncated_bytes += extent;
-        }
-        Ok(())
-    }
-
-    /// Searches the `bytes` at offset `start` for a flush, after the chain has ended at `offset`.
-    fn has_flush_beyond(&mut self, at: usize, offset: u64, (start, bytes): (u64, &[u8])) -> bool {
-        let mut beyond = start.max(offset + BLOCK_SIZE as u64);
-        while beyond < start + bytes.len() as u64 && !mutants::active("ignore_flush_beyond") {
-            if let Ok(header) = self.header_at(at, beyond, &bytes[(beyond - start) as usize..]) {
-                self.manifest_named = self.manifest_named.max(header.manifest_sequence.get());
-                self.facts.flush_beyond = true;
-                self.stop =
-                    Some((at, offset, format!("a valid flush stands behind it at {beyond}")));
-                return true;
-            }
-            beyond += BLOCK_SIZE as u64;
-        }
-        // The header of a later flush counts as a flush beyond the end even if it lies at the wrong
-        // offset.
-        let segment = self.opening.config.segment_size;
-        for sector in bytes.chunks_exact(SECTOR_SIZE) {
-            if mutants::active("ignore_flush_beyond") {
-                break;
-            }
-            let Ok((header, _)) = FlushHeader::ref_from_prefix(sector) else { break };
-            let stated = header.offset.get();
-            if stated > offset
-                && header
-                    .invalid(
-                        self.seed_of(at),
-                        self.opening.segments[at].generation,
-                        stated,
-                        segment,
-                    )
-                    .is_none()
-            {
-                self.facts.flush_beyond = true;
-                let detail = format!(
-                    "the header of a flush that belongs to {stated} stands in the wrong place behind it"
-                );
-                self.stop = Some((at, offset, detail));
-                return true;
-            }
-        }
-        false
-    }
-
-    /// Number of bytes that parts of an incomplete flush at `offset` occupy, judged by the `bytes` at offset `start`; 0
-    /// if there are none. Data of older generations is ignored.
-    fn trace_of_flush(&self, at: usize, offset: u64, (start, bytes): (u64, &[u8])) -> u64 {
-        let generation = self.opening.segments[at].generation;
-        let mut extent = 0;
-        if start == offset
-            && let Ok((header, _)) = FlushHeader::read_from_prefix(bytes)
-        {
-            let signs = [
-                header.magic.get() == FLUSH_MAGIC,
-                header.generation.get() == generation,
-                header.offset.get() == offset,
-                header.first_sequence.get() == self.next,
-                self.previous == Some(header.previous.get()),
-            ];
-            if signs.into_iter().filter(|sign| *sign).count() >= 3 {
-                extent = BLOCK_SIZE as u64;
-            }
-        }
-        // Records with sequences beyond the end of the log can only come from a lost flush.
-        let last = self.end.last_sequence;
-        let mut at = 0;
-        while at + RecordHeader::SIZE <= bytes.len() {
-            let Ok((header, _)) = RecordHeader::ref_from_prefix(&bytes[at..]) else { break };
-            let sequence = header.sequence.get();
-            if sequence > last
-                && sequence - last <= u64::from(u32::MAX)
-                && header.invalid(self.record_seed).is_none()
-            {
-                let end =
-                    start - offset + slotcask_format::round_up(at + RecordHeader::SIZE) as u64;
-                extent = extent.max(end);
-            }
-            at += 8;
-        }
-        extent
     }
 
     fn decide(&mut self) {
