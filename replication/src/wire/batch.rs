@@ -45,7 +45,7 @@ layout! {
         time_ms: U64 = "time of the leader when it flushed the last record; without records its time now, or 0 when the follower does not have all. What is due by then has expired. A leader that is a copy gives the time up to which the last record makes the follower complete, by the clock of the server that leads; 0 for unknown. Milliseconds since 1970",
         catalogue: U64 = "image complete: newest change of the catalogue in it; zero otherwise",
         epoch: U32 = "epoch of the records, one for all; 0 without records and for live records of an image",
-        flags: U16 = "1 more follows, 2 image: live records, 4 image: log, 8 image complete, 16 the place of live records stands before them, 32 the image goes on as the Resume asked, 64 the node ids of the servers that the leader follows stand in the place of records, the nearest first, 128 the state of a leader that is a copy stands before records and node ids, 256 acknowledge before the sync too, 512 the position of a wave stands directly before the records",
+        flags: U16 = "1 more follows, 2 image: live records, 4 image: log, 8 image complete, 16 the place of live records precedes them, 32 the image goes on as the Resume asked, 64 node ids of the servers above the leader replace the records, nearest first, 128 the state of a leader that is a copy precedes records and ids, 256 acknowledge before the sync too, 512 the position of a wave directly precedes the records",
         acks: U16 = "in a stream: Acks and Resumes that the leader had received before it read its state, and that no earlier frame has counted. Zero before version 11",
     }
 }
