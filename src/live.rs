@@ -4,7 +4,7 @@ use crate::cask::{CaskIter, CaskTable};
 use crate::ordered::writers_of;
 use crate::reentry::refuse_in_update;
 use crate::snapshot::Snapshot;
-use crate::store::StoreInner;
+use crate::store::{Entry, StoreInner};
 use crate::table::Table;
 use slotcask_cask::{KeyHash, KeyPlace, Location};
 use slotcask_shard::scan::Writers;
@@ -18,7 +18,7 @@ const CONFIRMED_MAX: u64 = 16;
 
 impl StoreInner {
     /// Calls `read` while no row is on its way to another key, unless this thread may hold a shard lock.
-    fn between_moves(&self, read: impl Fn() -> bool) -> bool {
+    fn between_moves<T>(&self, read: impl Fn() -> T) -> T {
         // One shard has one count, which only a batch can falsify.
         if let [shard] = &*self.shards {
             let (mark, result) = (shard.batch_mark.get(), read());
@@ -32,6 +32,12 @@ impl StoreInner {
             }
             _ => read(),
         }
+    }
+
+    /// A number that changes with each batch; `None` while a shard applies one.
+    fn batch_marks(&self) -> Option<u64> {
+        let marks = self.shards.iter().map(|shard| shard.batch_mark.get());
+        marks.map(|mark| (mark % 2 == 0).then_some(mark)).sum()
     }
 }
 
@@ -48,8 +54,10 @@ macro_rules! has_rows {
                 let id = self.shared.id;
                 let may_lock = || matches!(writers_of(&self.store.shards), Writers::Of(_));
                 let has_first = |snapshot| matches!(self.at(&snapshot).iter().next(), Some(Ok(_)));
+                let marks = self.store.batch_marks();
+                let has_met_batch = || marks.is_none() || marks != self.store.batch_marks();
                 self.has_live()
-                    || self.len() <= CONFIRMED_MAX
+                    || (self.len() <= CONFIRMED_MAX || has_met_batch())
                         && may_lock()
                         && Snapshot::open(&self.store, Reads::Tables(id, id)).is_ok_and(has_first)
             }
@@ -68,6 +76,15 @@ impl Table {
 }
 
 impl CaskTable {
+    /// As [`CaskTable::len`], but never counts a part of a batch.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn len_between_batches(&self) -> u64 {
+        let behind = self.behind(Entry::New);
+        let table = behind.as_ref().unwrap_or(self);
+        table.store.between_moves(|| table.len())
+    }
+
     /// Returns true if some value has not expired, or cannot be read. Usually one of the first records is live.
     /// Otherwise, skips the records that are known to have expired.
     fn has_live(&self) -> bool {

@@ -62,7 +62,9 @@ impl ShardBarrier {
             state.barriers = barriers(store);
         }
         store.led_by(&[leader.node]);
-        state.leader = leader.node;
+        if std::mem::replace(&mut state.leader, leader.node) != leader.node {
+            store.changed_leader();
+        }
         state.shards.insert(shard);
         state.lineage.join(shard);
         Ok(())

@@ -295,6 +295,9 @@ pub trait FollowerStore: Send + Sync {
     /// Records the servers above this copy in the chain, nearest first.
     fn led_by(&self, _leaders: &[[u8; 16]]) {}
 
+    /// Notes that the sessions have accepted another leader than the last one.
+    fn changed_leader(&self) {}
+
     /// All epochs known to this copy.
     fn history(&self) -> Arc<History>;
 

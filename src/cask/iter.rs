@@ -36,6 +36,8 @@ pub struct CaskIter {
     /// Location and key hash of the record that was read last.
     current: Option<(Location, u64)>,
     loaded: bool,
+    /// See [`CaskIter::exhaustive`].
+    is_exhaustive: bool,
     /// Maximum gap in bytes between two records that are read together.
     gap: u64,
     /// The files of the listed records. They are held open, because a merge may remove them from the store meanwhile.
@@ -78,12 +80,20 @@ impl CaskIter {
             places: Vec::new(),
             current: None,
             loaded: false,
+            is_exhaustive: false,
             gap: GAP_MAX,
             files: OpenFiles::new(),
             window: None,
             blocks: None,
             ended: ErrorFuse::default(),
         }
+    }
+
+    /// Makes [`CaskIter::next_key`] omit no stored key: it also returns expired ones, and fails for a damaged key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn exhaustive(self) -> Self {
+        Self { is_exhaustive: true, ..self }
     }
 
     /// Returns the expiry of a record from this iterator. Its remaining time is at least a millisecond.
@@ -128,6 +138,9 @@ impl CaskIter {
                     let is_it = |key: &[u8]| KeyHash::of(store.hash_seed, key).stored == stored;
                     if let Some(key) = store.shelves[self.shard].damaged_key(at, is_it) {
                         return Ok(Some(key));
+                    }
+                    if self.is_exhaustive {
+                        return Err(error);
                     }
                 }
                 record => return Ok(record?.map(|record| record.key().to_vec())),
@@ -266,6 +279,7 @@ impl CaskIter {
         let is_seen = seen.is_none_or(|seen| seen.sees(self.shard, record.sequence()));
         let now_ms = seen.map_or_else(|| store.now_ms(), Snapshot::now_ms);
         let is_live = record.deadline_ms().is_none_or(|deadline_ms| deadline_ms > now_ms)
+            || self.is_exhaustive
             || mutants::active("cask_expired_is_visible");
         Ok((is_seen && is_live).then_some(record))
     }

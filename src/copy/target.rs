@@ -57,8 +57,6 @@ pub(super) struct State {
     parted: Option<Epoch>,
     /// In a new copy: the newest wave of which a shard has records. The copy is complete only when all have reached it.
     ahead: Vec<u64>,
-    /// The node id of the last leader.
-    leader: Option<[u8; 16]>,
 }
 
 impl State {
@@ -448,17 +446,17 @@ impl FollowerStore for ReplicaWriter {
     }
 
     fn led_by(&self, leaders: &[[u8; 16]]) {
-        let mut state = self.state.lock();
-        let before = leaders.first().and_then(|leader| state.leader.replace(*leader));
-        // Another leader may lack the wave that a new copy waits for.
-        let may_stall = !state.ahead.is_empty() && before.is_some() && before != state.leader;
-        if let Some((store, _)) = &state.store {
+        if let Some((store, _)) = &self.state.lock().store {
             store.inner.role.set_leaders(leaders);
             if let Some(leader) = leaders.first() {
                 store.inner.shards.iter().for_each(|shard| shard.log.note_leader(*leader));
             }
         }
-        drop(state);
+    }
+
+    /// The new leader may lack the wave that a new copy waits for.
+    fn changed_leader(&self) {
+        let may_stall = !self.state.lock().ahead.is_empty();
         if may_stall {
             self.turn(CopyOutcome::Anew);
         }
@@ -644,13 +642,12 @@ mod tests {
         let leader = options.clone().shards(2).open_in(env.clone(), "/leader").unwrap();
         let copy = ReplicaWriter::vacant(env, "/copy".into(), options, None);
         copy.create(&leader.inner.identity().unwrap()).unwrap();
-        copy.led_by(&[[1; 16]]);
+        copy.changed_leader();
         copy.begin_image(0, None, Some([1; 16])).unwrap();
         let end = ImagePart::Complete { sequence: 0, catalogue: 0, position: vec![0, 7] };
         copy.receive_image(0, end, None).unwrap();
-        copy.led_by(&[[1; 16]]);
         assert_eq!(copy.turned(), None);
-        copy.led_by(&[[2; 16]]);
+        copy.changed_leader();
         assert_eq!(copy.turned(), Some(CopyOutcome::Anew));
     }
 }

@@ -51,6 +51,9 @@ fn they_cost_nothing_but_themselves() {
     // One of the damaged records still has an intact key, which is listed.
     assert_eq!(keys_of(&mut client, "KEYS *"), 19);
     assert_eq!(keys_of(&mut client, "SCAN 0 COUNT 100"), 19);
+    // A flush within a transaction could not delete the other one.
+    let refusal = client.ask("EVAL redis.call('flushdb')redis.call('set','a',1) 0");
+    assert!(refusal.contains("a key is damaged"), "{refusal}");
     assert_eq!(client.ask("GET key14"), "'value14'");
     server.signal("KILL");
     server.ended();

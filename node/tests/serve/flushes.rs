@@ -10,11 +10,16 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const FILL: &str = "MSET a 1 b 1 c 1 d 1 exported 1 f 1";
 
-/// Commands, and their answers after [`FILL`].
+/// [`FILL`] with 200 further keys, which differ from round to round.
+fn fill(round: usize) -> String {
+    FILL.to_owned() + &String::from_iter((0..200).map(|at| format!(" {round}-{at} 1")))
+}
+
+/// Commands, and their answers after any [`fill`].
 const READS: &[(&str, &str)] = &[
     ("GET a", "'1'"),
     ("MGET a f", "['1' '1']"),
-    ("DBSIZE", ":6"),
+    ("DBSIZE", ":206"),
     ("KEYS [c]", "['c']"),
     ("EVAL_RO return{redis.call('GET','a'),redis.call('GET','f')} 0", "['1' '1']"),
 ];
@@ -50,8 +55,8 @@ fn refill_beside(writer: &mut Client, others: &[(SocketAddr, &[(&str, &str)])]) 
                 assert_eq!(exporter.ask("RESET"), "RESET");
             }
         });
-        for _ in 0..40 {
-            assert_eq!(transaction(writer, &["FLUSHDB", FILL]), "[OK OK]");
+        for round in 1..=40 {
+            assert_eq!(transaction(writer, &["FLUSHDB", &fill(round)]), "[OK OK]");
         }
     });
 }
@@ -62,7 +67,7 @@ fn neither_leader_nor_follower_shows_the_flush_without_the_writes() {
         let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
         let follower = follow(place.path("follower").to_str().unwrap(), &replicate);
         let mut writer = leader.client();
-        assert_eq!(writer.ask(FILL), "OK");
+        assert_eq!(writer.ask(&fill(0)), "OK");
         await_answer(follower.address, "MGET a f", "['1' '1']");
         let others = [(leader.address, READS), (leader.address, WRITES), (follower.address, READS)];
         refill_beside(&mut writer, &others);
@@ -74,7 +79,7 @@ fn no_member_shows_the_flush_without_the_writes() {
     let trio = Trio::new();
     let at = trio.leader(0);
     let mut writer = trio.client(at);
-    assert_eq!(writer.ask(FILL), "OK");
+    assert_eq!(writer.ask(&fill(0)), "OK");
     let address = |at: usize| trio.servers[at % 3].address;
     refill_beside(&mut writer, &[(address(at), READS), (address(at + 1), READS)]);
 }
@@ -125,6 +130,19 @@ fn deletes_beyond_a_batch_are_refused_and_a_flush_without_writes_is_not() {
     assert_eq!(client.ask("DBSIZE"), ":2000");
     assert_eq!(transaction(&mut client, &[FILL, "FLUSHDB"]), "[OK OK]");
     assert_eq!(client.ask("DBSIZE"), ":0");
+}
+
+#[test]
+fn deletes_that_nearly_fill_a_batch_send_no_events() {
+    let place = Place::new();
+    create_small(&place.db());
+    let server = Server::start(&place.db(), &[]);
+    let (mut client, mut subscriber) = (server.client(), server.client());
+    (0..24).for_each(|round| assert_eq!(client.ask(&fill(round)), "OK"));
+    assert_eq!(subscriber.ask("CONFIG SET notify-keyspace-events KA"), "OK");
+    subscriber.ask("PSUBSCRIBE __keyspace@*");
+    assert_eq!(transaction(&mut client, &["FLUSHDB", "HSET h f 1"]), "[OK :1]");
+    assert_eq!(subscriber.text(), "['pmessage' '__keyspace@*' '__keyspace@0__:h' 'hset']");
 }
 
 #[test]

@@ -76,6 +76,22 @@ fn a_map_is_not_empty_while_a_row_with_a_time_to_live_moves() {
 }
 
 #[test]
+fn a_map_is_not_empty_while_a_batch_replaces_its_rows() {
+    for_each_store(|store| {
+        let map = store.map_with::<(u64, u8), u64>("cask", CaskOptions::new()).unwrap();
+        (0..20).for_each(|at| map.put(&(0, at), &0).unwrap());
+        let replace = |from, to| {
+            let replaced = store.transact(|tx| {
+                (0..20).try_for_each(|at| tx.delete(&map, &(from, at)).map(drop))?;
+                (0..20).try_for_each(|at| tx.put(&map, &(to, at), &0))
+            });
+            replaced.unwrap();
+        };
+        beside_moves(replace, || assert!(!map.is_empty()));
+    });
+}
+
+#[test]
 fn a_pop_finds_a_row_that_moves() {
     for_each_store(|store| {
         let cask = store.map_with("cask", CaskOptions::new()).unwrap();

@@ -36,7 +36,7 @@ impl View<'_> {
     /// Replaces the clears of a single server's transaction by deletes, if any of its writes must outlast them.
     ///
     /// # Errors
-    /// Errors of the table, and a text if the deletes exceed a batch.
+    /// Errors of the table, and a text if the deletes exceed a batch or a key is damaged.
     #[cold]
     pub(super) fn delete_flushed(&mut self) -> Result<(), CommandError> {
         if !self.writes_beyond_clears()? {
@@ -45,14 +45,24 @@ impl View<'_> {
         if !may_block() {
             return Err(Error::WouldBlock.into());
         }
+        // The deletes are no events. The notes that say so get their room first.
+        self.note_delete();
+        self.evaluation.events.is_irregular = true;
+        if self.keyspace.only_shard.is_none() {
+            self.evaluation.shards.extend(0..self.keyspace.store().shard_count());
+        }
+        self.stage_notes()?;
         for slot in self.evaluation.cleared.iter() {
-            self.delete_stored(slot).map_err(|error| match error {
-                Error::BatchTooLarge { max, .. } => CommandError::Text(format!(
-                    "ERR a transaction or script that flushes and also writes deletes each key, and these deletes \
-                     exceed its limit of {max} bytes. Nothing was written: send the flush on its own"
-                )),
-                error => error.into(),
-            })?;
+            let obstacle = match self.delete_stored(slot) {
+                Ok(()) => continue,
+                Err(Error::BatchTooLarge { max, .. }) => format!("the deletes exceed {max} bytes"),
+                Err(error) if error.is_corruption() => "a key is damaged".to_owned(),
+                Err(error) => return Err(error.into()),
+            };
+            return Err(CommandError::Text(format!(
+                "ERR a transaction or script that flushes and also writes must delete each key, but {obstacle}. \
+                 Nothing was written: send the flush on its own"
+            )));
         }
         (self.evaluation.cleared, self.evaluation.has_deleted_flushed) = (Slots::default(), true);
         Ok(())
@@ -73,11 +83,10 @@ impl View<'_> {
     /// Deletes the stored keys of a table that the evaluation has not written. Other writers are excluded.
     fn delete_stored(&mut self, slot: Slot) -> Result<(), Error> {
         let table = &self.keyspace.existing(slot)?.cask;
-        let mut stored = table.iter();
+        let mut stored = table.iter().exhaustive();
         while let Some(key) = stored.next_key()? {
             if !self.evaluation.has_written(table, &key) {
                 self.stage_in((slot, table), &key, None)?;
-                self.note_delete();
             }
         }
         Ok(())

@@ -150,11 +150,14 @@ impl View<'_> {
     /// As [`View::for_each_key`].
     pub fn len(&mut self) -> Result<u64, Error> {
         let (frozen, snapshot) = (self.evaluation.frozen.clone(), self.snapshot()?.cloned());
+        let overlaps_flush = self.slot().map(|_| self.overlaps_flush())?;
         let Listing { table, own } = self.listing()?;
         let past = match (table, frozen, snapshot) {
             (None, ..) => None,
             (Some(table), Some(frozen), _) => return frozen.len(&table.cask),
-            (Some(table), _, None) => return Ok(table.cask.len()),
+            // The command runs again after the flush, and must not wait for the shards here.
+            (Some(table), _, None) if overlaps_flush => return Ok(table.cask.len()),
+            (Some(table), _, None) => return Ok(table.cask.len_between_batches()),
             (Some(table), _, Some(snapshot)) => Some(table.cask.at(&snapshot)),
         };
         let mut len = past.as_ref().map_or(Ok(0), TableView::<CaskTable>::len)?;
