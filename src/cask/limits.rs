@@ -106,6 +106,8 @@ impl CaskTable {
                 shard.join_cache_group(self.shared.id, &first.group().cloned().unwrap_or_default());
             }
         }
+        let keydirs = self.shared.keydirs.iter().flatten();
+        CacheGroup::share_attached(&Vec::from_iter(keydirs.filter_map(|keydir| keydir.group())));
     }
 
     /// Returns whether the policy finds a row to evict in some group.

@@ -8,6 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicU64};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// The tables of a [`CacheGroup`].
 #[derive(Debug, Default)]
@@ -25,6 +26,8 @@ pub struct CacheGroup {
     /// Upper bound on the size of all rows: puts raise it, and only a recount lowers it.
     size: AtomicU64,
     attached: AtomicU64,
+    /// The groups of all shards, each of which counts an equal share of the attached bytes.
+    sharers: OnceLock<Vec<Weak<Self>>>,
     now: AtomicU16,
     /// Bytes of new rows since the last tick.
     inserted: AtomicU64,
@@ -32,9 +35,9 @@ pub struct CacheGroup {
 
 impl Default for CacheGroup {
     fn default() -> Self {
-        let (members, size, attached, inserted) = Default::default();
+        let (members, size, attached, sharers, inserted) = Default::default();
         let (size_max, now) = (u64::MAX.into(), START.into());
-        Self { members, size_max, size, attached, now, inserted }
+        Self { members, size_max, size, attached, sharers, now, inserted }
     }
 }
 
@@ -74,9 +77,22 @@ impl CacheGroup {
         self.attached.load(Relaxed)
     }
 
+    /// Makes the groups of all shards share the attached bytes of each row. Later calls change nothing.
+    pub fn share_attached(all: &[&Arc<Self>]) {
+        for group in all {
+            group.sharers.get_or_init(|| all.iter().copied().map(Arc::downgrade).collect());
+        }
+    }
+
     /// Subtracts the attached bytes of a row that has lost them.
     pub(crate) fn release(&self, bytes: u64) {
-        let _ = self.attached.fetch_update(Relaxed, Relaxed, |all| Some(all.saturating_sub(bytes)));
+        let sharers = self.sharers.get().map_or(&[][..], Vec::as_slice);
+        for group in sharers.iter().filter_map(Weak::upgrade) {
+            let share = bytes.div_ceil(sharers.len() as u64);
+            let _ = group
+                .attached
+                .fetch_update(Relaxed, Relaxed, |all| Some(all.saturating_sub(share)));
+        }
     }
 
     /// Sets the attached bytes of all rows.

@@ -178,7 +178,7 @@ impl MaxMemory {
         }
         let mut groups = keyspace.table().cache_groups().peekable();
         if groups.peek().is_some() {
-            // A removal has released only the last estimate of its parts, and only on its own shard.
+            // A removal has released only the last estimate of its parts.
             let parts = keyspace.size_of_parts().saturating_sub(keyspace.owners.garbage());
             let attached = parts / keyspace.shards().len() as u64;
             groups.for_each(|group| group.cap_attached(attached));
