@@ -207,7 +207,9 @@ impl<'a> View<'a> {
     fn repeat_if_over(&self, error: Error) -> Error {
         let Evaluation { quiet, uncommitted, .. } = &*self.evaluation;
         match error {
-            Error::SnapshotOver { .. } if quiet.is_some() || uncommitted.is_some() => {
+            Error::SnapshotOver { .. }
+                if quiet.is_some() || uncommitted.is_some() || self.outlasts_leaders_flush() =>
+            {
                 Error::Conflict
             }
             error => error,

@@ -12,6 +12,9 @@ use slotcask::Error;
 /// A command that has found further keys this many times locks all keys.
 const RETRIES_MAX: u8 = 3;
 
+/// A follower's command fails after this many flushes have interrupted it.
+const FLUSHES_MAX: u8 = 16;
+
 /// The right to commit, in addition to the evaluation's own lock.
 #[derive(Default)]
 pub(super) struct Access<'a> {
@@ -75,7 +78,17 @@ impl<'a> View<'a> {
 
     /// Asks for all keys.
     pub fn lock_all(&mut self) {
-        self.resume(self.keyspace.locks.request(Mode::All, Vec::new()).into());
+        let previous = self.take_lock().filter(|lock| lock.mode() == Mode::All);
+        let mut lock = self.keyspace.locks.request(Mode::All, Vec::new());
+        lock.retries = previous.map_or(0, |lock| lock.retries.saturating_add(1));
+        self.resume(lock.into());
+    }
+
+    /// Returns whether the command may run again after the loss of its snapshot. No lock keeps the flushes of a follower's
+    /// leader away.
+    pub(super) fn outlasts_leaders_flush(&self) -> bool {
+        let retries = self.evaluation.lock.as_ref().map_or(0, |lock| lock.retries);
+        self.keyspace.store().is_copy() && retries < FLUSHES_MAX
     }
 
     /// Makes the requested lock take effect. Returns its mode, if there is one.
