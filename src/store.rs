@@ -103,6 +103,8 @@ pub(crate) struct StoreInner {
     pub found: Vec<ShardStats>,
     /// Locked during a change of the catalogue.
     pub catalogue: Mutex<Catalogue>,
+    /// See [`Store::in_one_step`]. Taken before any other lock.
+    pub step: Mutex<()>,
     /// Held only briefly. A thread that holds this lock takes no other lock.
     pub names: RwLock<Names>,
     /// Number of drops and renames since the opening. It changes under the lock of `names`.

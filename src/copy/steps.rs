@@ -94,7 +94,7 @@ impl Backup {
     /// Makes the current state of the source the content of the backup. All shards must have copied their live records.
     pub fn choose_moment(&self, parts: &mut [BackupPart]) {
         debug_assert!(parts.iter().all(|part| part.last.is_some()));
-        let (ends, _) = self.source.inner.end_wave();
+        let (ends, _) = self.source.in_one_step(|| self.source.inner.end_wave());
         for part in parts {
             part.end = Some(ends[part.shard]);
         }

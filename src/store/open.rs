@@ -300,6 +300,7 @@ impl Store {
             shards,
             found,
             catalogue: Mutex::new(catalogue),
+            step: Mutex::new(()),
             names: RwLock::new(names),
             names_taken: AtomicU64::new(0),
             pool: Pool::default(),

@@ -206,6 +206,7 @@ impl Store {
             shards: Vec::new(),
             found: Vec::new(),
             catalogue: Default::default(),
+            step: Default::default(),
             names: Default::default(),
             names_taken: Default::default(),
             pool: Default::default(),

@@ -5,7 +5,7 @@ use super::{Transaction, TransactionBackend};
 use crate::batch::Savepoint;
 use crate::cask::CaskTable;
 use crate::options::WriteOptions;
-use crate::store::Store;
+use crate::store::{Store, promoted};
 use crate::view::TableView;
 use slotcask_shard::Result;
 
@@ -16,6 +16,15 @@ impl Store {
     #[must_use]
     pub fn batch_mark(&self, shard: u32) -> u64 {
         self.inner.shards.get(shard as usize).map_or(0, |shard| shard.batch_mark.get())
+    }
+
+    /// Runs `f` while no other such call runs, and no backup chooses its moment. For clears and writes that belong together,
+    /// and for snapshots that must not lie between them.
+    #[doc(hidden)]
+    pub fn in_one_step<T>(&self, f: impl FnOnce() -> T) -> T {
+        promoted!(self.inner, store => store.in_one_step(f));
+        let _step = self.inner.step.lock();
+        f()
     }
 
     /// As [`Store::begin`], for a transaction whose reads and times to live all use the time `now_ms`. If that is `None`,

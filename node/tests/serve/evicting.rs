@@ -2,6 +2,7 @@
 
 use crate::common::{Client, Place, Server};
 use crate::replicated::{await_answer, follow, lead};
+use crate::several_shards::four_shards;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
 
@@ -208,6 +209,29 @@ fn the_parts_of_a_removed_key_cost_no_other_keys() {
         await_limit(&mut client, 3 << 20);
         assert_eq!(number(&mut client, "evicted_keys"), evicted, "{removal}");
     }
+}
+
+#[test]
+fn a_transaction_may_use_the_room_of_the_parts_that_it_removes() {
+    let (place, value) = (four_shards(), "v".repeat(5000));
+    let server = Server::start(&place.db(), &["--maxmemory-policy", "allkeys-lru"]);
+    let mut client = server.client();
+    each(&mut client, 0..600, &format!("RPUSH big {value}"));
+    let limit = number(&mut client, "used_memory_dataset") + 300_000;
+    assert_eq!(client.ask(&format!("CONFIG SET maxmemory {limit}")), "OK");
+    // The first eviction shows that the parts count.
+    let mut next = 0;
+    while number(&mut client, "evicted_keys") == 0 {
+        fill(&mut client, next..next + 20, "");
+        assert_eq!(client.ask("LLEN big"), ":600");
+        next += 20;
+    }
+    await_limit(&mut client, limit);
+    let pairs = String::from_iter((0..200).map(|key| format!(" new{key} {value}")));
+    ["MULTI", "DEL big", &format!("MSET{pairs}")].iter().for_each(|line| drop(client.ask(line)));
+    assert_eq!(client.ask("EXEC"), "[:1 OK]");
+    let keys = String::from_iter((0..200).map(|key| format!(" new{key}")));
+    assert_eq!(client.ask(&format!("EXISTS{keys}")), ":200");
 }
 
 #[test]

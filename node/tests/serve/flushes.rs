@@ -146,6 +146,31 @@ fn deletes_that_nearly_fill_a_batch_send_no_events() {
 }
 
 #[test]
+fn a_flush_of_the_leader_fails_no_read_of_a_follower() {
+    let place = four_shards();
+    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
+    let follower = follow(place.path("follower").to_str().unwrap(), &replicate);
+    let (mut writer, is_done) = (leader.client(), &AtomicBool::new(false));
+    assert_eq!(writer.ask(FILL), "OK");
+    await_answer(follower.address, "GET a", "'1'");
+    std::thread::scope(|scope| {
+        let _stop = Stop(is_done);
+        for commands in [["GET a", "DBSIZE"], ["GET a", "KEYS *"]] {
+            let mut client = follower.client();
+            scope.spawn(move || {
+                while !is_done.load(Relaxed) {
+                    let seen = transaction(&mut client, &commands);
+                    assert!(!seen.contains("ERR"), "{seen}");
+                }
+            });
+        }
+        for _ in 0..100 {
+            assert_eq!([FILL, "FLUSHDB", "WAIT 1 0"].map(|it| writer.ask(it)), ["OK", "OK", ":1"]);
+        }
+    });
+}
+
+#[test]
 fn a_reader_of_two_databases_sees_both_flushed_or_neither() {
     let place = four_shards();
     let server = Server::start(&place.db(), &[]);
@@ -163,6 +188,29 @@ fn a_reader_of_two_databases_sees_both_flushed_or_neither() {
             let fill = ["SELECT 0", "SET a 1", "SELECT 1", "SET a 1"];
             assert_eq!(transaction(&mut writer, &fill), "[OK OK OK OK]");
             assert_eq!(writer.ask("FLUSHALL"), "OK");
+        }
+    });
+}
+
+/// A member applies each entry in this way.
+#[test]
+fn no_backup_lies_between_a_clear_and_the_writes_of_its_step() {
+    let place = Place::new();
+    let store = slotcask::Store::open(place.db()).unwrap();
+    let (table, is_done) = (store.cask("keys").unwrap(), AtomicBool::new(false));
+    table.put("a", "1").unwrap();
+    std::thread::scope(|scope| {
+        let _stop = Stop(&is_done);
+        scope.spawn(|| {
+            while !is_done.load(Relaxed) {
+                let refill = || store.clear_table("keys").and_then(|()| table.put("a", "1"));
+                store.in_one_step(refill).unwrap();
+            }
+        });
+        for number in 0..8 {
+            let path = place.path(&format!("backup-{number}"));
+            store.backup(&path).unwrap();
+            assert_eq!(slotcask::Store::open(path).unwrap().open_cask("keys").unwrap().len(), 1);
         }
     });
 }

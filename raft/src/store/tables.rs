@@ -550,8 +550,8 @@ impl StateMachine for TableMachine {
         let live = self.directory.live();
         let keeps_previous = self.progress.0.lock().previous_wanted > 0;
         let apply = |entry: &Entry| {
-            let Effects { is_void, is_batch, expired, previous } =
-                driven::writing(|| live.apply(entry, keeps_previous))?;
+            let apply = || driven::writing(|| live.apply(entry, keeps_previous));
+            let Effects { is_void, is_batch, expired, previous } = live.store.in_one_step(apply)?;
             if is_batch {
                 self.last_batch.store(entry.id.index, Ordering::Release);
             }

@@ -17,9 +17,6 @@ use slotcask_rdb::{Dialect, Key, Version, Writer};
 use std::io::{self, Write};
 use std::rc::Rc;
 
-/// Number of milliseconds for which an export waits for a flush to end.
-const FLUSH_PAUSES: u32 = 30_000;
-
 /// All keys at one moment.
 #[derive(Debug)]
 pub struct Export {
@@ -64,7 +61,7 @@ impl Export {
     /// Takes the snapshot.
     ///
     /// # Errors
-    /// Errors of the store. [`Error::TimedOut`] if a flush does not end.
+    /// Errors of the store.
     pub fn begin(keyspace: &Keyspace) -> Result<Self, Error> {
         let count = || {
             let mut slots = Slot::all_of_keys().chain([Slot::PARTS, Slot::META]);
@@ -72,16 +69,10 @@ impl Export {
                 keyspace.find(slot).map(|it| sum + usize::from(it.is_some()))
             })
         };
-        // A snapshot does not cover later tables. Tables are only added, so that repetition ends.
-        let mut pauses = 0..FLUSH_PAUSES;
+        // A snapshot does not cover later tables. Tables are only added, so the loop ends.
         loop {
-            let (flush_mark, before) = (keyspace.flush_mark(), count()?);
-            let snapshot = keyspace.store().snapshot()?;
-            if keyspace.has_flushed_since(flush_mark) {
-                pauses.next().ok_or(Error::TimedOut { accepted: false })?;
-                std::thread::sleep(std::time::Duration::from_millis(1));
-                continue;
-            }
+            let (before, store) = (count()?, keyspace.store());
+            let snapshot = store.in_one_step(|| store.snapshot())?;
             let table = |slot| keyspace.find(slot).map(|it| it.map(|it| it.cask.at(&snapshot)));
             let (meta, parts) = (table(Slot::META)?, Parts(table(Slot::PARTS)?));
             let tables: Vec<_> = Slot::all_of_keys().map(table).collect::<Result<_, _>>()?;

@@ -241,12 +241,6 @@ impl Keyspace {
         self.flushes.load(Ordering::Acquire)
     }
 
-    /// Returns whether such a commit has been in progress at any time since the call that returned `mark`.
-    #[inline]
-    pub fn has_flushed_since(&self, mark: u64) -> bool {
-        mark % 2 == 1 || mark != self.flush_mark()
-    }
-
     /// Returns the period that the next write ends.
     pub fn begin_quiet(&self) -> Quiet {
         Quiet(self.quiet.fetch_or(1, Ordering::SeqCst) | 1)

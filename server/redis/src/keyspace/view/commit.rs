@@ -113,9 +113,8 @@ impl View<'_> {
             if size > store.batch_len_max() {
                 return Err(Error::BatchTooLarge { found: size, max: store.batch_len_max() });
             }
-            for slot in cleared.iter() {
-                store.clear_table(keyspace.existing(slot)?.cask.name())?;
-            }
+            let clear = |slot| store.clear_table(keyspace.existing(slot)?.cask.name());
+            store.in_one_step(|| cleared.iter().try_for_each(clear))?;
         }
         // A command cannot run again after it has counted a put of a key that it watches.
         let (may_repeat, swapped) = (absent.is_empty(), *swapped);

@@ -97,10 +97,9 @@ impl View<'_> {
     #[inline]
     pub fn overlaps_flush(&self) -> bool {
         let Evaluation { flush_mark, used, has_written_directly, scope, .. } = &*self.evaluation;
-        let Some(mark) = flush_mark.get().filter(|mark| self.keyspace.has_flushed_since(**mark))
-        else {
-            return false;
-        };
+        let has_flushed_since =
+            |mark: &&u64| **mark % 2 == 1 || **mark != self.keyspace.flush_mark();
+        let Some(mark) = flush_mark.get().filter(has_flushed_since) else { return false };
         let was_cleared = |table: &Table| table.last_flush.load(Ordering::SeqCst) >= (*mark).max(1);
         // A plain `SET` must not write twice.
         !(*has_written_directly && *scope == Scope::Command)
