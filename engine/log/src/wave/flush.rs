@@ -9,6 +9,14 @@ use slotcask_format::mutants;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+/// After its own part, the holder of the role looks this often whether the others are synced, before it sleeps. That takes
+/// about 100 µs. The other threads began a wake-up later, and a second wake-up would add a sixth to a lone transaction.
+const LOOKS: u32 = 400;
+/// Spins between two looks.
+const SPINS: u32 = 16;
+/// The holder sleeps at once if a part has more records: its writers need the core.
+const SPINS_UP_TO: u32 = 4;
+
 /// The parts of the wave in flight that wait for a thread. The holder of the role writes those that no other one takes.
 pub(super) struct Parts {
     /// By shard.
@@ -22,6 +30,14 @@ impl Parts {
     pub(super) fn new(shards: usize) -> Self {
         let offered = std::iter::repeat_with(Mutex::default).take(shards).collect();
         Self { offered, pending: Mutex::new(0), synced: Condvar::new() }
+    }
+
+    /// Waits until all offered parts are synced. Sleeps only after this number of looks.
+    fn await_synced(&self, looks: u32) {
+        for _ in (0..looks).take_while(|_| *self.pending.lock() > 0) {
+            (0..SPINS).for_each(|_| std::hint::spin_loop());
+        }
+        self.synced.wait_while(&mut self.pending.lock(), |pending| *pending > 0);
     }
 }
 
@@ -93,6 +109,7 @@ impl<S> Waves<S> {
 
     /// Writes and syncs the parts of a wave, on the threads of their shards if those run.
     fn write_all(&self, mut parts: Vec<(&dyn Member<S>, OpenFlush)>, own: &ShardLog<S>) {
+        let is_small = parts.iter().all(|(_, part)| part.count <= SPINS_UP_TO);
         let here = parts.iter().position(|(member, _)| std::ptr::eq(member.log(), own));
         let Some(first) = (!parts.is_empty()).then(|| parts.remove(here.unwrap_or(0))) else {
             return;
@@ -116,7 +133,7 @@ impl<S> Waves<S> {
         }
         // A thread that has not woken by now is slower than this one.
         offered.into_iter().for_each(|member| _ = self.write_offered(member.log()));
-        self.parts.synced.wait_while(&mut self.parts.pending.lock(), |pending| *pending > 0);
+        self.parts.await_synced(if is_small { LOOKS } else { 0 });
     }
 
     fn write(&self, log: &ShardLog<S>, part: &OpenFlush) -> Written {
