@@ -166,9 +166,11 @@ impl<'a> Checked<'a> {
             }
             Ok(is_packed.then_some(value))
         };
-        let unpacked: std::result::Result<_, Reason> =
-            records.iter().zip(&tables).map(unpack).collect();
-        let unpacked = unpacked.map_err(|reason| store.bad_record(shard, reason))?;
+        // Collecting results would grow the list in steps.
+        let mut unpacked = Vec::with_capacity(records.len());
+        for value in records.iter().zip(&tables).map(unpack) {
+            unpacked.push(value.map_err(|reason: Reason| store.bad_record(shard, reason))?);
+        }
         Ok(Self { records, tables, unpacked })
     }
 

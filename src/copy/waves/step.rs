@@ -12,6 +12,9 @@ use slotcask_replication::store::Run;
 use slotcask_shard::{Error, Result, ShardGuard, WaitPolicy, WriteBlocked};
 use std::sync::Arc;
 
+/// The memory of a key is prefetched this many records before its own.
+const AHEAD: usize = 4;
+
 /// The records of one shard in a step.
 pub(super) struct Part {
     pub shard: usize,
@@ -170,7 +173,12 @@ fn write(
     steps: &[slotcask_shard::Step<'_>],
 ) -> Result<()> {
     guard.pin(!mutants::active("follower_splits_part"));
-    let written = checked.batches().try_for_each(|batch| checked.write(guard, steps, batch));
+    let written = checked.batches().try_for_each(|batch| {
+        if let Some((Some(key), _)) = steps.get(batch.end + AHEAD) {
+            guard.prefetch(*key);
+        }
+        checked.write(guard, steps, batch)
+    });
     guard.pin(false);
     let Err(blocked) = written else { return Ok(()) };
     let cause = match blocked {

@@ -117,6 +117,16 @@ impl ShardGuard<'_> {
         }
     }
 
+    /// Prefetches the memory that a write to a key of a cask table will search.
+    #[inline]
+    pub fn prefetch(&self, key: HashedKey<'_>) {
+        if let HashedKey::Cask(table, hash) = key
+            && let Some(keydir) = &table.keydirs[usize::from(self.shard.number)]
+        {
+            keydir.prefetch(hash);
+        }
+    }
+
     /// Finds a key of a fixed table. Returns `None` if the table was dropped.
     #[inline(always)]
     pub(super) fn find_slot(&self, table: u32, hash: u64, key: &[u8]) -> Option<Row<'static>> {
