@@ -24,10 +24,12 @@ fn tune(options: Options) -> Options {
 #[must_use]
 pub fn run(first: u64, seeds: u64) -> (u64, Option<String>) {
     type Life = fn(&mut Random) -> Outcome<u64>;
-    let lives: [(&str, Life); 3] = [
+    let lives: [(&str, Life); 5] = [
         ("power losses", crashes::power_losses),
         ("a failing sync", crashes::failing_sync),
         ("followers", followers::follow),
+        ("a dropped part of a leader", followers::revive_on_leader),
+        ("a dropped part of a follower", followers::revive_on_follower),
     ];
     let mut judged = 0;
     for (seed, (name, life)) in (first..first + seeds).flat_map(|seed| lives.map(|it| (seed, it))) {

@@ -91,7 +91,7 @@ impl Opening {
         let later = self.cuts.iter().filter(|(epoch, _)| *epoch > header.epoch.get());
         let last = later.map(|(_, last)| *last).min()?;
         let is_cut = header.next_sequence() - 1 > last && self.state().redo_sequence <= last + 1;
-        is_cut.then_some(last)
+        (is_cut && !mutants::active("epoch_erases_nothing")).then_some(last)
     }
 
     /// Writes the first manifest of a new shard. The caller has created the directory.

@@ -72,7 +72,10 @@ pub fn agree(
         let tail = &mut tails[at];
         let (Some(part), Some(opening)) = (tail.parts.pop(), &mut openings[at]) else { continue };
         if part.last > tail.watermark {
-            (tail.last, opening.dropped) = (part.first - 1, Some(part.first));
+            opening.dropped = Some(part.first);
+            if !mutants::active("opening_tests_once") {
+                tail.last = part.first - 1;
+            }
             continue;
         }
         let (found, needed) = (tails[short].last, part.position[short]);

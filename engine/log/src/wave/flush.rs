@@ -74,25 +74,13 @@ impl<S> Waves<S> {
             return;
         }
         let _flushing = Flushing { waves: self, is_offered: false };
-        let wave = self.commit.durable() + 1;
-        self.commit.begin(wave);
-        let is_cut_short = self.counter.end(wave);
-        let mut parts = Vec::new();
-        for (member, (_, taken)) in members.iter().zip(&self.shards) {
-            if let Some(part) = member.log().take_part(wave, is_cut_short) {
-                taken.store(part.last_sequence(), Ordering::Release);
-                parts.push((&**member, part));
-            }
-        }
-        // A follower may have failed in the middle of a part while this thread waited for that shard's lock.
-        if self.commit.is_poisoned() {
-            return;
-        }
-        self.begun.store(wave, Ordering::Release);
-        let taken = self.shards.iter().map(|(_, taken)| taken.load(Ordering::Relaxed));
-        let position: Arc<[u64]> = taken.collect();
-        for (_, part) in &parts {
-            part.append_position(&named(&position, &parts));
+        let mut wave = self.commit.durable() + 1;
+        let Some((mut parts, mut position)) = self.take(wave, &members) else { return };
+        if mutants::active("next_wave_does_not_wait")
+            && let Some((more, later)) = self.take(wave + 1, &members)
+        {
+            parts.extend(more);
+            (wave, position) = (wave + 1, later);
         }
         self.time_ms.fetch_max(own.now_ms(), Ordering::Relaxed);
         let logs = || members.iter().map(|member| member.log()).zip(&*position);
@@ -107,8 +95,36 @@ impl<S> Waves<S> {
         }
     }
 
+    /// Ends `wave`, and returns its parts and its position; `None` if the logs are poisoned.
+    fn take<'a>(
+        &self,
+        wave: u64,
+        members: &'a [Arc<dyn Member<S>>],
+    ) -> Option<(Vec<Part<'a, S>>, Arc<[u64]>)> {
+        self.commit.begin(wave);
+        let is_cut_short = self.counter.end(wave);
+        let mut parts = Vec::new();
+        for (member, (_, taken)) in members.iter().zip(&self.shards) {
+            if let Some(part) = member.log().take_part(wave, is_cut_short) {
+                taken.store(part.last_sequence(), Ordering::Release);
+                parts.push((&**member, part));
+            }
+        }
+        // A follower may have failed in the middle of a part while this thread waited for that shard's lock.
+        if self.commit.is_poisoned() {
+            return None;
+        }
+        self.begun.store(wave, Ordering::Release);
+        let taken = self.shards.iter().map(|(_, taken)| taken.load(Ordering::Relaxed));
+        let position: Arc<[u64]> = taken.collect();
+        for (_, part) in &parts {
+            part.append_position(&named(&position, &parts));
+        }
+        Some((parts, position))
+    }
+
     /// Writes and syncs the parts of a wave, on the threads of their shards if those run.
-    fn write_all(&self, mut parts: Vec<(&dyn Member<S>, OpenFlush)>, own: &ShardLog<S>) {
+    fn write_all(&self, mut parts: Vec<Part<'_, S>>, own: &ShardLog<S>) {
         let is_small = parts.iter().all(|(_, part)| part.count <= SPINS_UP_TO);
         let here = parts.iter().position(|(member, _)| std::ptr::eq(member.log(), own));
         let Some(first) = (!parts.is_empty()).then(|| parts.remove(here.unwrap_or(0))) else {
@@ -126,7 +142,7 @@ impl<S> Waves<S> {
                 kept.push((member, part));
             }
         }
-        let write = |(member, part): &(&dyn Member<S>, _)| self.write(member.log(), part);
+        let write = |(member, part): &Part<'_, S>| self.write(member.log(), part);
         let written = Vec::from_iter(kept.iter().map(write));
         for ((member, part), written) in kept.into_iter().zip(written) {
             member.log().finish_part(part, written);
@@ -153,10 +169,13 @@ impl<S> Waves<S> {
     }
 }
 
+/// A shard with its flush of a wave.
+type Part<'a, S> = (&'a dyn Member<S>, OpenFlush);
+
 type Written = Result<crate::flush::Sent, slotcask_io::IoError>;
 
 /// The position as the parts name it.
-fn named<S>(position: &Arc<[u64]>, parts: &[(&dyn Member<S>, OpenFlush)]) -> Arc<[u64]> {
+fn named<S>(position: &Arc<[u64]>, parts: &[Part<'_, S>]) -> Arc<[u64]> {
     if !mutants::active("position_names_only_parts") {
         return Arc::clone(position);
     }

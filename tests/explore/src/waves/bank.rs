@@ -113,6 +113,26 @@ impl Bank {
         Self { states: self.states[..=at].to_vec() }
     }
 
+    /// Makes a small transfer, and no upkeep.
+    pub fn transfer(&mut self, store: &Store, random: &mut Random) -> Result<()> {
+        let (id, mut state) = (self.states.len() as u64, self.states[self.last()].clone());
+        transfer(store, &mut state, (id, &id.to_be_bytes()), random)?;
+        self.states.push(state);
+        Ok(())
+    }
+
+    /// Puts each key of the feed that does not lie on `shard`.
+    pub fn put_beside(&mut self, store: &Store, shard: u32) -> Result<()> {
+        let feed = store.open_cask("feed")?;
+        for key in (0..FEED_KEPT).filter(|key| store.shard_of(&key.to_be_bytes()) != shard) {
+            let (id, mut state) = (self.states.len() as u64, self.states[self.last()].clone());
+            feed.put(key.to_be_bytes(), id.to_be_bytes())?;
+            state.set("feed", key, id);
+            self.states.push(state);
+        }
+        Ok(())
+    }
+
     /// Makes one write, and sometimes some upkeep. Returns tickets, each of which acknowledges the write. A write that
     /// fails may survive, so its state counts too.
     pub fn write(&mut self, store: &Store, random: &mut Random) -> Result<Vec<Ticket>> {
@@ -163,30 +183,39 @@ fn change(store: &Store, state: &mut State, id: u64, random: &mut Random) -> Res
             state.set("feed", key, id);
             feed.put(key.to_be_bytes(), value)
         }
-        _ => {
-            let (from, amount) = (random.below(ACCOUNTS), 1 + random.below(100));
-            let moves = [
-                (from, amount.wrapping_neg()),
-                ((from + 1 + random.below(ACCOUNTS - 1)) % ACCOUNTS, amount),
-            ];
-            for (account, amount) in moves {
-                state.set(
-                    TABLES[account as usize % 3],
-                    account,
-                    state.balance(account).wrapping_add(amount),
-                );
-            }
-            state.set("feed", key, id);
-            store.transact(|transaction| {
-                for (account, amount) in moves {
-                    let key = account.to_be_bytes();
-                    with_table!(store, account, table => {
-                        let balance = transaction.get(&table, &key)?.map_or(0, |bytes| word(&bytes));
-                        transaction.put(&table, &key, &balance.wrapping_add(amount).to_be_bytes())
-                    })?;
-                }
-                transaction.put(&feed, &key.to_be_bytes(), &value)
-            })
-        }
+        _ => transfer(store, state, (id, &value), random),
     }
+}
+
+/// Moves money between two accounts, and notes write `id` with its value in the feed.
+fn transfer(
+    store: &Store,
+    state: &mut State,
+    (id, value): (u64, &[u8]),
+    random: &mut Random,
+) -> Result<()> {
+    let (feed, key) = (store.open_cask("feed")?, id % FEED_KEPT);
+    let (from, amount) = (random.below(ACCOUNTS), 1 + random.below(100));
+    let moves = [
+        (from, amount.wrapping_neg()),
+        ((from + 1 + random.below(ACCOUNTS - 1)) % ACCOUNTS, amount),
+    ];
+    for (account, amount) in moves {
+        state.set(
+            TABLES[account as usize % 3],
+            account,
+            state.balance(account).wrapping_add(amount),
+        );
+    }
+    state.set("feed", key, id);
+    store.transact(|transaction| {
+        for (account, amount) in moves {
+            let key = account.to_be_bytes();
+            with_table!(store, account, table => {
+                let balance = transaction.get(&table, &key)?.map_or(0, |bytes| word(&bytes));
+                transaction.put(&table, &key, &balance.wrapping_add(amount).to_be_bytes())
+            })?;
+        }
+        transaction.put(&feed, &key.to_be_bytes(), value)
+    })
 }

@@ -1,6 +1,10 @@
 //! A leader, its follower, and a follower of that one. The shards' connections have different speeds, and break. The
 //! followers crash, and the first is promoted at some moment.
 
+mod revivals;
+
+pub use revivals::{revive_on_follower, revive_on_leader};
+
 use super::bank::{Bank, State};
 use super::{Outcome, SHARDS, tune};
 use crate::random::Random;
@@ -155,15 +159,14 @@ impl World {
     }
 }
 
-/// Runs one life. Returns the number of judged states.
-pub fn follow(random: &mut Random) -> Outcome<u64> {
+/// Starts the leader, and creates its tables.
+fn begin(is_earlier: bool, leaders: [usize; 3], random: &mut Random) -> Outcome<World> {
     let mut machines = Vec::from_iter((0..3).map(|number| Machine::new(number, random)));
     for machine in &mut machines {
         // A follower's flushes are smaller than the parts that it gets.
         (machine.tune, machine.history_limit) = (|options| tune(options).flush_size(4 << 10), None);
     }
     machines[0].tune = tune;
-    let is_earlier = random.below(3) == 0;
     if is_earlier {
         machines[0].is_independent = true;
         machines[0].lead().map_err(told)?;
@@ -173,8 +176,7 @@ pub fn follow(random: &mut Random) -> Outcome<u64> {
     machines[0].lead().map_err(told)?;
     let bank = Bank::found(&store_of(&machines[0]).expect("it leads")).map_err(told)?;
     let (links, writes) = (Links::new(), Vec::new());
-    let leaders = [0, 0, random.below(2) as usize];
-    let mut world = World {
+    Ok(World {
         machines,
         leaders,
         links,
@@ -185,7 +187,13 @@ pub fn follow(random: &mut Random) -> Outcome<u64> {
         acknowledged: [0; 3],
         judged: 0,
         is_earlier,
-    };
+    })
+}
+
+/// Runs one life. Returns the number of judged states.
+pub fn follow(random: &mut Random) -> Outcome<u64> {
+    let (is_earlier, leaders) = (random.below(3) == 0, [0, 0, random.below(2) as usize]);
+    let mut world = begin(is_earlier, leaders, random)?;
     (0..if is_earlier { 0 } else { random.below(40) }).try_for_each(|_| world.write(0, random))?;
     (1..3).try_for_each(|at| world.machines[at].follow(leaders[at])).map_err(told)?;
     (0..if is_earlier { 300 } else { 0 }).try_for_each(|_| world.round(None, random))?;
