@@ -115,15 +115,15 @@ impl MaxMemory {
     pub fn settle(&self, keyspace: &Keyspace) {
         let table = keyspace.table();
         let Some(share) = table.cache_groups().next().map(|group| group.size_max()) else { return };
-        let groups = table.cache_groups().count() as u64;
+        let (groups, parts) = (table.cache_groups().count() as u64, keyspace.size_of_parts());
         if groups > 1 {
-            // This precedes the count, after which a put on each shard would evict for the same excess.
+            // The count below has only parts for which this has made room. Otherwise a put on each shard would evict for the
+            // same excess.
             let excess = || keyspace.live_size().saturating_sub(share.saturating_mul(groups));
             (0..EVICTIONS_MAX)
                 .all(|_| excess() > 0 && table.evict_coldest(excess().div_ceil(groups)));
         }
         // Under the lock of the list, no key can lose its parts between the count and its use.
-        let parts = keyspace.size_of_parts();
         let count = || {
             let attached = parts.saturating_sub(keyspace.owners.garbage()) / groups;
             table.cache_groups().for_each(|group| group.set_attached(attached));
