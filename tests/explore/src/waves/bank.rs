@@ -196,10 +196,15 @@ fn transfer(
 ) -> Result<()> {
     let (feed, key) = (store.open_cask("feed")?, id % FEED_KEPT);
     let (from, amount) = (random.below(ACCOUNTS), 1 + random.below(100));
-    let moves = [
-        (from, amount.wrapping_neg()),
-        ((from + 1 + random.below(ACCOUNTS - 1)) % ACCOUNTS, amount),
-    ];
+    // The first transfer spans shards, so that a store without waves gets them.
+    let shard_of = |account: u64| store.shard_of(&account.to_be_bytes());
+    let fits = |to: &u64| *to != from && (state.has_transfer() || shard_of(*to) != shard_of(from));
+    let first = from + 1 + random.below(ACCOUNTS - 1);
+    let to = (first..first + ACCOUNTS)
+        .map(|to| to % ACCOUNTS)
+        .find(fits)
+        .expect("accounts lie on several shards");
+    let moves = [(from, amount.wrapping_neg()), (to, amount)];
     for (account, amount) in moves {
         state.set(
             TABLES[account as usize % 3],
