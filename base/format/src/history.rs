@@ -121,7 +121,9 @@ impl History {
                 .epochs
                 .iter()
                 .rev()
-                .take_while(|later| later.number > epoch)
+                .take_while(|later| {
+                    later.number > epoch && !crate::mutants::active("epoch_erases_nothing")
+                })
                 .all(|later| sequence <= later.cuts[usize::from(shard)])
     }
 

@@ -42,7 +42,7 @@ pub const WAVES: &[(&str, &str)] = &[
     ("next_wave_does_not_wait", "a wave is written before the one before it is durable"),
     ("opening_keeps_partial_wave", "an opening keeps the parts of an incomplete wave"),
     ("opening_tests_once", "an opening keeps a part that needs one which it has dropped"),
-    ("epoch_erases_nothing", "an opening keeps a flush that a later epoch has cut off"),
+    ("epoch_erases_nothing", "records that a later epoch has cut off are kept"),
     (
         "manifest_counts_own_restart",
         "a manifest counts a restart flush before the other shards have written theirs",

@@ -25,13 +25,21 @@ fn parts_on(disk: &SimDisk) -> Vec<(String, usize)> {
     parts
 }
 
-/// The disk when all parts of its first wave are written, and none is synced. `None` if that wave has one part.
-fn first_wave(cuts: &[SimDisk]) -> Option<&SimDisk> {
-    let ends_writes = |pair: &&[SimDisk]| parts_on(&pair[1]).len() < parts_on(&pair[0]).len();
-    cuts.windows(2).find(ends_writes).map(|pair| &pair[0]).filter(|disk| parts_on(disk).len() > 1)
+/// The disk when all parts of its last wave with several are written, and none is synced.
+fn last_wave(cuts: &[SimDisk]) -> Option<&SimDisk> {
+    let len = |disk: &SimDisk| parts_on(disk).len();
+    let is_peak = |it: &&[SimDisk]| len(&it[1]) > len(&it[0]).max(1) && len(&it[1]) > len(&it[2]);
+    cuts.windows(3).rfind(is_peak).map(|it| &it[1])
 }
 
 impl World {
+    /// A leader whose segments are filled to different degrees. A part that begins a segment never comes back.
+    fn used(random: &mut Random) -> Outcome<Self> {
+        let mut world = begin(false, LEADERS, random)?;
+        (0..=random.below(8)).try_for_each(|_| world.transfers(1, random))?;
+        Ok(world)
+    }
+
     /// Returns a machine's disk before each event of `work`.
     fn cuts(
         &mut self,
@@ -96,11 +104,10 @@ impl World {
 
 /// The other shards of a leader reach the position of the dropped part with new writes. The epoch must have erased it.
 pub fn revive_on_leader(random: &mut Random) -> Outcome<u64> {
-    let mut world = begin(false, LEADERS, random)?;
-    world.transfers(1, random)?;
+    let mut world = World::used(random)?;
     let before = world.bank.clone();
     let cuts = world.cuts(LEADER, |world| world.transfers(1, random))?;
-    let Some(wave) = first_wave(&cuts) else { return Ok(0) };
+    let Some(wave) = last_wave(&cuts) else { return Ok(0) };
     world.put_back(LEADER, wave.crash(&mut CrashPlan::keep_only(parts_on(wave)[0].1)), random);
     world.open(LEADER)?;
     let store = store_of(&world.machines[LEADER]).expect("it leads");
@@ -115,20 +122,21 @@ pub fn revive_on_leader(random: &mut Random) -> Outcome<u64> {
 /// A follower begins no epoch. Its other shards reach the position of the dropped part in a later wave, which is
 /// incomplete too. So the opening must drop that wave, and then test the part again.
 pub fn revive_on_follower(random: &mut Random) -> Outcome<u64> {
-    let mut world = begin(false, LEADERS, random)?;
-    world.transfers(1, random)?;
+    let mut world = World::used(random)?;
     world.open(FOLLOWER)?;
+    world.catch_up(random)?;
+    world.transfers(4, random)?;
     world.catch_up(random)?;
     let least = world.bank.last();
     world.transfers(1, random)?;
     let cuts = world.cuts(FOLLOWER, |world| world.catch_up(random))?;
-    let Some(wave) = first_wave(&cuts) else { return Ok(0) };
+    let Some(wave) = last_wave(&cuts) else { return Ok(0) };
     let (shard, part) = parts_on(wave).swap_remove(0);
     world.put_back(FOLLOWER, wave.crash(&mut CrashPlan::keep_only(part)), random);
     world.transfers(8, random)?;
     world.open(FOLLOWER)?;
     let cuts = world.cuts(FOLLOWER, |world| world.catch_up(random))?;
-    let Some(wave) = first_wave(&cuts) else { return Ok(0) };
+    let Some(wave) = last_wave(&cuts) else { return Ok(0) };
     let Some((_, part)) = parts_on(wave).into_iter().find(|(it, _)| *it == shard) else {
         return Ok(0);
     };
