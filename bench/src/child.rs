@@ -208,7 +208,7 @@ fn overwrite(task: &Task, key_len: usize, ttl: bool) -> Outcome<()> {
     }
     let put = |engine: &SlotcaskCask, number, writing| -> Outcome<()> {
         let mut long = [0; KEY_LEN_MAX];
-        for (part, bytes) in long.chunks_exact_mut(size_of::<Key>()).enumerate() {
+        for (part, bytes) in long.as_chunks_mut::<{ size_of::<Key>() }>().0.iter_mut().enumerate() {
             let of = if part == 0 { number } else { mix(number) ^ part as u64 };
             bytes.copy_from_slice(&key(of));
         }

@@ -53,7 +53,7 @@ impl SlotBudget {
     pub(crate) fn take(&self) -> u32 {
         let max = u64::from(self.0.slot_count_max);
         let grant = u64::from(self.0.grant);
-        let before = self.0.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
+        let before = self.0.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
             (taken < max).then(|| max.min(taken + grant))
         });
         before.map_or(0, |taken| (max - taken).min(grant) as u32)

@@ -115,7 +115,7 @@ impl Files {
             let file = env.disk.open(path, OpenMode::Create)?;
             let mut blocks = AlignedBuf::zeroed(2 * BLOCK_SIZE);
             let header = place.header(magic);
-            for block in blocks.chunks_exact_mut(BLOCK_SIZE) {
+            for block in blocks.as_chunks_mut::<BLOCK_SIZE>().0 {
                 block[..SlotFileHeader::SIZE].copy_from_slice(header.as_bytes());
             }
             file.write_at(0, &blocks)?;
@@ -191,7 +191,7 @@ fn check_header(
     file.read_at(0, &mut blocks)?;
     let mut good = 0;
     let mut bad = None;
-    for block in blocks.chunks_exact(BLOCK_SIZE) {
+    for block in blocks.as_chunks::<BLOCK_SIZE>().0 {
         match SlotFileHeader::decode(magic, block) {
             Ok(header) => match header.foreign(expected) {
                 None => good += 1,

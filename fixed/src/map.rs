@@ -67,7 +67,7 @@ impl PageMap {
             let blocks = BLOCKS_AT_ONCE.min(count - first);
             buf.set_len(blocks as usize * 2 * BLOCK_SIZE);
             file.read_at(map_block_offset(first, 0), &mut buf)?;
-            for (copies, block) in buf.chunks_exact(2 * BLOCK_SIZE).zip(first..) {
+            for (copies, block) in buf.as_chunks::<{ 2 * BLOCK_SIZE }>().0.iter().zip(first..) {
                 if let Err(reason) = map.take_block(seed, number, checkpoint.pages, block, copies) {
                     if let Reason::Version { .. } = reason {
                         let (path, reason) = (place.map_path.clone(), reason.to_string());
@@ -102,7 +102,7 @@ impl PageMap {
         let mut best: Option<(u64, Block, Vec<u64>)> = None;
         let mut stale = false;
         let mut bad = Reason::Mismatch { what: "committed copies", expected: 1, found: 0 };
-        for (copy, bytes) in copies.chunks_exact(BLOCK_SIZE).enumerate() {
+        for (copy, bytes) in copies.as_chunks::<BLOCK_SIZE>().0.iter().enumerate() {
             let (header, entries) = match decode_map_block(seed, block, bytes) {
                 Ok(decoded) => decoded,
                 Err(reason @ Reason::Version { .. }) => return Err(reason),
@@ -179,7 +179,7 @@ impl PageMap {
             .collect();
         let mut buf = AlignedBuf::zeroed(todo.len().min(BLOCKS_AT_ONCE as usize) * BLOCK_SIZE);
         for blocks in todo.chunks(BLOCKS_AT_ONCE as usize) {
-            for (block, out) in blocks.iter().zip(buf.chunks_exact_mut(BLOCK_SIZE)) {
+            for (block, out) in blocks.iter().zip(buf.as_chunks_mut::<BLOCK_SIZE>().0) {
                 let from = *block as usize * MAP_ENTRIES;
                 let to = (from + MAP_ENTRIES).min(pages as usize);
                 let checksum = encode_map_block(seed, *block, number, &self.entries[from..to], out);
@@ -187,7 +187,7 @@ impl PageMap {
             }
             let writes: Vec<Write<'_>> = blocks
                 .iter()
-                .zip(buf.chunks_exact(BLOCK_SIZE))
+                .zip(buf.as_chunks::<BLOCK_SIZE>().0)
                 .map(|(block, data)| {
                     let committed = self.blocks[*block as usize].copy;
                     let copy =

@@ -41,7 +41,6 @@ mod variables;
 mod watch_client;
 
 /// Runs the command in the arguments of the process.
-#[must_use]
 pub fn run() -> std::process::ExitCode {
     // A store keeps many files open, and concurrent readers open more.
     slotcask_io::raise_descriptor_limit();

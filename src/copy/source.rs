@@ -163,7 +163,7 @@ impl LeaderStore for ReplicaReader {
                 reached.is_in(&history, shard.id() as usize, last).then_some(Some(reached.place))
             };
             let place = mark.place.map_or(Some(None), go_on);
-            Some((mark, place?)).filter(|_| is_kept)
+            is_kept.then_some((mark, place?))
         });
         let resumed = from.is_some();
         let hold = (Arc::clone(holds), follower);

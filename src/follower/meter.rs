@@ -477,7 +477,7 @@ mod tests {
             let time_ms = clock.wall_ms();
             clock.advance(delay);
             let complete = Some((last, Duration::ZERO));
-            let time = Some(time_ms).filter(|_| last == 1);
+            let time = (last == 1).then_some(time_ms);
             meter.reported(
                 0,
                 asked,

@@ -220,7 +220,7 @@ impl<R: Backing> IndexedTable<R> {
         let vanish = old_end.filter(|_| wanted.keeps_ttl).unwrap_or(wanted.vanish);
         let life = WriteOptions { vanish, ..WriteOptions::new() };
         // Puts without options of their own are cheaper.
-        let life = Some(&life).filter(|_| common.keeps_ttl || common.vanish != vanish);
+        let life = (common.keeps_ttl || common.vanish != vanish).then_some(&life);
 
         let entries_of = |value: &[u8]| indexes.entries(&self.0.declared, row, value);
         let new = value.map_or_else(|| Ok(Entries::default()), entries_of);

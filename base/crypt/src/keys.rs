@@ -99,7 +99,7 @@ fn from_hex(digits: &[u8]) -> Option<[u8; KEY_LEN]> {
     }
     let value = |digit: u8| char::from(digit).to_digit(16);
     let mut key = [0; KEY_LEN];
-    for (byte, pair) in key.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in key.iter_mut().zip(digits.as_chunks::<2>().0) {
         *byte = (value(pair[0])? << 4 | value(pair[1])?) as u8;
     }
     Some(key)

@@ -78,7 +78,7 @@ impl Xts {
             xor(part, &masks[from..to]);
             self.data.decrypt_blocks(Array::slice_as_chunks_mut(part).0);
             xor(part, &masks[from..to]);
-            let sectors = part.chunks_exact_mut(SECTOR).zip(unwritten);
+            let sectors = part.as_chunks_mut::<SECTOR>().0.iter_mut().zip(unwritten);
             sectors.filter(|(_, unwritten)| *unwritten).for_each(|(sector, _)| sector.fill(0));
         }
     }

@@ -71,7 +71,7 @@ pub fn encode_index(
         pages_checksum: U64::new(seed.checksum(images)),
     };
     out[..DoubleWriteHeader::SIZE].copy_from_slice(header.as_bytes());
-    for (at, page) in out[DoubleWriteHeader::SIZE..].chunks_exact_mut(4).zip(pages) {
+    for (at, page) in out[DoubleWriteHeader::SIZE..].as_chunks_mut::<4>().0.iter_mut().zip(pages) {
         at.copy_from_slice(&page.to_le_bytes());
     }
     let end = DoubleWriteHeader::SIZE + 4 * pages.len();
@@ -145,14 +145,7 @@ pub fn decode(seed: Seed, bytes: &[u8]) -> Result<DoubleWrite<'_>, Reason> {
     if seed.checksum(images) != header.pages_checksum.get() {
         return Err(Reason::Checksum { what: "double-write pages" });
     }
-    let pages = rest[..4 * count]
-        .chunks_exact(4)
-        .map(|chunk| {
-            let mut word = [0; 4];
-            word.copy_from_slice(chunk);
-            u32::from_le_bytes(word)
-        })
-        .collect();
+    let pages = rest[..4 * count].as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
     Ok(DoubleWrite {
         table: header.table.get(),
         batch: header.batch.get(),

@@ -68,7 +68,7 @@ pub fn encode_map_block(
         entries: U32::new(entries.len() as u32),
     };
     out[..MapBlockHeader::SIZE].copy_from_slice(header.as_bytes());
-    for (at, entry) in out[MapBlockHeader::SIZE..].chunks_exact_mut(8).zip(entries) {
+    for (at, entry) in out[MapBlockHeader::SIZE..].as_chunks_mut::<8>().0.iter_mut().zip(entries) {
         at.copy_from_slice(&entry.to_le_bytes());
     }
     let checksum = seed.at(u64::from(block)).checksum(&out[8..]);
@@ -122,13 +122,6 @@ pub fn decode_map_block(
     if unused.iter().any(|byte| *byte != 0) {
         return Err(Reason::Reserved { what: "page map entries" });
     }
-    let checksums = used
-        .chunks_exact(8)
-        .map(|chunk| {
-            let mut word = [0; 8];
-            word.copy_from_slice(chunk);
-            u64::from_le_bytes(word)
-        })
-        .collect();
+    let checksums = used.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
     Ok((header, checksums))
 }

@@ -131,7 +131,7 @@ impl CachePool {
     /// Begins a round, unless one is running or the last ended less than `pause_ms` ago.
     fn begin_round(self: &Arc<Self>, now_ms: u64, pause_ms: u64) -> Option<Round> {
         let begin = |last: u64| (now_ms >= last.saturating_add(pause_ms)).then_some(u64::MAX);
-        self.round_ms.fetch_update(Relaxed, Relaxed, begin).ok()?;
+        self.round_ms.try_update(Relaxed, Relaxed, begin).ok()?;
         Some(Round { pool: Arc::clone(self) })
     }
 
@@ -308,7 +308,7 @@ impl Share {
         let take = |used: usize| used.checked_add(bytes).filter(|used| *used <= pool.limit());
         let is_granted = !client.is_closed.load(Relaxed)
             && self.size() + bytes <= self.size_max()
-            && pool.used.fetch_update(Relaxed, Relaxed, take).is_ok();
+            && pool.used.try_update(Relaxed, Relaxed, take).is_ok();
         if is_granted {
             let resizing = self.resizing.lock();
             self.size.fetch_add(bytes, Relaxed);

@@ -5,7 +5,8 @@
 /// The result is allocated once, so a caller that wipes it leaves no copy in freed memory.
 #[must_use]
 pub fn decode(file: &[u8]) -> Vec<u8> {
-    let is_ascii_at = |at: usize| file.chunks_exact(2).all(|it| it[at] != 0 && it[1 - at] == 0);
+    let is_ascii_at =
+        |at: usize| file.as_chunks::<2>().0.iter().all(|it| it[at] != 0 && it[1 - at] == 0);
     let plain = || file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file).to_vec();
     let (pairs, low) = match file {
         _ if !file.len().is_multiple_of(2) || !file.contains(&0) => return plain(),
@@ -15,7 +16,8 @@ pub fn decode(file: &[u8]) -> Vec<u8> {
         _ if is_ascii_at(1) => (file, 1),
         _ => return plain(),
     };
-    let units = pairs.chunks_exact(2).map(|it| u16::from_le_bytes([it[low], it[1 - low]]));
+    let units =
+        pairs.as_chunks::<2>().0.iter().map(|it| u16::from_le_bytes([it[low], it[1 - low]]));
     let mut text = String::with_capacity(pairs.len() / 2 * 3);
     text.extend(char::decode_utf16(units).map(|it| it.unwrap_or(char::REPLACEMENT_CHARACTER)));
     text.into_bytes()

@@ -72,9 +72,13 @@ macro_rules! jobs {
 
 jobs!(
     /// Each job in a slot of about 4 KiB, written in place.
-    ArmdbFixedQueue(kinds::FixedMail), "armdb-queue", |body| *body
+    ArmdbFixedQueue(kinds::FixedMail),
+    "armdb-queue",
+    |body| *body
 );
 jobs!(
     /// Headers in slots, bodies in a bitcask.
-    ArmdbVarQueue(kinds::VarMail), "armdb-varqueue", |body| body.to_vec()
+    ArmdbVarQueue(kinds::VarMail),
+    "armdb-varqueue",
+    |body| body.to_vec()
 );

@@ -102,7 +102,7 @@ impl Generator {
     pub fn row(&mut self, rank: u64) -> (&[u8], &[u8]) {
         let (prefix, state) = self.workload.head(rank);
         self.buffer[..8].copy_from_slice(&prefix);
-        for (word, pad) in self.buffer[8..].chunks_exact_mut(8).zip(&self.pad) {
+        for (word, pad) in self.buffer[8..].as_chunks_mut::<8>().0.iter_mut().zip(&self.pad) {
             word.copy_from_slice(&(pad ^ state).to_le_bytes());
         }
         let (key, rest) = self.buffer.split_at(self.workload.key_len);

@@ -43,7 +43,7 @@ impl RawFile {
     pub fn create(path: &Path, size: u64) -> Outcome<Self> {
         let file = open_direct(path)?;
         let mut chunk = AlignedBuf::zeroed(CHUNK);
-        for (number, word) in chunk.chunks_exact_mut(8).enumerate() {
+        for (number, word) in chunk.as_chunks_mut::<8>().0.iter_mut().enumerate() {
             word.copy_from_slice(&mix(number as u64).to_le_bytes());
         }
         let mut offset = 0;

@@ -83,7 +83,7 @@ impl RawLog {
     pub fn load(&self, bytes: u64) -> Outcome<f64> {
         let mut flush = AlignedBuf::on_huge_pages(FLUSH);
         flush.set_len(FLUSH);
-        for (word, number) in flush.chunks_exact_mut(8).zip(0..) {
+        for (word, number) in flush.as_chunks_mut::<8>().0.iter_mut().zip(0..) {
             word.copy_from_slice(&mix(number).to_le_bytes());
         }
         let (flushes, start) = (bytes.div_ceil(FLUSH as u64), Instant::now());

@@ -89,9 +89,8 @@ impl CacheGroup {
         let sharers = self.sharers.get().map_or(&[][..], Vec::as_slice);
         for group in sharers.iter().filter_map(Weak::upgrade) {
             let share = bytes.div_ceil(sharers.len() as u64);
-            let _ = group
-                .attached
-                .fetch_update(Relaxed, Relaxed, |all| Some(all.saturating_sub(share)));
+            let _ =
+                group.attached.try_update(Relaxed, Relaxed, |all| Some(all.saturating_sub(share)));
         }
     }
 

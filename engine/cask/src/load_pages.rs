@@ -70,7 +70,7 @@ pub fn load_pages(
     let room = AtomicUsize::new(cache.room_left_for_pages());
     let takes_room = |row: &Row<'_>| {
         // One more byte, because the cost is rounded down.
-        room.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(Budget::cost(row) + 1)).is_ok()
+        room.try_update(Relaxed, Relaxed, |room| room.checked_sub(Budget::cost(row) + 1)).is_ok()
     };
     let states: BTreeMap<u64, (&DataFileState, u64)> =
         files.iter().map(|(state, _, live)| (state.generation, (*state, *live))).collect();

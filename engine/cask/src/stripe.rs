@@ -135,7 +135,7 @@ impl Stripe {
         loop {
             let words = self.piece(room, piece);
             let Some(rest @ [_, ..]) = words.get(within * WORDS..) else { return Err(at) };
-            for words in rest.chunks_exact(WORDS) {
+            for words in rest.as_chunks::<WORDS>().0 {
                 let entry = Entry::load(words);
                 if entry.place == 0 || entry.stored > stored {
                     return Err(at);
@@ -204,7 +204,7 @@ impl Stripe {
             if self.words(room, at).is_none() {
                 self.extend_to(room, at + 1);
             }
-            for words in self.piece(room, at / PIECE)[at % PIECE * WORDS..].chunks_exact(WORDS) {
+            for words in self.piece(room, at / PIECE)[at % PIECE * WORDS..].as_chunks::<WORDS>().0 {
                 let here = Entry::load(words);
                 carried.store(words);
                 if here.place == 0 {
@@ -277,7 +277,7 @@ impl Stripe {
     fn spread(&mut self, room: &Room<'_>, homes: usize) {
         let mut live = Vec::with_capacity(self.len());
         for number in 0..self.pieces(room) {
-            for words in self.piece(room, number).chunks_exact(WORDS) {
+            for words in self.piece(room, number).as_chunks::<WORDS>().0 {
                 let entry = Entry::load(words);
                 if entry.place != 0 {
                     live.push(entry);
@@ -305,7 +305,7 @@ impl Stripe {
             if self.words(room, at).is_none() {
                 self.extend_to(room, at + 1);
             }
-            for words in self.piece(room, at / PIECE)[at % PIECE * WORDS..].chunks_exact(WORDS) {
+            for words in self.piece(room, at / PIECE)[at % PIECE * WORDS..].as_chunks::<WORDS>().0 {
                 match next {
                     Some((home, entry)) if home <= at => {
                         entry.store(words);
@@ -395,13 +395,13 @@ impl Stripe {
         }
     }
 
-    fn all_words<'a>(&'a self, room: &'a Room<'_>) -> impl Iterator<Item = &'a [AtomicU64]> {
+    fn all_words<'a>(&'a self, room: &'a Room<'_>) -> impl Iterator<Item = &'a [AtomicU64; WORDS]> {
         let pieces = 0..self.pieces(room);
-        pieces.flat_map(|number| self.piece(room, number).chunks_exact(WORDS))
+        pieces.flat_map(|number| self.piece(room, number).as_chunks::<WORDS>().0)
     }
 
     fn entries<'a>(&'a self, room: &'a Room<'_>) -> impl Iterator<Item = Entry> + 'a {
-        self.all_words(room).map(Entry::load).filter(|entry| entry.place != 0)
+        self.all_words(room).map(|words| Entry::load(words)).filter(|entry| entry.place != 0)
     }
 
     pub(crate) fn places<'a>(
@@ -429,7 +429,7 @@ impl Stripe {
     #[cfg(test)]
     fn check(&self, room: &Room<'_>) {
         let mut last = None;
-        let entries: Vec<Entry> = self.all_words(room).map(Entry::load).collect();
+        let entries: Vec<Entry> = self.all_words(room).map(|words| Entry::load(words)).collect();
         for (at, entry) in entries.iter().enumerate().filter(|(_, entry)| entry.place != 0) {
             assert!(last < Some(entry.stored), "ascending");
             last = Some(entry.stored);

@@ -81,7 +81,7 @@ pub fn disk_of(data: &[u8]) -> SimDisk {
 /// Removes flushes of later segments. A reused segment can only contain older ones, because it gets its header before
 /// its first flush.
 fn forget_later(generation: u64, bytes: &mut [u8]) {
-    for block in bytes.chunks_exact_mut(BLOCK_SIZE).skip(1) {
+    for block in bytes.as_chunks_mut::<BLOCK_SIZE>().0.iter_mut().skip(1) {
         if let Ok((header, _)) = FlushHeader::read_from_prefix(block)
             && header.magic.get() == FLUSH_MAGIC
             && header.generation.get() > generation

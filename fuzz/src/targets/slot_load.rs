@@ -242,7 +242,8 @@ fn reseal_map(map: &mut [u8], sums: &[u64], claim: Claim) -> Option<u64> {
         let block = map.get_mut(range(copy))?;
         if is_meant {
             let used = (header.entries.get() as usize).min(MAP_ENTRIES);
-            let entries = block[MapBlockHeader::SIZE..].chunks_exact_mut(8).take(used);
+            let entries =
+                block[MapBlockHeader::SIZE..].as_chunks_mut::<8>().0.iter_mut().take(used);
             for (entry, sum) in entries.zip(sums) {
                 entry.copy_from_slice(&sum.to_le_bytes());
             }

@@ -69,7 +69,7 @@ pub fn other(head: &[u8], is_whole: bool, expected: u8) -> Option<Other> {
             count(line, *other) == wanted && first == Some(other)
         })
     };
-    let others = [b';', b'\t', b'|', b','].into_iter().filter(|other| *other != expected);
+    let others = b";\t|,".iter().copied().filter(|other| *other != expected);
     let fitting: Vec<u8> = others.filter(fits).collect();
     Some(match fitting[..] {
         [] => return None,

@@ -307,6 +307,7 @@ pub mod tests {
     }
 
     #[test]
+    #[expect(clippy::big_endian_bytes, reason = "UTF-16 has both byte orders")]
     fn encodings_become_utf8() {
         let text = "\u{feff}k\u{fc}\t\u{1f600}\r\nb\tc";
         for most in [1, 2, 3, 5, 1000] {

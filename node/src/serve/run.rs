@@ -298,7 +298,7 @@ fn port_for_followers(address: SocketAddr, wait: Duration) -> Result<SocketAddr,
 
 /// Notifies systemd if it started the server with `Type=notify`.
 fn tell_manager(state: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(false, state) {
+    if let Err(error) = sd_notify::notify(state) {
         tracing::warn!(%error, "could not notify the service manager (NOTIFY_SOCKET)");
     }
 }

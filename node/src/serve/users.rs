@@ -114,7 +114,8 @@ pub fn start(
     // The file may have changed since the process has read it.
     let is_current =
         |path| std::fs::read(path).is_ok_and(|text| text.trim_ascii_end() == secret.bytes());
-    let loaded = Some(files.stamps()).filter(|_| files.current.as_ref().is_none_or(is_current));
+    let stamps = files.stamps();
+    let loaded = files.current.as_ref().is_none_or(is_current).then_some(stamps);
     let other = files.other()?;
     users.set_secrets(Arc::clone(secret), other.clone());
     *SECRETS.lock() = Some(Secrets { current: Arc::clone(secret), other, shared: None });

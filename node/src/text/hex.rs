@@ -18,7 +18,7 @@ pub fn decode(digits: &[u8]) -> Result<Vec<u8>, String> {
     if !digits.len().is_multiple_of(2) {
         return Err(format!("{} hex digits are an odd number", digits.len()));
     }
-    digits.chunks_exact(2).map(|pair| Ok(digit(pair[0])? << 4 | digit(pair[1])?)).collect()
+    digits.as_chunks().0.iter().map(|&[high, low]| Ok(digit(high)? << 4 | digit(low)?)).collect()
 }
 
 /// Returns the value of a digit.

@@ -24,6 +24,7 @@ fn a_byte_order_mark_is_dropped_by_all_formats() {
 }
 
 #[test]
+#[expect(clippy::big_endian_bytes, reason = "UTF-16 has both byte orders")]
 fn utf16_is_read_as_text() {
     for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
         let tsv = utf16("j\u{fc}rgen\t\u{1f600}\r\nbob\ttwo", to_bytes);

@@ -150,7 +150,7 @@ impl Relay {
                             while let Some(budget) = budget.upgrade() {
                                 let take = |left: i64| (left > 0).then(|| left - len as i64);
                                 if budget
-                                    .fetch_update(Ordering::AcqRel, Ordering::Acquire, take)
+                                    .try_update(Ordering::AcqRel, Ordering::Acquire, take)
                                     .is_ok()
                                 {
                                     break;

@@ -192,9 +192,9 @@ impl FollowerSession {
             // The intermediate follower had all records up to `time_ms`.
             Some(upstream) => {
                 let age_ms = upstream.time_ms.saturating_sub(batch.time_ms);
-                (Some(upstream.time_ms), Some(age_ms).filter(|_| batch.time_ms > 0))
+                (Some(upstream.time_ms), (batch.time_ms > 0).then_some(age_ms))
             }
-            None => (Some(batch.time_ms).filter(|_| is_idle), Some(0)),
+            None => (is_idle.then_some(batch.time_ms), Some(0)),
         };
         let is_complete = is_idle || !batch.records.is_empty() && !self.more;
         let complete = age_ms.filter(|_| is_complete);

@@ -130,7 +130,7 @@ impl HyperLogLog {
     pub fn registers(&self) -> Vec<u8> {
         let mut registers = Vec::with_capacity(REGISTERS);
         if self.is_dense() {
-            for bytes in self.0[HEADER..].chunks_exact(3) {
+            for bytes in self.0[HEADER..].as_chunks::<3>().0 {
                 let bits = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0]);
                 registers.extend([0, 6, 12, 18].map(|shift| (bits >> shift) as u8 & 63));
             }
@@ -177,7 +177,7 @@ impl HyperLogLog {
         let registers = self.registers();
         self.0.truncate(HEADER);
         self.0[ENCODING_AT] = 0;
-        for four in registers.chunks_exact(4) {
+        for four in registers.as_chunks::<4>().0 {
             let bits = four.iter().rfold(0, |bits, value| bits << 6 | u32::from(*value));
             self.0.extend_from_slice(&bits.to_le_bytes()[..3]);
         }

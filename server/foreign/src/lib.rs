@@ -120,7 +120,7 @@ fn zip(bytes: &[u8]) -> Foreign {
 
 /// Detects UTF-16 without a byte order mark: every second byte is zero, and the others are ASCII.
 fn unmarked_utf16(bytes: &[u8]) -> Option<Foreign> {
-    let units = bytes[..bytes.len().min(64)].chunks_exact(2);
+    let units = bytes[..bytes.len().min(64)].as_chunks::<2>().0.iter();
     if units.len() < 2 {
         return None;
     }

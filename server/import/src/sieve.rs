@@ -268,7 +268,8 @@ impl Routing<'_, '_> {
             }
             (b"CLUSTER", [verb, slot, ..]) if is(verb, "FLUSHSLOT") => {
                 let slot = number(slot).ok_or_else(invalid)?;
-                self.actions.push(Action::RemoveSlots(vec![slot..=slot]));
+                let slots = slot..=slot;
+                self.actions.push(Action::RemoveSlots(vec![slots]));
             }
             (b"TRIMSLOTS", [_, _, ends @ ..]) => {
                 let ranges: Option<_> =

@@ -287,7 +287,7 @@ impl Client {
             let (since, now) = (now >> PHASE_BITS << PHASE_BITS, now & ((1 << PHASE_BITS) - 1));
             (now == Phase::Idle as u64).then_some(since | phase as u64)
         };
-        self.phase.fetch_update(Ordering::AcqRel, Ordering::Acquire, change).is_ok()
+        self.phase.try_update(Ordering::AcqRel, Ordering::Acquire, change).is_ok()
     }
 
     /// Parks an idle client. Returns false if it is not idle.

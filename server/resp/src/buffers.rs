@@ -92,7 +92,7 @@ impl Buffers {
         let more = if size > KEPT { size.saturating_sub(*counted) } else { 0 };
         let add = |used: usize| used.checked_add(more).filter(|used| *used <= self.max);
         let is_taken =
-            more == 0 || self.size.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).is_ok();
+            more == 0 || self.size.try_update(Ordering::SeqCst, Ordering::SeqCst, add).is_ok();
         if is_taken {
             *counted += more;
         }

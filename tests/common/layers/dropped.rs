@@ -123,13 +123,13 @@ fn the_other_calls_of_a_queue_happen_once_and_leave_the_job_usable() {
         each_moment("src/queue/mod.rs ack_async", pool, |moment| {
             let jobs = taken();
             moment.cut(queue.ack_async(&jobs[0]));
-            let left = finish(&queue, Some(jobs).filter(|_| !moment.is_polled()));
+            let left = finish(&queue, (!moment.is_polled()).then_some(jobs));
             assert_eq!(left.is_empty(), moment.is_polled());
         });
         each_moment("src/queue/mod.rs retry_async", pool, |moment| {
             let jobs = taken();
             moment.cut(queue.retry_async(&jobs[0]));
-            let left = finish(&queue, Some(jobs).filter(|_| !moment.is_polled()));
+            let left = finish(&queue, (!moment.is_polled()).then_some(jobs));
             assert_eq!(left, [(1, 1 + u32::from(moment.is_polled()))]);
         });
         for extends_again in [false, true] {

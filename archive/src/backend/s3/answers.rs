@@ -45,7 +45,7 @@ fn has_root_of_listing(body: &[u8]) -> bool {
     loop {
         match reader.read_event() {
             Ok(Event::Start(root) | Event::Empty(root)) => {
-                return root.local_name().as_ref() == b"ListBucketResult";
+                return root.local_name().as_ref() == "ListBucketResult";
             }
             Ok(Event::Eof) | Err(_) => return false,
             Ok(_) => {}

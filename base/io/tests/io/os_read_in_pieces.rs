@@ -11,7 +11,7 @@ const BLOCKS: usize = 201;
 fn file(dir: &tempfile::TempDir, options: OsOptions) -> Arc<dyn File> {
     let file = OsDisk::new(options).open(&dir.path().join("file"), OpenMode::Create).unwrap();
     let mut content = AlignedBuf::zeroed(BLOCKS * B);
-    for (at, block) in content.chunks_exact_mut(B).enumerate() {
+    for (at, block) in content.as_chunks_mut::<B>().0.iter_mut().enumerate() {
         block.fill(at as u8);
     }
     file.write_at(0, &content).unwrap();
@@ -34,7 +34,7 @@ fn pieces_arrive_in_order_and_whole() {
             let mut seen = 0;
             file.read_in_pieces(B as u64, &mut buf, piece * B, &mut |there| {
                 assert_eq!(there.len(), (BLOCKS - 1).min(seen / B + piece) * B);
-                for (at, block) in there.chunks_exact(B).enumerate() {
+                for (at, block) in there.as_chunks::<B>().0.iter().enumerate() {
                     assert!(block.iter().all(|byte| *byte == (at + 1) as u8), "block {at}");
                 }
                 seen = there.len();

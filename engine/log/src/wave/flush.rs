@@ -96,11 +96,7 @@ impl<S> Waves<S> {
     }
 
     /// Ends `wave`, and returns its parts and its position; `None` if the logs are poisoned.
-    fn take<'a>(
-        &self,
-        wave: u64,
-        members: &'a [Arc<dyn Member<S>>],
-    ) -> Option<(Vec<Part<'a, S>>, Arc<[u64]>)> {
+    fn take<'a>(&self, wave: u64, members: &'a [Arc<dyn Member<S>>]) -> Option<Taken<'a, S>> {
         self.commit.begin(wave);
         let is_cut_short = self.counter.end(wave);
         let mut parts = Vec::new();
@@ -171,6 +167,9 @@ impl<S> Waves<S> {
 
 /// A shard with its flush of a wave.
 type Part<'a, S> = (&'a dyn Member<S>, OpenFlush);
+
+/// The parts of a wave, and its position.
+type Taken<'a, S> = (Vec<Part<'a, S>>, Arc<[u64]>);
 
 type Written = Result<crate::flush::Sent, slotcask_io::IoError>;
 

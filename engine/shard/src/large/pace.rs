@@ -33,7 +33,7 @@ impl Pace {
         (bytes, time): (u64, Duration),
         mut reads: impl FnMut() -> Option<u64>,
     ) {
-        _ = self.hurried.fetch_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(bytes)));
+        _ = self.hurried.try_update(Relaxed, Relaxed, |left| Some(left.saturating_sub(bytes)));
         let mut before = None;
         for _ in 0..SLICES_MAX {
             let now = reads();

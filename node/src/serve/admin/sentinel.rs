@@ -113,7 +113,7 @@ impl Sentinel {
 
     async fn accept(self: Arc<Self>, listener: TcpListener) {
         let gate = descriptors::gate(Port::Sentinel);
-        for id in 1.. {
+        for id in 1..=u64::MAX {
             let (stream, address, place) = descriptors::accept(&listener, &gate).await;
             let (sentinel, replies) = (Arc::clone(&self), Replies::new(usize::MAX));
             let guest = self.users.as_ref().map(|users| Guest::new(users, address));

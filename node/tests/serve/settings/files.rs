@@ -18,6 +18,7 @@ const FORMS: [(&str, Form); 4] = [
         format!("\u{feff}{quote}{text}{quote}\n").replace('\n', "\r\n").into()
     }),
     ("powershell", |text| wide(&format!("\u{feff}{text}\r\n"), u16::to_le_bytes)),
+    #[expect(clippy::big_endian_bytes, reason = "UTF-16 has both byte orders")]
     ("iconv", |text| wide(&format!("{text}\n"), u16::to_be_bytes)),
     ("indented template", |text| {
         format!("# Managed by a tool, do not edit\n\n{text}\n# end\n\n")

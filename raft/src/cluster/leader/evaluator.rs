@@ -242,7 +242,7 @@ impl Evaluator {
             }
             number += 1;
             let stamp = Stamp { run: self.run, number };
-            let time_ms = Some(time_ms).filter(|_| may_write);
+            let time_ms = may_write.then_some(time_ms);
             let start =
                 self.run((kind, batch), (&mut pipeline, uncommitted), state, stamp, time_ms);
             match start {

@@ -26,7 +26,7 @@ impl Stored {
     fn change<C: Collection, T>(&mut self, f: impl FnOnce(&mut C) -> T) -> T {
         let mut collection = self.open::<C>();
         let (result, is_gone) = (f(&mut collection), collection.is_gone());
-        self.head = Some(self.memory.store(collection)).filter(|_| !is_gone);
+        self.head = (!is_gone).then_some(self.memory.store(collection));
         result
     }
 

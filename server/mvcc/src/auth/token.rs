@@ -11,7 +11,7 @@
 
 use crate::auth::rows::{AuthState, NAME_LEN_MAX};
 use bytes::{Buf, BufMut};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 /// The part of a token that only a member can compute.

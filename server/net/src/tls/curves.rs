@@ -4,7 +4,7 @@
 use super::pem::provider;
 use p256::ecdsa::signature::Signer as _;
 use p256::ecdsa::signature::hazmat::PrehashVerifier;
-use p256::elliptic_curve::sec1::ToEncodedPoint;
+use p256::elliptic_curve::sec1::ToSec1Point;
 use p256::pkcs8::DecodePrivateKey;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{
@@ -119,7 +119,7 @@ pub fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
             || {
                 let secret = $curve::SecretKey::from_pkcs8_der(der).ok();
                 let secret = secret.or_else(|| $curve::SecretKey::from_sec1_der(der).ok())?;
-                let point = secret.public_key().to_encoded_point(false);
+                let point = secret.public_key().to_sec1_point(false);
                 let key = $curve::ecdsa::SigningKey::from_bytes(&secret.to_bytes()).ok()?;
                 let sign = move |message: &[u8]| {
                     let signature: $curve::ecdsa::Signature = key.try_sign(message).ok()?;

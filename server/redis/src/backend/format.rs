@@ -141,7 +141,7 @@ impl Watched {
         let count = reader.count("watched keys", 13)?;
         let key = |_| -> Result<_, Reason> {
             let (key, bits) = (reader.bytes()?.to_vec(), reader.u8()?);
-            Ok((bits >> 4, key, Some(reader.u64()?).filter(|_| bits & 1 == 1)))
+            Ok((bits >> 4, key, (bits & 1 == 1).then_some(reader.u64()?)))
         };
         Ok(Self { run, keys: (0..count).map(key).collect::<Result<_, _>>()? })
     }

@@ -547,7 +547,7 @@ impl Asked {
                     (std::mem::take(&mut self.request), std::mem::take(&mut self.ends));
                 let kind = std::mem::take(&mut self.kind);
                 let head = Head { resp3, db: self.db, user: self.user, kind };
-                let route = Some(self.route).filter(|_| !self.is_lost);
+                let route = (!self.is_lost).then_some(self.route);
                 // Some cluster clients send `READONLY` to all nodes, and expect that a former leader redirects their writes.
                 self.is_local &= !(self.route == Route::Batch && server.keyspace.has_hash_slots());
                 let called_at = self.called_at.take_if(|_| !self.only_pushes);

@@ -30,7 +30,7 @@ impl Server {
         };
         let (lease, now_ms) = (&self.lease, self.clients.uptime().as_millis() as u64);
         let renew = |due_ms| (due_ms <= now_ms).then_some(now_ms + RENEW_EVERY_MS);
-        if lease.due_ms.fetch_update(Relaxed, Relaxed, renew).is_ok() {
+        if lease.due_ms.try_update(Relaxed, Relaxed, renew).is_ok() {
             if cluster.leads_in().is_some() {
                 lease.until_ms.store(0, Relaxed);
             } else {

@@ -46,7 +46,7 @@ pub fn script_begins(context: &mut Context<'_>, arguments: Arguments<'_>) {
 #[cold]
 fn record(context: &mut Context<'_>, command: &Command, arguments: Arguments<'_>) {
     let (clients, db) = (&context.server.clients, context.view.db());
-    let address = Some(context.client.address).filter(|_| !context.session.is_in_script);
+    let address = (!context.session.is_in_script).then_some(context.client.address);
     if address.is_none() || context.client.id != clients.placeholder.id {
         context.session.inner_calls.lines(&clients.monitors).add(command, (db, address), arguments);
     }

@@ -152,6 +152,7 @@ pub fn failing_sync(random: &mut Random) -> Outcome<u64> {
     drop(recorder.end(&disk));
     if let Some(Error::Poisoned { .. }) = failure {
         let feed = store.open_cask("feed").map_err(told)?;
+        #[expect(clippy::big_endian_bytes, reason = "the feed has such keys")]
         if let Some(key) =
             (0..8 * u64::from(SHARDS)).find(|key| feed.put(key.to_be_bytes(), [0; 8]).is_ok())
         {

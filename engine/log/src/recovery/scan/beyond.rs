@@ -52,7 +52,7 @@ impl<V: LogVisitor> Walk<'_, V> {
         // The header of a later flush counts as a flush beyond the end even if it lies at the wrong
         // offset.
         let segment = self.opening.config.segment_size;
-        for sector in bytes.chunks_exact(SECTOR_SIZE) {
+        for sector in bytes.as_chunks::<SECTOR_SIZE>().0 {
             if mutants::active("ignore_flush_beyond") {
                 break;
             }
