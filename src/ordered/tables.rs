@@ -117,7 +117,7 @@ impl sealed::Sealed for Table {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn fetch(&self, scan: &Cursor, _: &mut Ahead, value: &mut Vec<u8>) -> Result<Fetched> {
         let hit = scan.hit();
         value.resize(self.shared.layout.value_len, 0);
