@@ -134,7 +134,7 @@ pub fn serve_shard(
         figures: Mutex::default(),
         failure: Mutex::default(),
         removals: Mutex::default(),
-        loading: parking_lot::RecursiveRwLock::default(),
+        loading: parking_lot::RwLock::default(),
         batch_mark: BatchMark::default(),
         pause_owed_us: AtomicU64::new(0),
         pause_late: AtomicBool::new(false),

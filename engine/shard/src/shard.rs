@@ -16,7 +16,7 @@ use crate::timer::Timer;
 use crate::versions::Snapshots;
 use crate::wakeup::Wakeup;
 use crossbeam::utils::CachePadded;
-use parking_lot::{Mutex, RecursiveRwLock, RwLock};
+use parking_lot::{Mutex, RwLock};
 use slotcask_format::history::History;
 use slotcask_format::manifest::DataFileState;
 use slotcask_io::{Env, Process};
@@ -67,8 +67,7 @@ pub struct Shard {
     /// Merged files that could not be deleted yet.
     pub(crate) removals: Mutex<Removals>,
     /// Held for reading while a bulk load, or a merge of a large table, writes or removes a file. Closing waits for it.
-    /// Readers nest. They cannot starve the close, because they start no work once `closed` is set.
-    pub(crate) loading: RecursiveRwLock<()>,
+    pub(crate) loading: RwLock<()>,
     /// Wakes the shard's thread. Shared, because a reference from the log to its shard would be a cycle.
     pub(crate) bell: Arc<Wakeup>,
     /// The thread that writes the flushes of a stream.

@@ -11,7 +11,7 @@ use super::calls;
 use crate::fork::PerProcess;
 use crate::retry::uninterrupted;
 use crate::system;
-use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -110,7 +110,7 @@ pub(super) struct PooledFd {
     /// Device and inode, to check that reopening finds the same file.
     id: (u64, u64),
     direct: bool,
-    fd: RecursiveRwLock<Option<OwnedFd>>,
+    fd: RwLock<Option<OwnedFd>>,
     /// Held while the file is being reopened.
     opening: Mutex<()>,
     /// Whether the file was read since the clock hand last passed it.
@@ -120,7 +120,7 @@ pub(super) struct PooledFd {
 }
 
 /// A guard that keeps a pooled descriptor open.
-pub(super) struct Borrowed<'a>(RecursiveRwLockReadGuard<'a, Option<OwnedFd>>);
+pub(super) struct Borrowed<'a>(RwLockReadGuard<'a, Option<OwnedFd>>);
 
 impl AsFd for Borrowed<'_> {
     fn as_fd(&self) -> BorrowedFd<'_> {
@@ -134,7 +134,7 @@ impl PooledFd {
         loop {
             // A recursive read lock, because a reader may borrow again while it holds one. No
             // writer ever blocks on a reader that found a descriptor.
-            let fd = self.fd.read();
+            let fd = self.fd.read_recursive();
             if fd.is_some() {
                 if !self.used.load(Ordering::Relaxed) {
                     self.used.store(true, Ordering::Relaxed);
@@ -149,7 +149,7 @@ impl PooledFd {
     #[cold]
     fn reopen(self: &Arc<Self>) -> io::Result<()> {
         let _opening = self.opening.lock();
-        if self.fd.read().is_some() {
+        if self.fd.read_recursive().is_some() {
             return Ok(());
         }
         let fd = with_descriptor(|| calls::open(&self.path, libc::O_RDONLY))?;
@@ -232,7 +232,7 @@ impl Names {
             path: path.to_owned(),
             id: (device, inode),
             direct,
-            fd: RecursiveRwLock::new(Some(fd)),
+            fd: RwLock::new(Some(fd)),
             opening: Mutex::new(()),
             used: AtomicBool::new(false),
             pinned: AtomicBool::new(false),

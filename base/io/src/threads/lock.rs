@@ -4,11 +4,10 @@ use super::bias::Bias;
 use super::line::ReaderLine;
 use super::seats;
 use parking_lot::RawRwLock;
-use parking_lot::lock_api::{self, RawRwLock as _};
+use parking_lot::lock_api::RawRwLock as _;
 use std::cell::UnsafeCell;
 use std::fmt;
 use std::marker::PhantomData;
-use std::mem::ManuallyDrop;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::AtomicUsize;
 
@@ -16,10 +15,6 @@ use std::sync::atomic::AtomicUsize;
 /// and the reads before the bias pay for that.
 const READS_MIN: usize = 16;
 const READS_PER_SEAT: usize = 2;
-
-/// The tokens that the raw lock hands out, and takes back to unlock. They have no size.
-type Shared = <RawRwLock as lock_api::RawRwLock>::SharedGuard;
-type Exclusive = <RawRwLock as lock_api::RawRwLock>::ExclusiveGuard;
 
 /// A read-write lock without poisoning. After some reads without a write, further readers write only to a cache line of
 /// their own thread, until the next write. Between frequent writes it works like a plain lock.
@@ -39,22 +34,15 @@ unsafe impl<T: Send + Sync> Sync for BiasedLock<T> {}
 #[must_use]
 pub struct ReadGuard<'a, T> {
     lock: &'a BiasedLock<T>,
-    hold: Hold,
+    /// The slot that announces this reader; `None` if it holds the raw lock.
+    slot: Option<&'static AtomicUsize>,
     on_its_thread: PhantomData<*const ()>,
-}
-
-/// How a reader keeps writers out.
-enum Hold {
-    /// The slot that announces the reader.
-    Slot(&'static AtomicUsize),
-    Raw(ManuallyDrop<Shared>),
 }
 
 /// Exclusive access to the value of a [`BiasedLock`].
 #[must_use]
 pub struct WriteGuard<'a, T> {
     lock: &'a BiasedLock<T>,
-    token: ManuallyDrop<Exclusive>,
     on_its_thread: PhantomData<*const ()>,
 }
 
@@ -68,28 +56,28 @@ impl<T> BiasedLock<T> {
     /// Waits until no thread writes, and returns shared access.
     #[inline(always)]
     pub fn read(&self) -> ReadGuard<'_, T> {
-        let hold = match self.bias.enter(seats::own_slots) {
-            Some(slot) => Hold::Slot(slot),
-            None => Hold::Raw(ManuallyDrop::new(lock_shared(&self.raw, &self.line, &self.bias))),
-        };
-        ReadGuard { lock: self, hold, on_its_thread: PhantomData }
+        let slot = self.bias.enter(seats::own_slots);
+        if slot.is_none() {
+            lock_shared(&self.raw, &self.line, &self.bias);
+        }
+        ReadGuard { lock: self, slot, on_its_thread: PhantomData }
     }
 
     /// As [`BiasedLock::read`], for a thread that is about to write. It does not count towards the bias.
     #[inline(always)]
     pub fn read_before_write(&self) -> ReadGuard<'_, T> {
-        let hold = Hold::Raw(ManuallyDrop::new(self.raw.lock_shared()));
-        ReadGuard { lock: self, hold, on_its_thread: PhantomData }
+        self.raw.lock_shared();
+        ReadGuard { lock: self, slot: None, on_its_thread: PhantomData }
     }
 
     /// Waits until no other thread reads or writes, and returns exclusive access.
     #[inline(always)]
     pub fn write(&self) -> WriteGuard<'_, T> {
-        let token = ManuallyDrop::new(self.raw.lock_exclusive());
+        self.raw.lock_exclusive();
         if self.bias.was_read() {
             revoke(&self.bias);
         }
-        WriteGuard { lock: self, token, on_its_thread: PhantomData }
+        WriteGuard { lock: self, on_its_thread: PhantomData }
     }
 
     /// The value, without locking.
@@ -105,12 +93,12 @@ impl<T> BiasedLock<T> {
 }
 
 #[inline]
-fn lock_shared(raw: &RawRwLock, line: &ReaderLine, bias: &Bias) -> Shared {
+fn lock_shared(raw: &RawRwLock, line: &ReaderLine, bias: &Bias) {
     seats::number();
-    let wait = || line.wait(|| raw.try_lock_shared(), || raw.lock_shared());
-    let token = raw.try_lock_shared().unwrap_or_else(wait);
+    if !raw.try_lock_shared() {
+        line.wait(|| raw.try_lock_shared().then_some(()), || raw.lock_shared());
+    }
     bias.note_read((READS_MIN + READS_PER_SEAT * seats::used()) as u16);
-    token
 }
 
 #[inline(never)]
@@ -133,10 +121,10 @@ impl<T> Deref for ReadGuard<'_, T> {
 impl<T> Drop for ReadGuard<'_, T> {
     #[inline(always)]
     fn drop(&mut self) {
-        match &mut self.hold {
-            Hold::Slot(slot) => Bias::leave(slot),
-            // SAFETY: the raw lock gave this token to this thread, and only `drop` takes it.
-            Hold::Raw(token) => unsafe { self.lock.raw.unlock_shared(ManuallyDrop::take(token)) },
+        match self.slot {
+            Some(slot) => Bias::leave(slot),
+            // SAFETY: a guard without a slot holds the raw lock, which `read` took on this thread.
+            None => unsafe { self.lock.raw.unlock_shared() },
         }
     }
 }
@@ -163,8 +151,8 @@ impl<T> DerefMut for WriteGuard<'_, T> {
 impl<T> Drop for WriteGuard<'_, T> {
     #[inline(always)]
     fn drop(&mut self) {
-        // SAFETY: the raw lock gave this token to this thread, and only `drop` takes it.
-        unsafe { self.lock.raw.unlock_exclusive(ManuallyDrop::take(&mut self.token)) }
+        // SAFETY: the guard holds the raw lock, which `write` took on this thread.
+        unsafe { self.lock.raw.unlock_exclusive() }
     }
 }
 
@@ -194,10 +182,7 @@ mod tests {
 
     fn biased<T>(value: T) -> BiasedLock<T> {
         let lock = BiasedLock::new(value);
-        assert!(
-            (0..2000).any(|_| matches!(lock.read().hold, Hold::Slot(_))),
-            "reads begin the bias"
-        );
+        assert!((0..2000).any(|_| lock.read().slot.is_some()), "reads begin the bias");
         lock
     }
 
@@ -219,7 +204,7 @@ mod tests {
             drop(reading);
             assert!(writer.join().unwrap());
         });
-        assert!(matches!(lock.read().hold, Hold::Raw(_)), "a write ends the bias");
+        assert!(lock.read().slot.is_none(), "a write ends the bias");
     }
 
     #[test]
@@ -227,7 +212,7 @@ mod tests {
         let locks: Vec<_> = (0..12).map(biased).collect();
         let guards: Vec<_> = locks.iter().map(BiasedLock::read).collect();
         assert!(guards.iter().map(|guard| **guard).eq(0..12));
-        assert!(matches!(guards[11].hold, Hold::Raw(_)) && locks[11].raw.is_locked());
+        assert!(guards[11].slot.is_none() && locks[11].raw.is_locked());
         drop(guards);
         locks.iter().for_each(|lock| *lock.write() = 0);
     }

@@ -230,7 +230,7 @@ impl Shard {
     /// Does the steps that are due in tables with at least `layers` layers, until `is_enough` or the
     /// time is up. Returns whether it was enough.
     pub(super) fn merge_briefly(&self, layers: usize, is_enough: impl Fn() -> bool) -> bool {
-        let _directory = self.loading.read();
+        let _directory = self.loading.read_recursive();
         let start = self.env.clock.monotonic();
         let Some(mut merges) = self.large.merges.try_lock_for(MERGING_MAX) else { return false };
         while self.env.clock.monotonic() < start + MERGING_MAX {

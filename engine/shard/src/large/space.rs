@@ -90,7 +90,7 @@ impl Shard {
 
     /// Extends the reserve to what is needed now, and somewhat further if the disk allows it.
     pub(super) fn hold_large_reserve(&self) -> Result<()> {
-        let _directory = self.loading.read();
+        let _directory = self.loading.read_recursive();
         self.check_open()?;
         let _reserving = self.large.reserving.lock();
         let needed = self.reserve_needed(&self.lock().state_ref().large).total();
