@@ -24,8 +24,10 @@ mod sync {
 
 use bias::Bias;
 use loom::cell::UnsafeCell;
-use loom::sync::{Arc, RwLock};
+use loom::sync::RwLock;
 use loom::thread;
+// Loom's `Arc` would abort the process when a failed model unwinds its other threads.
+use std::sync::Arc;
 use sync::{AtomicUsize, Ordering::SeqCst};
 
 /// `BiasedLock` with two seats of one slot, whose bias begins at the first read. Loom fails if two accesses to `value`
