@@ -406,7 +406,12 @@ impl Owners {
     pub fn weigh(&self, parts: &CaskTable, is_garbage: bool) {
         let (_weighing, at) = (is_garbage.then(|| self.weighing.lock()), usize::from(is_garbage));
         self.suspect_cleared();
-        for id in self.with(|list| std::mem::take(&mut list.unweighed[at])).unwrap_or_default() {
+        let ids = self.with(|list| std::mem::take(&mut list.unweighed[at])).unwrap_or_default();
+        if !is_garbage && !ids.is_empty() {
+            // This waits for a batch that has reported its head, but has parts left to apply on other shards.
+            _ = parts.len_between_batches();
+        }
+        for id in ids {
             let Some(Some(summary)) = self.with(|list| Some(list.values.get(&id)?.summary)) else {
                 continue;
             };
