@@ -59,21 +59,15 @@ impl SignatureVerificationAlgorithm for Ecdsa {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
-        // Shorter hashes are used only with P-521, whose library refuses them. Leading zeros keep their value.
-        let mut hash = [0; 64];
-        match self.scheme {
-            SignatureScheme::ECDSA_NISTP256_SHA256 => {
-                hash[32..].copy_from_slice(&Sha256::digest(message));
-            }
-            SignatureScheme::ECDSA_NISTP384_SHA384 => {
-                hash[16..].copy_from_slice(&Sha384::digest(message));
-            }
-            _ => hash.copy_from_slice(&Sha512::digest(message)),
-        }
+        let hash: &[u8] = match self.scheme {
+            SignatureScheme::ECDSA_NISTP256_SHA256 => &Sha256::digest(message),
+            SignatureScheme::ECDSA_NISTP384_SHA384 => &Sha384::digest(message),
+            _ => &Sha512::digest(message),
+        };
         macro_rules! verify {
             ($curve:ident) => {
                 $curve::ecdsa::VerifyingKey::from_sec1_bytes(public_key).and_then(|key| {
-                    key.verify_prehash(&hash, &$curve::ecdsa::Signature::from_der(signature)?)
+                    key.verify_prehash(hash, &$curve::ecdsa::Signature::from_der(signature)?)
                 })
             };
         }
