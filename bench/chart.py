@@ -81,11 +81,15 @@ class Line:
         return "level" if self.is_level else short(self.ratio["of_medians"])
 
 
-def score(lines: list[Line]) -> str:
+def counts(lines: list[Line]) -> str:
     """Counts the lines with a peer. The space of the overwrites is equal by design, so it does not count."""
     colours = [line.colour for line in lines if line.is_peer and not line.row.endswith(", space")]
     ahead, level, behind = map(colours.count, (AHEAD, LEVEL, BEHIND))
-    return f"Beside the best peer of each row, slotcask is ahead in {ahead}, level in {level} and behind in {behind}."
+    return f"ahead in {ahead}, level in {level} and behind in {behind}"
+
+
+def score(lines: list[Line]) -> str:
+    return f"Beside the best peer of each row, slotcask is {counts(lines)}."
 
 
 def text(x: int, y: int, words: str, anchor: str = "start", weight: str = "normal") -> str:
@@ -147,6 +151,29 @@ def table(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
             unit = UNITS.get(line.unit, line.unit)
             cells = line.label, unit, with_range(line.ours), line.name, with_range(line.theirs), ratio
             yield f"| {' | '.join(cells)} |"
+    yield from footprint_table(run)
+
+
+def footprints(run: dict[str, Any]) -> list[Line]:
+    return [Line(**line) for line in run.get("footprints", [])]
+
+
+def footprint_table(run: dict[str, Any]) -> Iterator[str]:
+    def cell(line: Line) -> str:
+        ours = short(median(line.ours))
+        return f"{f'**{ours}**' if line.colour == BEHIND else ours} / {short(median(line.theirs))} {line.name}"
+
+    if not footprints(run):
+        return
+    figures = {row["row"]: row["figures"] for row in run["rows"]}
+    yield ""
+    yield "The applications' other figures are slotcask's median, then the best peer's. Losses are bold."
+    yield ""
+    yield "| application | p99.9, µs | disk after closing, MiB | peak memory, MiB | reopening, ms | live records, MiB |"
+    yield "| --- | --- | --- | --- | --- | ---: |"
+    for name, members in groupby(footprints(run), lambda line: line.section):
+        live = figures[f"{name}, live records"]["slotcask"]["median"]
+        yield f"| {name} | {' | '.join(map(cell, members))} | {short(live)} |"
 
 
 def summary(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
@@ -157,6 +184,11 @@ def summary(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
         f" 64 threads together write {short(ours['sync put, 64 threads'] * 1e3)} rows per second."
     )
     yield score(lines)
+    if others := footprints(run):
+        yield (
+            f"The applications among these rows have {len(others)} more figures, for tail latency, disk space,"
+            f" memory and reopening. There, it is {counts(others)}."
+        )
 
 
 def joined(lines: Iterator[str]) -> str:

@@ -12,7 +12,8 @@ use std::time::Duration;
 #[command(name = "compare", args_override_self = true)]
 pub struct Args {
     /// Number of keys for the data, tickets, open, memory and ordered rows, and for cask rows without an option of
-    /// their own; the public and writers rows use half as many, the ycsb and app rows a tenth
+    /// their own; the public and writers rows use half as many, the ycsb and app rows a tenth; the typed
+    /// rows grow with it too
     #[arg(long, value_name = "N", default_value_t = KEYS, default_value_if("tiny", "true", "10000"),
         value_parser = clap::value_parser!(u64).range(1..=1 << 31))]
     pub keys: u64,
@@ -32,10 +33,12 @@ pub struct Args {
     /// Shards of slotcask, in the rows that need no single shard and no child process. Not passed to --earlier
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub shards: u32,
-    /// Groups of rows. Headline groups: defaults, lookups, loads, sync, overwrites, replication, public, ycsb,
-    /// writers. Others: data, tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge, cask-memory,
+    /// Groups of rows. Headline groups: typed-feed, typed-feed-large, typed-queue, typed-transfers, typed-transfers-4,
+    /// typed-synced, typed-synced-4, typed-snapshots-fixed, typed-snapshots-cask, typed-index, typed-mixed, typed-tiny,
+    /// defaults, lookups, loads, sync, overwrites, replication, public. Others: ycsb, writers, data,
+    /// tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge, cask-memory,
     /// cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold,
-    /// beside-load, app-index, app-queue, app-async; `cask`, `ordered` and `app` select all groups with that
+    /// beside-load, app-index, app-queue, app-async; `typed`, `cask`, `ordered` and `app` select all groups with that
     /// prefix; `large` runs only if it is named [default: all others]
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     pub only: Vec<String>,

@@ -67,25 +67,58 @@ pub fn disk_allowed(keys: u64) -> f64 {
 /// Allows a time up to three times that of the other figure.
 const THIRD: f64 = 1.0 / 3.0;
 
-/// Each entry lists rows with the same properties.
+/// An entry in the braces is a typed workload, with the bars of its rate and of its p99.9. Each other entry lists rows
+/// with the same properties.
 macro_rules! rows {
-    ($($group:literal $unit:literal $better:ident $durability:literal $bars:tt $($id:literal)+;)*) => {
-        &[$($(Row {
-            id: $id,
-            group: $group,
-            unit: $unit,
-            better: Better::$better,
-            durability: $durability,
-            bars: &$bars,
-        }),+),*]
+    ({ $($group:literal $name:literal $durability:literal $rate:tt $tail:tt;)* } $($others:tt)*) => {
+        rows! {
+            $(
+                $group "k/s" Higher $durability $rate ($name);
+                $group "us" Lower $durability $tail ($name, ", p99.9");
+                $group "MiB" Lower $durability [] ($name, ", disk") ($name, ", live records");
+                $group "times" Lower $durability [(1.0, Itself)] ($name, ", disk to limit");
+                $group "MiB" Lower $durability [] ($name, ", memory");
+                $group "ms" Lower $durability [] ($name, ", reopening");
+            )*
+            $($others)*
+        }
+    };
+    ($($group:literal $unit:literal $better:ident $durability:literal $bars:tt $($id:literal)* $(($($part:literal),+))*;)*) => {
+        &[$(
+            $(rows!(@row $id, $group, $unit, $better, $durability, $bars),)*
+            $(rows!(@row concat!($($part),+), $group, $unit, $better, $durability, $bars),)*
+        )*]
+    };
+    (@row $id:expr, $group:literal, $unit:literal, $better:ident, $durability:literal, $bars:tt) => {
+        Row { id: $id, group: $group, unit: $unit, better: Better::$better, durability: $durability, bars: &$bars }
     };
 }
 
 /// All rows, in the order of the report.
 pub const ROWS: &[Row] = rows! {
-    "defaults" "ns/op" Lower "" [(1.2, BestPeer)] "warm get";
-    "defaults" "k/s" Higher "" [(1.2, BestPeer)] "warm gets, 2 threads";
-    "defaults" "ms" Lower "" [] "cold open";
+    {
+        "typed-feed" "feed, map" "buffered" [(1.0, BestPeer)] [];
+        "typed-feed-large" "feed, large_map" "buffered" [(1.5, BestPeer)] [];
+        "typed-queue" "queue" "buffered" [(1.0, BestPeer)] [];
+        "typed-transfers" "transfers, 1 thread" "buffered" [(1.0, BestPeer)] [];
+        "typed-transfers-4" "transfers, 4 threads" "buffered" [(1.0, BestPeer)] [];
+        "typed-synced" "synced transfers, 1 thread" "sync" [(1.0, BestPeer)] [(0.8, Column("fjall"))];
+        "typed-synced-4" "synced transfers, 4 threads" "sync" [(1.0, BestPeer)] [(0.8, Column("fjall"))];
+        "typed-snapshots-fixed" "snapshots, fixed" "buffered" [(1.0, BestPeer)] [];
+        "typed-snapshots-cask" "snapshots, cask" "buffered" [(1.0, BestPeer)] [];
+        "typed-index" "index lookups" "buffered" [(1.0, BestPeer)] [];
+        "typed-mixed" "mixed sizes" "buffered" [(1.0, BestPeer)] [];
+        "typed-tiny" "tiny store" "sync" [(1.2, Column("fjall"))] [];
+    }
+    "typed-snapshots-fixed" "k/s" Higher "buffered" [] "snapshots, fixed, writer";
+    "typed-snapshots-cask" "k/s" Higher "buffered" [] "snapshots, cask, writer";
+    "typed-index" "k/s" Higher "buffered" [] "index lookups, writer";
+    "defaults" "ns/op" Lower "" [(1.2, BestPeer)] "warm get, map";
+    "defaults" "k/s" Higher "" [(1.2, BestPeer)] "warm gets, 2 threads, map";
+    "defaults" "ms" Lower "" [] "cold open, map";
+    "defaults" "ns/op" Lower "" [] "warm get, large_map";
+    "defaults" "k/s" Higher "" [] "warm gets, 2 threads, large_map";
+    "defaults" "ms" Lower "" [] "cold open, large_map";
     "lookups" "ns/op" Lower "" [(0.8, Column(RAW)), (1.0, BestPeer)] "fixed get";
     "lookups" "ns/op" Lower "" [(1.2, BestPeer)] "fixed miss";
     "loads" "ns/op" Lower "buffered" [(1.6, BestPeer)] "new rows, 64 B";

@@ -6,6 +6,7 @@ use crate::engine::{Durability::Buffered, Engine, Outcome, Setup, Table};
 use crate::engines::slotcask::{SlotcaskCask, SlotcaskFixed, buffered};
 use crate::machine;
 use crate::rows::parts;
+use crate::typed;
 use crate::values::with_value;
 use crate::workload::{Key, Random, Size, key, mix};
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,8 @@ pub enum Work {
         /// Whether the values have a time to live.
         ttl: bool,
     },
+    /// Runs a workload of the groups `typed-*`.
+    Typed(typed::Plan),
 }
 
 /// The instructions for a child.
@@ -79,6 +82,14 @@ pub struct Done {
     pub keydir: f64,
     /// Bytes on disk.
     pub disk: f64,
+    /// Bytes of the live records.
+    pub live: f64,
+    /// Operations a second.
+    pub rate: f64,
+    /// The p99.9 of their times, in seconds.
+    pub tail: f64,
+    /// Commits a second of the writer beside them.
+    pub writer_rate: f64,
 }
 
 impl Task {
@@ -122,6 +133,9 @@ impl Task {
 /// Executes the work in the child process. `task` is the second argument.
 pub fn run(task: &str) -> Outcome<()> {
     let task: Task = serde_json::from_str(task)?;
+    if let Work::Typed(plan) = task.work {
+        return print(&typed::perform(&task, plan)?);
+    }
     let group = if task.size().table() == Table::Fixed { "data" } else { "cask-data" };
     let part = parts().into_iter().find(|part| part.group == group && part.engine == task.engine);
     (part.ok_or("unknown engine")?.child)(&task)
@@ -142,6 +156,7 @@ pub fn perform<E: Engine>(task: &Task) -> Outcome<()> {
         }
         Work::Replace => replace(task, |engine: &SlotcaskCask, key| engine.table.delete(key)),
         Work::Overwrite { key_len, ttl } => overwrite(task, key_len, ttl),
+        Work::Typed(_) => Err("the typed workloads have their own engines".into()),
     }
 }
 

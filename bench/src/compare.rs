@@ -93,6 +93,7 @@ pub fn run() -> Outcome<ExitCode> {
     });
     if args.headline {
         document["headline"] = headline::lines(&report).into();
+        document["footprints"] = headline::footprints(&report).into();
     }
     if let Some(large) = &large {
         println!("{}", large.limit);

@@ -24,6 +24,7 @@ mod report;
 pub mod results;
 pub mod rows;
 pub mod soak;
+pub mod typed;
 pub mod users;
 mod values;
 pub mod workload;

@@ -41,14 +41,17 @@ use crate::report::Report;
 #[cfg(feature = "peers")]
 use crate::{jobs::Jobs, users::Users};
 use std::path::PathBuf;
+use std::rc::Rc;
 
 pub use fixed::{MANY, TICKETS};
 
 /// Measures some rows of one engine once. Receives the number of the round.
 pub type Round = fn(&Args, u64, &mut Report) -> Outcome<()>;
+/// Like [`Round`], but may capture the rows to measure.
+pub type SharedRound = Rc<dyn Fn(&Args, u64, &mut Report) -> Outcome<()>>;
 
 /// The measurements of one engine in a group of rows.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Part {
     /// Group, as `--only` names it.
     pub group: &'static str,
@@ -59,21 +62,27 @@ pub struct Part {
     /// True if the function performs all rounds itself.
     pub once: bool,
     /// Runs one round of the measurements.
-    pub round: Round,
+    pub round: SharedRound,
     /// Does the work of a child process.
     pub child: fn(&Task) -> Outcome<()>,
 }
 
-fn part<E: Engine>(group: &'static str, round: Round) -> Part {
-    let child = child::perform::<E>;
-    Part { group, engine: E::NAME, share: E::SHARE, once: false, round, child }
+impl Part {
+    /// The part of an engine that is no [`Engine`], and so cannot do the work of [`child::perform`].
+    pub(crate) fn plain(group: &'static str, engine: &'static str, round: SharedRound) -> Self {
+        let child = |_: &Task| Err("this engine has no child processes".into());
+        Self { group, engine, share: 1, once: false, round, child }
+    }
 }
 
-/// The part of a peer that is no [`Engine`], and so has no child processes.
+fn part<E: Engine>(group: &'static str, round: Round) -> Part {
+    let child = child::perform::<E>;
+    Part { group, engine: E::NAME, share: E::SHARE, once: false, round: Rc::new(round), child }
+}
+
 #[cfg(feature = "peers")]
 fn peer(group: &'static str, engine: &'static str, round: Round) -> Vec<Part> {
-    let child = |_: &Task| Err("this engine has no child processes".into());
-    vec![Part { group, engine, share: 1, once: false, round, child }]
+    vec![Part::plain(group, engine, Rc::new(round))]
 }
 
 fn once(mut parts: Vec<Part>) -> Vec<Part> {
@@ -99,6 +108,7 @@ macro_rules! each {
 #[rustfmt::skip]
 pub fn parts() -> Vec<Part> {
     [
+        crate::typed::parts(),
         once(each!("defaults", reads::defaults)),
         once(each!("lookups", reads::lookups)),
         each!("loads", loads::fixed: SlotcaskFixed; ArmdbConst, ArmdbFixed),
@@ -233,22 +243,25 @@ mod tests {
     use clap::Parser;
     use std::time::Duration;
 
-    /// Groups with rows that need child processes; see `tests/children.rs`.
-    const CHILDREN: [&str; 6] =
-        ["open", "memory", "cask-memory", "cask-open", "ordered-memory", "large"];
+    /// Whether a group has rows that need child processes; see `tests/children.rs`.
+    fn has_children(group: &str) -> bool {
+        let names =
+            ["typed", "open", "memory", "cask-memory", "cask-open", "ordered-memory", "large"];
+        names.iter().any(|name| Args::selects(name, group))
+    }
 
     #[test]
     fn every_group_without_children_runs_small_in_every_engine() {
         let (dir, mut report) = (tempfile::tempdir().unwrap(), Report::default());
         let small = Args { dir: dir.path().to_owned(), ..Args::parse_from(["compare", "--tiny"]) };
-        for part in parts().into_iter().filter(|part| !CHILDREN.contains(&part.group)) {
+        for part in parts().into_iter().filter(|part| !has_children(part.group)) {
             let keys = if part.group == "public" { 4000 } else { 500 };
             let args = Args { keys, slice: Duration::from_millis(2), rounds: 1, ..small.clone() };
             (part.round)(&args, 0, &mut report).unwrap();
         }
         // The row of tasks needs the runtime that comes with the peers.
         let is_built = |id| cfg!(feature = "peers") || id != "sync put, 64 tasks";
-        for row in ROWS.iter().filter(|row| !CHILDREN.contains(&row.group) && is_built(row.id)) {
+        for row in ROWS.iter().filter(|row| !has_children(row.group) && is_built(row.id)) {
             assert!(report.median(row.id, OURS).is_some(), "{}", row.id);
         }
     }

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 /// store less.
 const POOL_LEN: usize = 1 << 20;
 /// Maximum length of a value.
-pub const VALUE_LEN_MAX: usize = 64 << 10;
+pub const VALUE_LEN_MAX: usize = 256 << 10;
 
 fn pool() -> &'static [u8] {
     static POOL: OnceLock<Vec<u8>> = OnceLock::new();
@@ -18,7 +18,7 @@ fn pool() -> &'static [u8] {
     })
 }
 
-/// Passes a value of `len` bytes (17 to 64 KiB) to `f`. It begins with the numbers of the key and of this write, ends
+/// Passes a value of `len` bytes (17 to 256 KiB) to `f`. It begins with the numbers of the key and of this write, ends
 /// with the last byte of the key's number, and is random in between, except in fixed tables. Creating it costs one copy
 /// for each engine.
 ///
@@ -32,7 +32,7 @@ pub fn with_value<T>(number: u64, writing: u64, len: usize, f: impl FnOnce(&[u8]
     if len == Size::FIXED.len {
         return f(&value(number, writing));
     }
-    assert!((17..=VALUE_LEN_MAX).contains(&len), "values have 17 bytes to 64 KiB");
+    assert!((17..=VALUE_LEN_MAX).contains(&len), "values have 17 bytes to 256 KiB");
     let from = (mix(number ^ writing << 40) as usize) % POOL_LEN;
     VALUE.with_borrow_mut(|bytes| {
         bytes.clear();

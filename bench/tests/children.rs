@@ -22,6 +22,23 @@ fn cask_and_ordered_tables_are_measured_in_child_processes() {
 }
 
 #[test]
+fn each_typed_workload_reports_all_its_figures() {
+    let dir = tempfile::tempdir().unwrap();
+    let json = dir.path().join("compare.json");
+    let mut compare = Command::new(env!("CARGO_BIN_EXE_compare"));
+    compare.args(["--tiny", "--rounds", "1", "--only", "typed"]);
+    compare.arg("--dir").arg(dir.path().join("stores")).arg("--json").arg(&json);
+    let output = compare.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let document: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(json).unwrap()).unwrap();
+    let rows = document["rows"].as_array().unwrap();
+    let listed = slotcask_bench::bars::ROWS.iter().filter(|row| row.group.starts_with("typed-"));
+    assert_eq!(rows.len(), listed.count());
+    assert!(rows.iter().all(|row| row["figures"]["slotcask"]["median"].is_number()));
+}
+
+#[test]
 fn an_unknown_group_is_refused() {
     let mut compare = Command::new(env!("CARGO_BIN_EXE_compare"));
     let output = compare.args(["--earlier", "none", "--only", "dta"]).output().unwrap();

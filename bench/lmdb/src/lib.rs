@@ -11,6 +11,9 @@ use heed::{Database, Env, EnvFlags, EnvOpenOptions, RwTxn};
 use std::ops::Bound;
 use std::path::Path;
 
+/// The most tables with a name that a benchmark opens.
+const NAMED_TABLES: u32 = 2;
+
 /// Keys and values are bytes.
 pub type Table = Database<'static, Bytes, Bytes>;
 
@@ -37,7 +40,7 @@ fn open_with(dir: &Path, map_size: usize, flags: EnvFlags) -> heed::Result<Env> 
     // SAFETY: the file is memory-mapped, so only LMDB may change it while it is open. The benchmark creates the
     // directory for a single run, opens it once at a time, and touches the file only while no environment is open.
     // `NO_SYNC` can damage the file only if the system crashes, and no later run opens it.
-    unsafe { EnvOpenOptions::new().map_size(map_size).flags(flags).open(dir) }
+    unsafe { EnvOpenOptions::new().map_size(map_size).max_dbs(NAMED_TABLES).flags(flags).open(dir) }
 }
 
 /// Removes the pairs of a range for which `take` returns true. Returns their number.

@@ -12,7 +12,7 @@ use std::ops::Bound::Unbounded;
 use std::path::Path;
 
 /// Reserved address space. The file grows as needed.
-const MAP_SIZE: usize = 40 << 30;
+pub(crate) const MAP_SIZE: usize = 40 << 30;
 
 /// One environment with its unnamed table.
 pub struct Lmdb {

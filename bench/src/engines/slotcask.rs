@@ -41,7 +41,7 @@ pub fn buffered() -> WriteOptions {
     WriteOptions::new().durability(Durability::Buffered)
 }
 
-fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
+pub(super) fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
     let mut options = Options::new().durability(setup.durability);
     if let Some(count) = setup.shards {
         options = options.shards(count);

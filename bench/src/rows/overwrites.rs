@@ -48,9 +48,10 @@ struct Turn {
     written: f64,
 }
 
-/// All rounds, for 232 MB of small rows and 656 MB of large ones.
+/// All rounds, for 232 MB of small rows and 656 MB of large ones. The headline run has only the small ones.
 pub fn sustained(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
-    for (size, part) in [(Size::SMALL, 1), (Size::LARGE, 50)] {
+    let sizes = [(Size::SMALL, 1), (Size::LARGE, 50)];
+    for (size, part) in sizes.into_iter().take(if args.headline { 1 } else { 2 }) {
         let run = Overwrites { args, size, keys: args.keys.div_ceil(part) };
         let ours = Place::new(args, OURS)?;
         #[cfg(feature = "peers")]

@@ -8,7 +8,8 @@ use crate::costs::Meter;
 use crate::engine::{Durability::Buffered, Engine, Outcome, Setup, Table};
 #[cfg(feature = "rocksdb")]
 use crate::engines::rocksdb::RocksDb;
-use crate::engines::slotcask::{SlotcaskCask, SlotcaskFixed};
+use crate::engines::slotcask::SlotcaskFixed;
+use crate::engines::slotcask_maps::{SlotcaskLargeMap, SlotcaskMap};
 #[cfg(feature = "peers")]
 use crate::engines::{armdb::*, candystore::Candystore, fjall::Fjall, lmdb::Lmdb, redb::RedbCask};
 use crate::machine;
@@ -17,6 +18,7 @@ use crate::raw::arena::Arena;
 use crate::report::Report;
 use crate::values::{is_value_of, read_all};
 use crate::workload::{Size, check, key, shuffled};
+use std::any::TypeId;
 use std::time::{Duration, Instant};
 
 /// The stores of the group `defaults` have the default options of their engines, except that their loads do not sync.
@@ -44,6 +46,15 @@ struct Stored<E> {
     place: Place,
 }
 
+/// The maps in whose rows an engine's figures appear. A peer is compared with both.
+fn maps<E: Engine>() -> &'static [&'static str] {
+    match TypeId::of::<E>() {
+        id if id == TypeId::of::<SlotcaskMap>() => &["map"],
+        id if id == TypeId::of::<SlotcaskLargeMap>() => &["large_map"],
+        _ => &["map", "large_map"],
+    }
+}
+
 type Load = fn(&Args, Setup, Size, u64) -> Outcome<Option<Box<dyn Loaded>>>;
 
 /// Loads a store, unless `--engines` leaves the engine out. Warms it too, except in the group that warms at each turn.
@@ -57,7 +68,8 @@ fn load<E: Engine>(
         return Ok(None);
     }
     let start = Instant::now();
-    let (place, engine) = Place::open::<E>(args, E::NAME, setup)?;
+    let name = format!("{}-{}", E::NAME, maps::<E>()[0]);
+    let (place, engine) = Place::open::<E>(args, &name, setup)?;
     engine.fill(size, keys)?;
     engine.settle()?;
     place.sync(&engine)?;
@@ -109,8 +121,10 @@ impl<E: Engine> Loaded for Stored<E> {
             let (nanos, rate) = (gets(first)?, two_threads(second, gets)?);
             let (_, cost) = meter.stop();
             if cost.read_mb < READ_MB_MAX {
-                report.add_with_cost("warm get", E::NAME, nanos, cost);
-                report.add("warm gets, 2 threads", E::NAME, rate);
+                for map in maps::<E>() {
+                    report.add_with_cost(&format!("warm get, {map}"), E::NAME, nanos, cost);
+                    report.add(&format!("warm gets, 2 threads, {map}"), E::NAME, rate);
+                }
                 return Ok(());
             }
         }
@@ -125,7 +139,10 @@ impl<E: Engine> Loaded for Stored<E> {
         let start = Instant::now();
         let engine = E::open(&place.store(), DEFAULTS)?;
         SIZE.get::<E>(&engine.reader()?, 0)?;
-        report.add("cold open", E::NAME, start.elapsed().as_secs_f64() * 1e3);
+        let millis = start.elapsed().as_secs_f64() * 1e3;
+        for map in maps::<E>() {
+            report.add(&format!("cold open, {map}"), E::NAME, millis);
+        }
         Ok(Box::new(Self { engine, place }))
     }
 }
@@ -155,10 +172,11 @@ pub fn lookups(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
     Ok(())
 }
 
-/// Warm gets and cold openings of a table of 1 GB, with the default options of each engine.
+/// Warm gets and cold openings of a table of values of 1 KiB, with the default options of each engine.
 pub fn defaults(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
     let loads: &[Load] = &[
-        load::<SlotcaskCask>,
+        load::<SlotcaskMap>,
+        load::<SlotcaskLargeMap>,
         #[cfg(feature = "peers")]
         load::<ArmdbVarMap>,
         #[cfg(feature = "peers")]
