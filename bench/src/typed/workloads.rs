@@ -135,7 +135,7 @@ impl Run<'_> {
             }
             Kind::Transfers { .. } | Kind::Snapshots => groups(MEMBERS, self.account_len()),
             Kind::Index => load(numbers.map(|id| (id, user(id, 0))), |rows| tables.put_users(rows)),
-            Kind::Mixed => numbers.into_iter().try_for_each(|id| self.put(tables, id, 0)),
+            Kind::Mixed => (0..self.count).try_for_each(|id| self.put(tables, id, 0)),
             Kind::Queue | Kind::Tiny => {
                 load(numbers.map(|id| (id, value(id, 0, self.len(id, 0)))), |rows| {
                     tables.load(rows)
@@ -152,7 +152,7 @@ impl Run<'_> {
                 self.check(tables)?;
                 timed(1, seed, time, |done, random| {
                     let user = random.below(count);
-                    if done % 10 != 0 {
+                    if !done.is_multiple_of(10) {
                         return self.feed(tables, user);
                     }
                     let post = id(user, POSTS - 1 + self.change(user));
@@ -182,7 +182,7 @@ impl Run<'_> {
                 |random| look_up(tables, random.below(count)).map(drop),
             ),
             Kind::Mixed => timed(1, seed, time, |done, random| match random.below(count) {
-                id if done % 5 == 0 => self.put(tables, id, self.change(id)),
+                id if done.is_multiple_of(5) => self.put(tables, id, self.change(id)),
                 id => self.get(tables, id, self.changes(id)),
             }),
             Kind::Tiny => Err("the tiny store opens its own tables".into()),
