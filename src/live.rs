@@ -126,7 +126,7 @@ impl CaskTable {
 
     /// Reads these records in the order of the files, until one has not expired.
     fn has_live_among(&self, shard: usize, places: Vec<(KeyHash, Location)>) -> bool {
-        let records = CaskIter::of_places(self, shard, places);
+        let records = CaskIter::of_places(self, shard, places).map(|it| it.cached(true));
         !matches!(records.and_then(|mut records| records.next_of_shard()), Ok(None))
     }
 }

@@ -24,6 +24,9 @@ pub(super) const GAP_MAX: u64 = 32 << 10;
 /// As [`GAP_MAX`], for a caller that reads a table in many portions. Each may be spread over all files.
 pub(super) const GAP_SHORT: u64 = 8 << 10;
 
+/// The first records of an iteration go through the cache, up to this many bytes. Each counts as at least a 256th.
+const SHORT_BYTES: usize = 4 << 20;
+
 /// Iterator over all pairs of a cask table; see [`CaskTable::iter`].
 #[derive(Debug)]
 pub struct CaskIter {
@@ -40,6 +43,8 @@ pub struct CaskIter {
     is_exhaustive: bool,
     /// Maximum gap in bytes between two records that are read together.
     gap: u64,
+    /// The unused part of [`SHORT_BYTES`].
+    short_left: usize,
     /// The files of the listed records. They are held open, because a merge may remove them from the store meanwhile.
     files: OpenFiles,
     window: Option<Window>,
@@ -69,7 +74,7 @@ impl CaskIter {
     pub(crate) fn new(table: CaskTable, snapshot: Option<Snapshot>) -> Self {
         // If no snapshot can be opened, the first call of `next` tries again.
         let own = || Snapshot::open(&table.store, Reads::Places(table.shared.id)).ok();
-        Self { snapshot: snapshot.or_else(own), ..Self::bare(table) }
+        Self { snapshot: snapshot.or_else(own), ..Self::bare(table) }.cached(true)
     }
 
     fn bare(table: CaskTable) -> Self {
@@ -82,6 +87,7 @@ impl CaskIter {
             loaded: false,
             is_exhaustive: false,
             gap: GAP_MAX,
+            short_left: 0,
             files: OpenFiles::new(),
             window: None,
             blocks: None,
@@ -93,7 +99,7 @@ impl CaskIter {
     #[doc(hidden)]
     #[must_use]
     pub fn exhaustive(self) -> Self {
-        Self { is_exhaustive: true, ..self }
+        Self { is_exhaustive: true, ..self }.cached(false)
     }
 
     /// Returns the expiry of a record from this iterator. Its remaining time is at least a millisecond.
@@ -164,6 +170,11 @@ impl CaskIter {
     /// Sets the maximum gap in bytes between two records that are read together.
     pub(super) fn with_gap(self, gap: u64) -> Self {
         Self { gap, ..self }
+    }
+
+    /// Sets whether the first records go through the cache.
+    pub(crate) fn cached(self, is_cached: bool) -> Self {
+        Self { short_left: if is_cached { SHORT_BYTES } else { 0 }, ..self }
     }
 
     /// Location of the record that was returned last.
@@ -270,10 +281,18 @@ impl CaskIter {
 
     /// Reads the record at `at`. Returns `None` if it is newer than the snapshot, or has expired.
     fn record(&mut self, at: Location, stored: u64) -> Result<Option<CachedRecord>> {
-        let record = self.read(at, stored)?;
+        let is_short = self.short_left > 0;
+        self.short_left = self.short_left.saturating_sub(at.size_max().max(SHORT_BYTES / 256));
+        let shelf = &self.table.store.shelves[self.shard];
+        let cached = is_short.then(|| shelf.read_log(at).or_else(|| shelf.cached_at(at))).flatten();
+        let is_missed = is_short && cached.is_none();
+        let record = cached.map_or_else(|| self.read(at, stored), Ok)?;
         let store = &self.table.store;
         if !self.is_of(at, stored, &record) {
             return Err(store.shelves[self.shard].misplaced(at));
+        }
+        if is_missed {
+            store.shelves[self.shard].keep_at(at, &record);
         }
         let seen = self.snapshot.as_ref();
         let is_seen = seen.is_none_or(|seen| seen.sees(self.shard, record.sequence()));
@@ -307,11 +326,10 @@ impl CaskIter {
         let file = self.files.get(&at.generation()).ok_or_else(|| shelf.absent(at))?;
         // Read ahead, because locations are visited in file order.
         let start = at.offset() / BLOCK_SIZE as u64 * BLOCK_SIZE as u64;
-        let wanted = end_of_dense(at, &self.places, self.gap)
-            .saturating_sub(start)
-            .next_multiple_of(BLOCK_SIZE as u64);
+        let end = end_of_dense(at, &self.places, self.gap);
+        let wanted = end.saturating_sub(start).next_multiple_of(BLOCK_SIZE as u64);
         let left = file.size()?.saturating_sub(start).min(wanted).min(WINDOW as u64) as usize;
-        if left >= at.size_max() + BLOCK_SIZE {
+        if end > at.span().end && start + left as u64 >= at.span().end {
             let mut bytes = AlignedBuf::zeroed(left / BLOCK_SIZE * BLOCK_SIZE);
             slotcask_cask::read_blocks(&**file, start, &mut bytes)?;
             self.window = Some(Window { generation: at.generation(), start, bytes });

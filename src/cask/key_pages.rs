@@ -177,7 +177,7 @@ impl KeyPages {
         if may_plan && position != 0 && !page.absent.is_empty() {
             next = self.plan(page, position..next);
         }
-        self.read_absent(page, &[])?;
+        self.read_absent(page, &[], position == 0)?;
         Ok(if next == 0 { 0 } else { next | position & UNPLANNED })
     }
 
@@ -241,7 +241,7 @@ impl KeyPages {
             size += if is_wanted { at.size_max() } else { 0 };
             is_wanted && size <= CHUNK_SIZE_MAX
         });
-        let keys = self.read_absent(page, &ahead)?;
+        let keys = self.read_absent(page, &ahead, false)?;
         if !ahead.is_empty() {
             self.keep(Chunk { shard, addresses, size: size.min(CHUNK_SIZE_MAX), keys });
         }
@@ -277,10 +277,12 @@ impl KeyPages {
     }
 
     /// Adds the absent keys to a page. Reads them in file order together with those of `ahead`, which it returns.
+    /// Only the first page is cached, because the others belong to a long scan.
     fn read_absent(
         &self,
         page: &mut Page<'_>,
         ahead: &[(CaskRoute, Location)],
+        is_first: bool,
     ) -> Result<ReadKeys> {
         let absent = std::mem::take(&mut page.absent);
         // The key of a long record is read without its value.
@@ -293,7 +295,7 @@ impl KeyPages {
             // Damaged records are left to the single reads below.
             let mut records = match CaskIter::of_places(&self.table, shard, places) {
                 Err(error) if error.is_corruption() => continue,
-                records => records?.with_gap(GAP_SHORT),
+                records => records?.with_gap(GAP_SHORT).cached(is_first),
             };
             loop {
                 let record = match records.next_of_shard() {

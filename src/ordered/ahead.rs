@@ -258,14 +258,17 @@ impl Batch {
                 }
                 None => {
                     let Some(at) = table.keydir(shard).get(hash) else { continue };
-                    if snapshot.is_some_and(|snapshot| snapshot.is_before(shard, at))
-                        || reader.cache.get_with(CacheKey::new(id, hash), at, |_| ()).is_some()
-                    {
+                    if snapshot.is_some_and(|snapshot| snapshot.is_before(shard, at)) {
                         continue;
                     }
                     at
                 }
             };
+            if reader.cache.has(CacheKey::new(id, hash), at)
+                || is_past && reader.cache.has(CacheKey::of_location(at), at)
+            {
+                continue;
+            }
             size += at.size_max();
             if at.size_max() <= RECORD_MAX {
                 let start = self.bytes.len();
@@ -351,6 +354,8 @@ impl Batch {
         let record = self.decode(table, route, row)?;
         if table.keydir(route.shard).get(route.hash) == Some(row.at) {
             table.keep(route, row.at, &record, self.evicts);
+        } else if self.evicts {
+            table.store.shelves[route.shard].keep_at(row.at, &record);
         }
         Some(record)
     }

@@ -102,7 +102,8 @@ impl TableView<CaskTable> {
     pub(crate) fn read_past(&self, route: CaskRoute, key: &[u8]) -> Result<Option<CachedRecord>> {
         let saved = self.snapshot.saved_record(route.shard, self.table.shared.id, route.hash)?;
         let Some((at, file)) = saved else { return Ok(None) };
-        let record = self.table.store.shelves[route.shard].read_held(at, &*file)?;
+        let cache_key = CacheKey::new(self.table.shared.id, route.hash);
+        let record = self.table.store.shelves[route.shard].read_held(cache_key, at, &*file)?;
         let is_seen = self.snapshot.sees(route.shard, record.sequence());
         Ok((is_seen && self.table.is_of(route, key, at, record.image())?).then_some(record))
     }

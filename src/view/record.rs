@@ -2,7 +2,7 @@
 
 use crate::cask::CaskTable;
 use crate::view::TableView;
-use slotcask_cask::CachedRecord;
+use slotcask_cask::{CacheKey, CachedRecord};
 use slotcask_shard::{Error, Result};
 
 impl TableView<CaskTable> {
@@ -35,7 +35,9 @@ impl TableView<CaskTable> {
                 let Some((at, file)) = saved else { return Ok(None) };
                 match reader.read_log(at) {
                     Some(record) => (at, record),
-                    None if may_block => (at, reader.read_held(at, &*file)?),
+                    None if may_block => {
+                        (at, reader.read_held(CacheKey::new(id, route.hash), at, &*file)?)
+                    }
                     None => return Err(Error::WouldBlock),
                 }
             }

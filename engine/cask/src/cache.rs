@@ -68,6 +68,13 @@ impl CacheKey {
         let spread = u64::from(table).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         Self { stripe: hash.stripe, hash: hash.stored ^ spread }
     }
+
+    /// The cache key by location, for replaced records and for readers that lack the key.
+    #[must_use]
+    pub fn of_location(at: Location) -> Self {
+        let hash = xxhash_rust::xxh3::xxh3_64(&at.bits().to_le_bytes());
+        Self { stripe: hash as u16, hash }
+    }
 }
 
 /// A cache of records by key. Each entry stores its record's location. Locations are never reused while the store is

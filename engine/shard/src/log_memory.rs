@@ -4,7 +4,8 @@
 //! by location (values stored in the pages of ordered tables are the exception). Images and the
 //! value cache share one memory limit, or the pool of the process. Evicting an image that was never read drops all of its
 //! records. In any other image, a live record moves to the cache if it was read, if the cache has
-//! an older record of its key, or if the cache has free space.
+//! an older record of its key, or if the cache has free space. Once readers miss records, a shared cache takes all
+//! live records, for as long as the pool has room.
 
 use crate::record_reader::RecordReader;
 use crate::shard::Shard;
@@ -31,6 +32,10 @@ impl ImagePolicy for EvictToCache {
         let Some(shard) = self.0.upgrade() else { return 0 };
         shard.shelf.cache.note_beside(shard.shelf.files.images().bytes());
         shard.shelf.cache.room_beside()
+    }
+
+    fn wants_unread(&self) -> bool {
+        self.0.upgrade().is_some_and(|shard| shard.shelf.cache.wants_unread())
     }
 
     fn evict(&self, evicted: &EvictedImage<'_>) {

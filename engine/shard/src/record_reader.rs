@@ -150,7 +150,12 @@ impl RecordReader {
         match keydir.ordered().filter(|_| keydir.is_for_pages(record.key(), record.value())) {
             Some(_) if record.table() != table => {}
             Some(rows) => rows.restore(&self.cache, at, record, evicts),
-            None => self.cache.insert(CacheKey::new(table, hash), at, record),
+            None => {
+                self.cache.insert(CacheKey::new(table, hash), at, record);
+                if evicts {
+                    self.cache.note_miss(at.size_max());
+                }
+            }
         }
         self.settle();
     }
@@ -181,12 +186,27 @@ impl RecordReader {
         Ok(Some(found))
     }
 
-    /// Reads the record at `at` from the log's memory, or from `file`, which the caller holds open.
-    pub fn read_held(&self, at: Location, file: &dyn File) -> Result<CachedRecord> {
-        if let Some(found) = self.read_log(at) {
+    /// Reads the record at `at` from memory, or from `file`, which the caller holds open. The record may have been
+    /// replaced, so it is cached by its location.
+    pub fn read_held(&self, key: CacheKey, at: Location, file: &dyn File) -> Result<CachedRecord> {
+        let found = self.in_memory(key, at, CachedRecord::of_image);
+        if let Some(found) = found.or_else(|| self.cached_at(at)) {
             return Ok(found);
         }
-        slotcask_cask::read_record(file, at, self.seed).map_err(|error| self.error(at, error))
+        let record = slotcask_cask::read_record(file, at, self.seed);
+        record.inspect(|record| self.keep_at(at, record)).map_err(|error| self.error(at, error))
+    }
+
+    /// Returns the record that [`RecordReader::keep_at`] has cached.
+    pub fn cached_at(&self, at: Location) -> Option<CachedRecord> {
+        let key = CacheKey::of_location(at);
+        self.cache.get_with(key, at, CachedRecord::of_image).or_else(|| self.join(key, at))
+    }
+
+    /// Caches a record by its location, which leaves the entry of its key alone.
+    pub fn keep_at(&self, at: Location, record: &CachedRecord) {
+        self.cache.insert(CacheKey::of_location(at), at, record);
+        self.settle();
     }
 
     /// Returns the record at `at` if it is in the log's memory, which holds all records that are

@@ -257,6 +257,28 @@ fn writes_that_are_not_read_do_not_fill_the_pool() {
 }
 
 #[test]
+fn writes_stay_cached_once_readers_have_missed_some() {
+    for kind in [Kind::Cask, Kind::Ordered] {
+        let pool = CachePool::new(Arc::new(SimClock::new()), |_| Some(256 << 20));
+        // The log's memory must have room for the frames of a merge.
+        let tenant = Tenant::new(options().shared_cache(pool, 2 << 20), kind, 0);
+        let table = tenant.store.open_cask("t").unwrap();
+        let misses = [0, 1, 2].map(|round: u32| {
+            // Half of the keys are new, and the others get another length.
+            let rows = || (round * 300..round * 300 + 600).map(u32::to_le_bytes);
+            let value = vec![7; 9000 + 1000 * round as usize];
+            rows().for_each(|key| table.put(key, &value).unwrap());
+            tenant.store.checkpoint().unwrap();
+            tenant.store.merge().unwrap();
+            let before = tenant.disk.op_count(OpFilter::Kind(OpKind::Read));
+            rows().for_each(|key| assert_eq!(table.get(key).unwrap().unwrap(), value));
+            tenant.disk.op_count(OpFilter::Kind(OpKind::Read)) - before
+        });
+        assert!(misses[0] > 100 && misses[1..] == [0, 0], "{kind:?}: {misses:?}");
+    }
+}
+
+#[test]
 fn a_reader_leaves_the_measurement_of_memory_to_another_thread() {
     let (clock, (measuring, measured)) = (Arc::new(SimClock::new()), std::sync::mpsc::channel());
     let pool = CachePool::new(clock.clone(), move |_| {

@@ -165,6 +165,14 @@ impl Cache {
         self.add(key, Some(RecordImage::len_of(entry)), |part| part.write(key.hash, at, entry));
     }
 
+    /// Returns whether the cache has the record at `at`, as a whole or from its first piece on.
+    #[must_use]
+    #[inline]
+    pub fn has(&self, key: CacheKey, at: Location) -> bool {
+        let has = |key| self.get_with(key, at, |_| ()).is_some();
+        has(key) || at.size_max() >= LONG_FROM && has(key.further(1))
+    }
+
     /// Passes the outline of the record at `at` to `f`, as [`Cache::get_with`] does.
     pub fn outline<T>(
         &self,

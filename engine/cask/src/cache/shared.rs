@@ -12,6 +12,7 @@ use super::part::{LARGE, Part, capacity_of};
 use super::{Cache, CacheKey, PARTS_MAX, UNLIMITED};
 use crate::location::Location;
 use crate::record::RecordImage;
+use slotcask_format::BLOCK_SIZE;
 use slotcask_format::record::Record;
 use slotcask_io::{CacheClient, PageBuf, Share};
 use std::cmp::Reverse;
@@ -31,6 +32,8 @@ const BUFFER_MAX: u64 = 8 << 30;
 const HUGE_BUFFER: usize = 128 << 10;
 const HUGE_SHARE: usize = 4 << 20;
 const HUGE_PAGE: usize = 2 << 20;
+/// A record that a reader has missed lets the cache take this many times its blocks in unread writes.
+const WRITES_PER_MISS: usize = 256;
 /// A part that could not grow takes this many records before it tries again.
 const RETRY_AFTER: u16 = 16;
 /// The share of the pages grows by 1/`PAGES_PART`, and by at least [`PAGES_STEP`] bytes.
@@ -50,6 +53,8 @@ pub(super) struct Shared {
     pub log: Arc<Share>,
     has_file: OnceLock<HasFile>,
     buffers: Buffers,
+    /// Up to this size, `records` takes all written records. 0 until a reader has needed the disk.
+    unread_max: AtomicUsize,
 }
 
 impl Shared {
@@ -111,10 +116,12 @@ impl Cache {
         let [records, pages, log] = std::array::from_fn(|_| client.share());
         let parts = (client.pool().limit() / PART_SIZE).next_power_of_two();
         let (client, has_file, buffers) = (Arc::clone(client), OnceLock::new(), Buffers::default());
+        let shared =
+            Shared { client, records, pages, log, has_file, buffers, unread_max: 0.into() };
         let cache = Self {
             part_count: parts.clamp(PARTS_MAX as usize, crate::hash::STRIPES),
             allowed: AtomicUsize::new(UNLIMITED),
-            shared: Some(Box::new(Shared { client, records, pages, log, has_file, buffers })),
+            shared: Some(Box::new(shared)),
             ..Self::new(limit, huge_pages)
         };
         cache.note_capacity();
@@ -145,9 +152,29 @@ impl Cache {
         let _ = shared.has_file.set(Box::new(has_file));
     }
 
-    /// Runs `f`, which adds a written record. In a shared cache, records that were not read get only [`Cache::limit`],
-    /// and large ones nothing. Beyond that they only replace their older versions: if they took the free space, each
-    /// record that is read would make its part grow.
+    /// Notes that a short read has needed the disk for a record of `len` bytes.
+    pub fn note_miss(&self, len: usize) {
+        let Some(Shared { client, records, unread_max, .. }) = self.shared.as_deref() else {
+            return;
+        };
+        let more = len.max(BLOCK_SIZE).saturating_mul(WRITES_PER_MISS);
+        let size = unread_max.load(Relaxed).max(records.size()).saturating_add(more);
+        unread_max.store(size.min(client.pool().limit()), Relaxed);
+    }
+
+    /// Returns whether the cache takes all written records: readers have missed some, and the pool has room.
+    #[must_use]
+    #[inline]
+    pub fn wants_unread(&self) -> bool {
+        self.shared.as_deref().is_some_and(|Shared { records, unread_max, .. }| {
+            // The margin keeps unread records from taking the memory of other caches.
+            records.size() < unread_max.load(Relaxed) && records.size() < records.room() / 4 * 3
+        })
+    }
+
+    /// Runs `f`, which adds a written record. Unless [`Cache::wants_unread`], records that were not read get only
+    /// [`Cache::limit`] of a shared cache, and large ones nothing. Beyond that they only replace their older versions:
+    /// if they took the free space, each record that is read would make its part grow.
     #[inline]
     pub(super) fn add_written(
         &self,
@@ -157,7 +184,7 @@ impl Cache {
         f: impl FnOnce(&mut Part),
     ) {
         let len = RecordImage::len_of(record);
-        match self.shared.as_ref().filter(|_| !was_read) {
+        match self.shared.as_ref().filter(|_| !was_read && !self.wants_unread()) {
             Some(_) if len >= LARGE => {}
             Some(shared) if shared.records.size() as u64 >= self.limit => {
                 self.add(key, None, |part| part.refresh(key.hash, at, record));

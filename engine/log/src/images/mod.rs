@@ -56,6 +56,11 @@ pub trait ImagePolicy: Send + Sync {
     /// Called before an image is evicted, so that the policy can cache its records elsewhere. May
     /// take the shard lock.
     fn evict(&self, evicted: &EvictedImage<'_>);
+
+    /// Returns whether [`ImagePolicy::evict`] also wants unread images.
+    fn wants_unread(&self) -> bool {
+        false
+    }
 }
 
 /// An image that is being evicted.
@@ -345,7 +350,9 @@ impl Images {
         while self.bytes() + size > self.room()
             && let Some((oldest, freed)) = kept.images.pop_front()
         {
-            if oldest.was_read() && !mutants::active("image_leaves_nothing") {
+            let is_wanted =
+                oldest.was_read() || self.policy.get().is_some_and(|it| it.wants_unread());
+            if is_wanted && !mutants::active("image_leaves_nothing") {
                 self.evict(&oldest, false);
             }
             self.bytes.fetch_sub(freed, Ordering::Relaxed);
