@@ -1,4 +1,5 @@
-//! The cache of the blocks that gets have read. Scans and merges bypass it.
+//! The cache of the blocks that gets and short ranges have read. Long scans and merges bypass it.
+//! Spills and merges add the blocks that readers are likely to need, but only to free room.
 //!
 //! Each partition has a young and an old half. A hit moves a block to the young half. When that is
 //! full, it replaces the old one. From the first eviction on, a block enters only at its second read
@@ -109,9 +110,9 @@ impl Blocks {
         share.release((before.saturating_sub(half_max) * HALVES) as usize);
     }
 
-    /// Drops the first `count` blocks of a file from a shared cache, which would otherwise grow around them.
+    /// Drops the first `count` blocks of a deleted file, so that new blocks find free room.
     pub(crate) fn forget(&self, generation: u64, count: usize) {
-        for place in (0..self.share.as_ref().map_or(0, |_| count)).map(|at| (generation, at)) {
+        for place in (0..count).map(|at| (generation, at)) {
             let Partition { young, old, .. } = &mut *self.partition(place).write();
             drop((young.remove(place), old.remove(place)));
         }
@@ -131,6 +132,30 @@ impl Blocks {
         };
         self.insert(place, &body);
         Some(body)
+    }
+
+    /// Returns whether the cache has a block. It does not count as a hit.
+    pub(crate) fn has(&self, place: Place) -> bool {
+        let Partition { young, old, .. } = &*self.partition(place).read();
+        young.blocks.contains_key(&place) || old.blocks.contains_key(&place)
+    }
+
+    /// Keeps a block that was written, unless that takes memory from another block or cache.
+    pub(crate) fn fill(&self, place: Place, body: &[u8]) {
+        let (size, half_max) = (body.len() as u64 + ENTRY_SIZE, self.half_max.load(Relaxed));
+        let partition = self.partition(place).read();
+        let fits = partition.young.bytes + size <= half_max;
+        let has_room = match &self.share {
+            Some((share, _)) if !fits => {
+                let growth = size.max(half_max / GROWTH_PART) * HALVES;
+                share.size() + growth as usize <= share.room() && self.grow(size)
+            }
+            _ => fits || partition.old.bytes == 0,
+        };
+        drop(partition);
+        if has_room {
+            self.insert(place, &body.into());
+        }
     }
 
     /// Keeps a block that was read from disk, if it deserves the room.

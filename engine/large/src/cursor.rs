@@ -78,8 +78,14 @@ impl Cursor {
     /// Makes the first reads large, for a caller that will read on for long.
     #[must_use]
     pub fn reading_far(mut self) -> Self {
-        self.sources.iter_mut().for_each(Source::read_far);
+        self.sources.iter_mut().for_each(|source| source.blocks.read_far());
         self
+    }
+
+    /// Returns whether a cursor that reads far has its current row from a block that the cache has.
+    #[inline(always)]
+    pub(crate) fn is_cached(&self) -> bool {
+        self.sources[self.order.first()].blocks.is_wanted
     }
 
     /// The current row.

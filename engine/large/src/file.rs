@@ -100,6 +100,11 @@ impl LayerFile {
     /// Touches no file.
     #[must_use]
     pub fn new(home: &Arc<Home>, state: &FileState) -> Arc<Self> {
+        Self::cached(home, state, 0)
+    }
+
+    /// As [`LayerFile::new`], for a file whose writer may have cached its first `blocks` blocks.
+    pub(crate) fn cached(home: &Arc<Home>, state: &FileState, blocks: u32) -> Arc<Self> {
         Arc::new(Self {
             generation: state.generation,
             size: state.size.into(),
@@ -110,7 +115,7 @@ impl LayerFile {
             index: BiasedLock::default(),
             filter: BiasedLock::default(),
             misses: AtomicU32::new(0),
-            cached_end: AtomicU32::new(0),
+            cached_end: AtomicU32::new(blocks),
         })
     }
 
@@ -356,8 +361,7 @@ impl LayerFile {
     ) -> std::result::Result<Option<Body>, Option<LargeError>> {
         let find = |index: &Index| index.block_of(key).map(|number| (number, index.extent(number)));
         let Some((number, extent)) = self.with_index(may_read, find)? else { return Ok(None) };
-        let place = (self.generation, number);
-        if let Some(body) = self.home.blocks.get(place) {
+        if let Some(body) = self.home.blocks.get((self.generation, number)) {
             return Ok(Some((body, extent.start)));
         }
         if !may_read {
@@ -365,9 +369,21 @@ impl LayerFile {
         }
         let (window, mut unpacked) = (self.read(extent.clone(), None)?, Vec::new());
         let body = self.rows(extent.start, window.bytes(&extent), &mut unpacked)?;
-        let body = Arc::from(body.unwrap_or(&unpacked));
+        Ok(Some((self.offer(number, body.unwrap_or(&unpacked)), extent.start)))
+    }
+
+    /// Offers the verified body of a block to the cache, and returns it.
+    pub(crate) fn offer(&self, number: usize, body: &[u8]) -> Arc<[u8]> {
+        let body = Arc::from(body);
         self.cached_end.fetch_max(number as u32 + 1, Relaxed);
-        self.home.blocks.offer(place, &body);
-        Ok(Some((body, extent.start)))
+        self.home.blocks.offer((self.generation, number), &body);
+        body
+    }
+
+    /// Returns whether the cache has a block.
+    #[inline]
+    pub(crate) fn is_cached(&self, number: usize) -> bool {
+        number < self.cached_end.load(Relaxed) as usize
+            && self.home.blocks.has((self.generation, number))
     }
 }

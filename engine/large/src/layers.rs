@@ -24,7 +24,7 @@ pub struct Piece {
 }
 
 impl Piece {
-    /// Returns whether half of the rows have expired.
+    /// Returns whether half of the rows' bytes have expired.
     pub(crate) const fn is_half_expired(&self, now_ms: u64) -> bool {
         self.state.half_expired_ms != 0 && self.state.half_expired_ms <= now_ms
     }

@@ -15,7 +15,7 @@ use slotcask_format::mutants;
 use slotcask_format::span::{KeySpan, successor};
 use slotcask_io::BiasedLock;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tree::Tree;
 
 /// Estimated bytes of a key in the tree, whose nodes are two thirds full.
@@ -28,6 +28,8 @@ pub(crate) struct Memtable {
     pub rows: BiasedLock<Rows>,
     /// Bytes of the rows and range marks. 0 until the first record: gaps alone need no spill.
     bytes: AtomicU64,
+    /// A reader has found a row here, so the spill caches its blocks.
+    pub was_read: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -64,8 +66,16 @@ impl Memtable {
     pub(crate) fn after(last: u64) -> Arc<Self> {
         Arc::new(Self {
             rows: BiasedLock::new(Rows { last, ..Rows::default() }),
-            bytes: AtomicU64::new(0),
+            ..Self::default()
         })
+    }
+
+    #[inline]
+    pub(crate) fn note_read(&self) {
+        // Readers on different cores must not write one cache line again and again.
+        if !self.was_read.load(Relaxed) {
+            self.was_read.store(true, Relaxed);
+        }
     }
 
     #[inline]

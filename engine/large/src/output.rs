@@ -12,6 +12,7 @@ use slotcask_format::layer::rows::Row;
 use slotcask_format::mutants;
 use slotcask_format::span::KeySpan;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Number of rows between two calls of [`Host::goes_on`].
 const ROWS_PER_CALL: usize = 4096;
@@ -57,10 +58,12 @@ pub(crate) fn write_file(
             }
             row = Row::delete(row.key);
         }
-        match &mut writer {
-            Some(writer) => writer.push(&row, host)?,
-            None => writer.insert(FileWriter::create(home, style, host)?).push(&row, host)?,
-        }
+        let writer = match &mut writer {
+            Some(writer) => writer,
+            None => writer.insert(FileWriter::create(home, style, host)?),
+        };
+        writer.push(&row, host)?;
+        writer.note_origin(cursor.is_cached());
     }
     let marks = if style.is_oldest { Vec::new() } else { cursor.marks_in(&done)? };
     if writer.is_none() && !marks.is_empty() {
@@ -99,7 +102,11 @@ impl Spill {
         let Some(newest) = version.frozen.first() else { return Ok(None) };
         let now_ms = now_ms();
         let (layers, last) = (&version.layers, newest.rows.read().last);
-        let style = Style::of(part, layers.bytes(), layers.bytes() == 0);
+        // Unread rows get only a part of the pool, so a bulk writer stays small.
+        let bytes = part.home.blocks.bytes() + part.unspilled_bytes().1;
+        let caches = bytes <= part.home.settings.cache
+            || version.frozen.iter().any(|memtable| memtable.was_read.load(Relaxed));
+        let style = Style { caches, ..Style::of(part, layers.bytes(), layers.bytes() == 0) };
         let cursor =
             |span: &KeySpan| Cursor::new(version.frozen.iter().map(Origin::frozen), span, false);
         let (mut pieces, mut start) = (Vec::new(), Some(Vec::new()));

@@ -54,6 +54,7 @@ impl Version {
                 // `f` belongs to the caller, and must not keep writers waiting.
                 let (value, expires_ms) = (row.value.map(<[u8]>::to_vec), row.expires_ms);
                 drop(rows);
+                memtable.note_read();
                 return Ok(f(Row { key, value: value.as_deref(), expires_ms }, last));
             }
         }
@@ -307,8 +308,7 @@ impl View {
     /// A cursor before the first row of a range.
     #[must_use]
     pub fn cursor(&self, span: &KeySpan, descending: bool) -> Cursor {
-        Cursor::new(self.memtables().chain(self.layers().origins()), span, descending)
-            .finding_gaps()
+        Cursor::new(self.memtables().chain(self.layers().origins()), span, descending).for_reader()
     }
 
     pub(crate) fn memtables(&self) -> impl Iterator<Item = Origin> {

@@ -38,6 +38,10 @@ pub trait Host {
     fn make_room(&mut self, bytes: u64) -> bool;
     /// Called about once a millisecond. Returns false to cancel the work.
     fn goes_on(&mut self) -> bool;
+    /// Returns whether anybody may still read the files through the cache.
+    fn has_readers(&self) -> bool {
+        true
+    }
 }
 
 /// How the files of a layer are written.
@@ -48,13 +52,15 @@ pub(crate) struct Style {
     pub is_oldest: bool,
     /// A file ends after this many bytes of rows.
     pub file: u64,
+    /// All blocks go to the cache, as far as it has free room.
+    pub caches: bool,
 }
 
 impl Style {
     /// The style for a table of `bytes` bytes.
     pub(crate) fn of(part: &Part, bytes: u64, is_oldest: bool) -> Self {
         let file = part.home.settings.sizes.file_beside(bytes);
-        Self { compresses: part.compresses, is_oldest, file }
+        Self { compresses: part.compresses, is_oldest, file, caches: false }
     }
 }
 
@@ -72,7 +78,13 @@ pub(crate) struct FileWriter {
     body_max: usize,
     index: Index,
     hashes: Vec<u64>,
-    expiries: Vec<u64>,
+    /// The expiry times with the bytes of their rows, and the bytes of all rows.
+    expiries: Vec<(u64, u32)>,
+    row_bytes: u64,
+    /// The rows of the open block that came from cached blocks, minus its other rows.
+    cached_rows: i32,
+    /// No block from this number on was cached.
+    cached_end: u32,
     /// The last block that was encoded.
     block: Vec<u8>,
     /// The bytes from the offset `written` on.
@@ -96,6 +108,20 @@ fn with_room<T>(
     }
 }
 
+/// The time by which more than `bytes` have expired, or 0 for never. Takes linear time.
+fn time_beyond(mut expiries: &mut [(u64, u32)], mut bytes: u64) -> u64 {
+    while !expiries.is_empty() {
+        let (earlier, &mut (at, own), later) = expiries.select_nth_unstable(expiries.len() / 2);
+        let before: u64 = earlier.iter().map(|(_, bytes)| u64::from(*bytes)).sum();
+        match bytes.checked_sub(before) {
+            None => expiries = earlier,
+            Some(rest) if rest < own.into() => return at,
+            Some(rest) => (expiries, bytes) = (later, rest - u64::from(own)),
+        }
+    }
+    0
+}
+
 impl FileWriter {
     pub(crate) fn create(home: &Arc<Home>, style: Style, host: &mut dyn Host) -> Result<Self> {
         let (settings, generation) = (&home.settings, host.generation());
@@ -115,6 +141,9 @@ impl FileWriter {
             index: Index::default(),
             hashes: Vec::new(),
             expiries: Vec::new(),
+            row_bytes: 0,
+            cached_rows: 0,
+            cached_end: 0,
             block: Vec::new(),
             buf: AlignedBuf::on_huge_pages(buf_len),
             written: 0,
@@ -157,15 +186,27 @@ impl FileWriter {
         }
         self.hashes.push(filter_hash(row.key));
         self.state.deletes += u32::from(row.value.is_none());
+        let bytes = row.key.len() + row.value.map_or(0, <[u8]>::len) + 1;
+        self.row_bytes += bytes as u64;
         if row.expires_ms != 0 {
-            self.expiries.push(row.expires_ms);
+            self.expiries.push((row.expires_ms, bytes as u32));
         }
         Ok(())
+    }
+
+    /// Notes whether the last row came from a cached block. A block with mostly such rows is cached.
+    #[inline]
+    pub(crate) fn note_origin(&mut self, is_cached: bool) {
+        self.cached_rows += if is_cached { 1 } else { -1 };
     }
 
     #[inline(never)]
     fn end_block(&mut self, host: &mut dyn Host) -> Result<()> {
         let (body, offset) = (self.rows.body(), self.offset());
+        if (std::mem::take(&mut self.cached_rows) > 0 || self.style.caches) && host.has_readers() {
+            self.home.blocks.fill((self.state.generation, self.index.blocks()), body);
+            self.cached_end = self.index.blocks() as u32 + 1;
+        }
         let packed = self.style.compresses.then(|| slotcask_cask::compress(body)).flatten();
         let (kind, body) =
             packed.as_deref().map_or((BlockKind::Rows, body), |it| (BlockKind::PackedRows, it));
@@ -236,11 +277,8 @@ impl FileWriter {
         marks.first().into_iter().chain(marks.last()).for_each(|mark| self.state.span.widen(mark));
         (self.state.rows, self.state.marks) = (self.hashes.len() as u32, marks.len() as u32);
         self.index.marks = marks;
-        self.state.first_expiry_ms = self.expiries.iter().copied().min().unwrap_or(0);
-        let half = self.hashes.len() / 2;
-        if half < self.expiries.len() {
-            self.state.half_expired_ms = *self.expiries.select_nth_unstable(half).1;
-        }
+        self.state.first_expiry_ms = self.expiries.iter().map(|(at, _)| *at).min().unwrap_or(0);
+        self.state.half_expired_ms = time_beyond(&mut self.expiries, self.row_bytes / 2);
         let bits = if self.style.is_oldest { FILTER_BITS.0 } else { FILTER_BITS.1 };
         let (filter, offset) = (Filter::build(&self.hashes, bits), self.offset());
         self.block.clear();
@@ -266,7 +304,7 @@ impl FileWriter {
         (state.index_offset, state.filter_offset, state.size) =
             (offset as u32, filter_offset as u32, size as u32);
         self.file = None;
-        let file = LayerFile::new(&self.home, &state);
+        let file = LayerFile::cached(&self.home, &state, self.cached_end);
         file.keep_index(std::mem::take(&mut self.index));
         if !self.style.is_oldest {
             file.keep_filter(Kept::Filter, || Ok(filter))?;
@@ -279,7 +317,7 @@ impl Drop for FileWriter {
     fn drop(&mut self) {
         if self.file.take().is_some() {
             self.errand.finish();
-            LayerFile::new(&self.home, &self.state).discard();
+            LayerFile::cached(&self.home, &self.state, self.cached_end).discard();
         }
     }
 }

@@ -31,6 +31,7 @@ mod put_options;
 mod ranges_over_shards;
 mod read_only;
 mod readers;
+mod repeated_reads;
 mod snapshot_costs;
 mod snapshots;
 mod test_targets;

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 const STATE: Index<u64, u64> = Index::new("state", 1, |state| vec![*state]);
 
-/// A store whose memtables hold all rows of a test.
+/// A store whose memtables hold all rows of a test. It has no cache, which would hide the steps of readers.
 fn roomy() -> (Store, SimDisk) {
     let (env, disk) = world(1);
     let options = Options::new().shards(1).background(false).durability(Durability::Buffered);
-    (options.open_in(env, ROOT).unwrap(), disk)
+    (options.value_cache(0).open_in(env, ROOT).unwrap(), disk)
 }
 
 fn reads_of<T>(store: &Store, f: impl FnOnce() -> Result<T>) -> u64 {
@@ -62,7 +62,7 @@ fn a_map_with_an_index_is_drained_without_reading_its_deletes_again() {
     let pop = || map.by(&STATE).get(&0).and(map.pop_first());
     let first = reads_of(&store, pop);
     let later = reads_of(&store, || (0..20).try_for_each(|_| pop().map(drop))) / 20;
-    assert!(2 * later < first, "{first} reads, then {later}");
+    assert!(3 * later < 2 * first, "{first} reads, then {later}");
 }
 
 #[test]

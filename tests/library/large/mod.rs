@@ -1,5 +1,6 @@
 //! Large tables.
 
+mod cached_writes;
 mod calls;
 #[cfg(feature = "replication")]
 mod copies;

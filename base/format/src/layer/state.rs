@@ -32,7 +32,7 @@ pub struct FileState {
     pub is_clipped: bool,
     /// The earliest expiry time in milliseconds since 1970; 0 if there is none.
     pub first_expiry_ms: u64,
-    /// Time by which half of the rows have expired, in milliseconds since 1970; 0 for never.
+    /// Time by which half of the rows' bytes have expired, in milliseconds since 1970; 0 for never.
     pub half_expired_ms: u64,
     /// Only the rows and range marks in this range count.
     pub span: KeySpan,

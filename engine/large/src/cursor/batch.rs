@@ -54,6 +54,11 @@ impl Batch {
         self.entries.clear();
     }
 
+    /// Bytes of its buffers.
+    pub(super) const fn capacity(&self) -> usize {
+        self.keys.capacity() + self.entries.capacity() * size_of::<Entry>()
+    }
+
     /// Adds a row, and appends its value to `values`.
     #[inline]
     pub(super) fn push(&mut self, row: &Row<'_>, values: &mut Vec<u8>) {

@@ -1,5 +1,5 @@
 //! Reads the blocks of a layer in order. Each read is larger than the previous one, and once they
-//! have their full size, another thread reads ahead.
+//! have their full size, another thread reads ahead. The first blocks of a range go through the cache.
 
 use super::batch::Batch;
 use crate::errand::Errand;
@@ -17,6 +17,8 @@ use std::sync::Arc;
 /// Bytes of the first read, and of the first read of a long scan.
 const READ_MIN: u64 = 4 << 10;
 const READ_FAR: u64 = 256 << 10;
+/// Number of blocks in each layer for which a range uses and fills the cache.
+const SHORT_BLOCKS: u32 = 128;
 
 /// The part of a file that remains to be read.
 struct Unread {
@@ -90,6 +92,14 @@ pub(super) struct BlockReader {
     ahead: Option<Blocks>,
     errand: Errand<Result<(Blocks, Window)>>,
     read_size: u64,
+    /// Number of further blocks that go through the cache.
+    short_left: u32,
+    /// The body of the current block, if it came from the cache.
+    cached: Option<Arc<[u8]>>,
+    /// The reader belongs to a merge, which caches its copies of cached rows.
+    is_merging: bool,
+    /// In a merge: the cache has the current block.
+    pub is_wanted: bool,
 }
 
 impl BlockReader {
@@ -101,11 +111,19 @@ impl BlockReader {
             ahead: None,
             errand: Errand::new(),
             read_size: READ_MIN,
+            short_left: 0,
+            cached: None,
+            is_merging: false,
+            is_wanted: false,
         }
     }
 
     pub(super) const fn read_far(&mut self) {
-        self.read_size = READ_FAR;
+        (self.read_size, self.short_left, self.is_merging) = (READ_FAR, 0, true);
+    }
+
+    pub(super) const fn use_cache(&mut self) {
+        self.short_left = SHORT_BLOCKS;
     }
 
     /// Forgets the position, but not the blocks that were read.
@@ -116,7 +134,10 @@ impl BlockReader {
     /// The bytes that hold the values of an uncompressed block.
     #[inline(always)]
     pub(super) fn bytes(&self) -> &[u8] {
-        self.window.as_ref().map_or(&[], |(_, window)| &window.buf)
+        match &self.cached {
+            Some(body) => body,
+            None => self.window.as_ref().map_or(&[], |(_, window)| &window.buf),
+        }
     }
 
     /// Decodes the next block with keys of `rest`, in ascending order. Returns whether its values
@@ -138,9 +159,21 @@ impl BlockReader {
         };
         let number = if self.descending { unread.blocks.end - 1 } else { unread.blocks.start };
         let (file, extent) = (&unread.file, unread.index.value.extent(number));
-        let window = self.window_with((layer, rest), (&unread, number))?;
-        let body = file.rows(extent.start, window.bytes(&extent), unpacked)?;
-        let base = body.map_or(0, |_| window.place(&extent).start + LayerBlockHeader::SIZE);
+        let is_short = self.short_left > 0;
+        self.short_left -= u32::from(is_short);
+        self.cached = is_short.then(|| file.home.blocks.get((file.generation, number))).flatten();
+        self.is_wanted = self.is_merging && file.is_cached(number);
+        let (body, base) = match &self.cached {
+            Some(body) => (Some(&**body), 0),
+            None => {
+                let window = self.window_with((layer, rest), (&unread, number))?;
+                let body = file.rows(extent.start, window.bytes(&extent), unpacked)?;
+                if is_short {
+                    file.offer(number, body.unwrap_or(unpacked));
+                }
+                (body, body.map_or(0, |_| window.place(&extent).start + LayerBlockHeader::SIZE))
+            }
+        };
         let decoded = batch.decode(body.unwrap_or(unpacked), base);
         decoded.map_err(|reason| file.corrupt(extent.start, reason))?;
         if !batch.belongs_to(&unread.index.value, number) {

@@ -52,9 +52,12 @@ impl Run {
 }
 
 impl Cursor {
-    /// Makes the steps over a memtable's hidden rows count.
-    pub(crate) fn finding_gaps(mut self) -> Self {
-        self.sources.iter_mut().for_each(|source| source.shows_hidden = true);
+    /// Prepares the range of a user: it uses the cache, and steps over a memtable's hidden rows count.
+    pub(crate) fn for_reader(mut self) -> Self {
+        for source in &mut self.sources {
+            source.shows_hidden = true;
+            source.blocks.use_cache();
+        }
         self
     }
 

@@ -8,6 +8,7 @@ use crate::memtable::{Marks, Memtable, Visit};
 use slotcask_format::layer::rows::Row;
 use slotcask_format::span::KeySpan;
 use slotcask_io::prefetch_at;
+use std::cell::RefCell;
 use std::sync::Arc;
 
 /// Number of keys that the first and the longest look into a memtable visits. Writers wait
@@ -18,6 +19,15 @@ const COPIED_MAX: usize = 64 << 10;
 /// Each row prefetches the bytes at this distance. The next block is then in the CPU's cache when
 /// it is verified; the device has put it into main memory only.
 const PREFETCHED: isize = 4096 + 256;
+
+/// A thread keeps the buffers of this many sources, each of at most this many bytes.
+const SPARES_MAX: usize = 8;
+const SPARE_BYTES_MAX: usize = 32 << 10;
+
+thread_local! {
+    /// Growing new buffers would take a quarter of a short range's time.
+    static SPARES: RefCell<Vec<(Batch, Vec<u8>)>> = const { RefCell::new(Vec::new()) };
+}
 
 /// Where rows come from.
 #[derive(Debug, Clone)]
@@ -89,15 +99,29 @@ pub(crate) struct Source {
     /// The keys that remain, and perhaps those of the current file.
     rest: KeySpan,
     visits: usize,
-    /// The rows of a memtable under its own range marks appear as deletes.
+    /// Set for the ranges of users. The rows of a memtable under its own range marks appear as deletes.
     pub(super) shows_hidden: bool,
-    blocks: BlockReader,
+    pub(super) blocks: BlockReader,
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        self.batch.clear();
+        let is_small = self.batch.capacity() + self.copied.capacity() <= SPARE_BYTES_MAX;
+        let _ = SPARES.try_with(|spares| {
+            if is_small && spares.borrow().len() < SPARES_MAX {
+                let spare = (std::mem::take(&mut self.batch), std::mem::take(&mut self.copied));
+                spares.borrow_mut().push(spare);
+            }
+        });
+    }
 }
 
 impl Source {
     /// A source before its first row.
     pub(super) fn new(origin: Origin, rest: KeySpan, descending: bool) -> Self {
-        let (batch, copied, blocks) = (Batch::default(), Vec::new(), BlockReader::new(descending));
+        let spare = SPARES.try_with(|spares| spares.borrow_mut().pop());
+        let (batch, copied) = spare.ok().flatten().unwrap_or_default();
         Self {
             head: 0,
             batch,
@@ -109,12 +133,8 @@ impl Source {
             rest,
             visits: VISITS.0,
             shows_hidden: false,
-            blocks,
+            blocks: BlockReader::new(descending),
         }
-    }
-
-    pub(super) const fn read_far(&mut self) {
-        self.blocks.read_far();
     }
 
     #[inline(always)]
@@ -223,6 +243,9 @@ impl Source {
                         goes_on
                     });
                     drop(rows);
+                    if self.shows_hidden && !self.batch.entries.is_empty() {
+                        memtable.note_read();
+                    }
                     pass(&mut self.rest, &done, self.descending);
                     self.visits = (4 * self.visits).min(VISITS.1);
                 }
