@@ -6,6 +6,7 @@ mod store;
 mod threads;
 
 use crate::meter::{self, Meter, Rounds};
+use crate::promises::Promises;
 use crate::{Outcome, Run};
 use std::hint::black_box;
 
@@ -59,7 +60,15 @@ pub fn child(arguments: &[&str]) -> Outcome<()> {
     });
     // Without threads, few rounds meet other upkeep.
     meter.first_round = u64::from(is_profiled);
+    meter.repeated = Promises::read()?.cached;
     store::measure(&mut meter, &run)?;
+    // The run without a cache is the control.
+    if !is_profiled && meter.uncached.is_empty() == is_cold {
+        let (cache, names) = (if is_cold { "without" } else { "with" }, &meter.uncached);
+        return Err(
+            format!("{cache} a cache, these repeated reads need the disk: {names:?}").into()
+        );
+    }
     meter.first_round = 0;
     threads::measure(&mut meter, &run)?;
     for (name, counts) in meter.rounds.0 {

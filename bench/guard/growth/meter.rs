@@ -1,7 +1,7 @@
 //! Counts the work of a process. The kernel counts in a plain run, and callgrind counts the instructions in a second one.
 
 use crate::Outcome;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{read_dir, read_to_string};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -75,12 +75,16 @@ pub struct Meter<'a> {
     /// Only one round runs before this one, and is not counted.
     pub first_round: u64,
     pub rounds: Rounds,
+    /// The operations to repeat, and those that have then read a file.
+    pub repeated: BTreeSet<String>,
+    pub uncached: BTreeSet<String>,
 }
 
 impl<'a> Meter<'a> {
     pub fn new(process: Option<u32>, mark: impl FnMut(bool) -> Outcome<()> + 'a) -> Self {
         let process = process.map(|id| format!("/proc/{id}").into());
-        Self { process, mark: Box::new(mark), first_round: 0, rounds: Rounds::default() }
+        let (rounds, repeated, uncached) = Default::default();
+        Self { process, mark: Box::new(mark), first_round: 0, rounds, repeated, uncached }
     }
 
     /// Measures a short operation. Each call gets another number, from 0 on.
@@ -93,7 +97,20 @@ impl<'a> Meter<'a> {
     /// Measures an operation that is called once in each round.
     pub fn rounds(&mut self, name: &str, call: &mut dyn FnMut(u64) -> Outcome<()>) -> Outcome<()> {
         self.first_round.checked_sub(1).into_iter().try_for_each(&mut *call)?;
-        (self.first_round..ROUNDS).try_for_each(|round| self.once(name, &mut || call(round)))
+        (self.first_round..ROUNDS).try_for_each(|round| self.once(name, &mut || call(round)))?;
+        let Some(process) = self.process.as_ref().filter(|_| self.repeated.contains(name)) else {
+            return Ok(());
+        };
+        // This pass may still load a filter, which a file does only after some misses.
+        (0..ROUNDS).try_for_each(&mut *call)?;
+        let reads = || field(&read_to_string(process.join("io"))?, "syscr:");
+        let (first, second) = (reads()?, reads()?);
+        (0..ROUNDS).try_for_each(call)?;
+        // The first interval has only the meter's own reads.
+        if reads()? - second > second - first {
+            self.uncached.insert(name.to_owned());
+        }
+        Ok(())
     }
 
     /// Measures one round.

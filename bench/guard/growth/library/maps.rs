@@ -88,6 +88,12 @@ pub fn measure(meter: &mut Meter<'_>, store: &Store, scale: &Scale) -> Outcome<(
         calls("snapshot and get", &mut |number| {
             found(map.at(&store.snapshot()?).get(&key(number)))
         })?;
+        calls("snapshot and range", &mut |number| {
+            map.at(&store.snapshot()?).range(key(number)..).take(10).try_for_each(done)
+        })?;
+        calls("reading transaction", &mut |number| {
+            found(store.transact(|tx| tx.get(&map, &key(number))))
+        })?;
         calls("put", &mut |number| done(map.put(&(key(number) + 1), &END)))?;
         calls("synced put", &mut |number| {
             done(map.put_with(&(key(number) + 1), &(END + 1), &sync))
@@ -145,6 +151,9 @@ fn unordered(meter: &mut Meter<'_>, store: &Store, scale: &Scale) -> Outcome<()>
     let (table, big) = (store.cask("unordered")?, store.cask("big")?);
     let (old, new) = (|number| key(number).to_le_bytes(), |number| (key(number) + 1).to_le_bytes());
     meter.calls("unordered: get", &mut |number| found(table.get(old(number))))?;
+    meter.calls("unordered: get_many", &mut |number| {
+        done(table.get_many(&[old(number), old(number + 20)]))
+    })?;
     meter.calls("unordered: put", &mut |number| done(table.put(new(number), [1; 100])))?;
     meter.calls("unordered: delete", &mut |number| done(table.delete(new(number))))?;
     meter.calls("unordered: batch", &mut |number| {
