@@ -16,12 +16,18 @@ const CROWDED: usize = 12;
 const OVERCROWDED: usize = 20;
 /// All layers are merged once the dead rows reach this part of the oldest.
 const BASE_PART: u64 = 3;
+/// A table at rest is merged once this part of it is dead, and at least this many bytes.
+const REST_PART: u64 = 5;
+const REST_MIN: u64 = 64 << 10;
 
 /// How much a merge of all layers is wanted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Urge {
     /// Only if it is worth its cost.
+    #[default]
     Usual,
+    /// No writer competes with it: also if it frees [`Layers::waste_at_rest`].
+    Rest,
     /// The disk is short: also if it frees a little.
     Space,
     /// Unless there is nothing to gain.
@@ -77,6 +83,16 @@ impl Layers {
         hidden.chain(expired).fold(0, u64::saturating_add)
     }
 
+    /// Estimates the bytes of dead rows and of deletes; `None` if a table at rest may keep them.
+    #[must_use]
+    pub fn waste_at_rest(&self, now_ms: u64) -> Option<u64> {
+        let files = self.pieces().map(|piece| &piece.state);
+        let deletes =
+            files.map(|it| u64::from(it.size) * u64::from(it.deletes) / u64::from(it.rows.max(1)));
+        let waste = deletes.fold(self.dead_bytes(now_ms), u64::saturating_add);
+        (waste > REST_MIN.max(self.bytes() / REST_PART)).then_some(waste)
+    }
+
     /// Returns whether `dead` bytes are worth a merge of all layers.
     pub(crate) fn is_worth_freeing(&self, dead: u64) -> bool {
         self.list.first().is_some_and(|oldest| dead > oldest.bytes / BASE_PART)
@@ -91,6 +107,7 @@ impl Layers {
         let is_worth = self.is_worth_freeing(dead) || added >= oldest.bytes.max(1);
         match urge {
             Urge::Usual => is_worth && self.filled().count() < OVERCROWDED,
+            Urge::Rest => is_worth || self.waste_at_rest(now_ms).is_some(),
             Urge::Space => is_worth || dead > 0,
             Urge::Thorough => {
                 !newer.is_empty()

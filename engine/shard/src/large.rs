@@ -8,6 +8,7 @@
 //! | `merge` | runs the merges of all tables, a step at a time |
 //! | `steps` | commits the steps of small tables together |
 //! | `dead` | spills memtables that hold back dead rows |
+//! | `rest` | frees memory and space once the writes have ended |
 //! | `expiries`, `expiry` | the known expiry times; tells watchers of expired rows |
 //! | `agenda` | tables by the time at which they need attention |
 //! | `pace` | lets merges give way to readers |
@@ -27,6 +28,7 @@ mod load;
 mod merge;
 mod pace;
 mod redo;
+mod rest;
 mod space;
 mod spill;
 mod steps;
@@ -54,6 +56,8 @@ pub struct LargeState {
     pub parts: BTreeMap<u32, Arc<Part>>,
     /// Bytes that writers may add to memtables before the next check.
     pub(crate) room: u64,
+    /// A writer has come since the opening, or since the tables last came to rest.
+    is_written: bool,
     /// Sequence of the last clear or drop, if the manifest still lists what that has removed.
     pub(crate) unlisted: Option<u64>,
     /// The table of the last unlogged row, or 0.
@@ -147,6 +151,8 @@ pub struct LargeWork {
     is_used: AtomicBool,
     /// The disk had no room for the reserve.
     is_short: AtomicBool,
+    /// No table has been written for a while.
+    is_resting: AtomicBool,
     /// Some table has a running merge.
     is_merging: AtomicBool,
     /// A merge has failed, and waits for its next attempt.
@@ -183,6 +189,7 @@ impl LargeWork {
             reserving: Mutex::default(),
             reserved: AtomicU64::new(reserved),
             is_short: AtomicBool::new(false),
+            is_resting: AtomicBool::new(false),
             is_merging: AtomicBool::new(false),
             is_stuck: AtomicBool::new(false),
             spill_retry: Mutex::default(),

@@ -29,6 +29,12 @@ impl World {
         Self { disk, clock, store: store.unwrap() }
     }
 
+    fn with(options: Options) -> Self {
+        let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::<SimClock>::default());
+        let store = options.open_in(Env { clock: clock.clone(), ..env_of(1, &disk) }, ROOT);
+        Self { disk, clock, store: store.unwrap() }
+    }
+
     fn new() -> Self {
         Self::on(SimDisk::new(SimOptions::default()), Arc::default())
     }
@@ -60,10 +66,14 @@ impl World {
 
     /// Bytes of the layer files, the reserve and the memtables.
     fn bytes(&self) -> u64 {
+        self.file_bytes() + super::stats(&self.store).large_memory_bytes
+    }
+
+    fn file_bytes(&self) -> u64 {
         let is_large = |name: &str| name.contains("layer") || name.contains("large");
         let files =
             self.disk.files().into_iter().filter(|(path, _)| is_large(&path.to_string_lossy()));
-        files.map(|(_, size)| size).sum::<u64>() + super::stats(&self.store).large_memory_bytes
+        files.map(|(_, size)| size).sum()
     }
 
     fn assert_freed(&self, case: &str, left: u64) {
@@ -118,6 +128,68 @@ fn a_few_large_rows_count_among_many_small_ones() {
     small(ROWS + 1500);
     (0..ROWS).for_each(|row| world.table().erase(key(row)).unwrap());
     world.assert_freed("mixed", 3000);
+}
+
+#[test]
+fn expired_large_values_count_by_their_bytes() {
+    let world = World::new();
+    world.fill(&WriteOptions::new().ttl(TTL));
+    for (row, part) in (0..ROWS).flat_map(|row| [(row, "a"), (row, "b")]) {
+        world.table().put(key(row) + part, "note").unwrap();
+    }
+    world.store.checkpoint().unwrap();
+    world.assert_freed("beside small rows", 2 * ROWS);
+}
+
+#[test]
+fn space_follows_the_live_rows_after_a_close_or_an_idle_minute() {
+    const LIVE: u64 = 4 * ROWS;
+    type Change = fn(&LargeTable, u64);
+    let overwrite: Change = |table, at| table.put(key(at * 7 % LIVE), VALUE).unwrap();
+    let queue: Change = |table, at| {
+        table.put(key(LIVE + at), VALUE).unwrap();
+        table.pop_first().unwrap().unwrap();
+    };
+    for (name, change) in [("overwrites", overwrite), ("queue", queue)] {
+        for (count, is_closed) in [(LIVE / 4, true), (2 * LIVE, true), (2 * LIVE, false)] {
+            let world = World::new();
+            (0..LIVE).for_each(|row| world.table().put(key(row), VALUE).unwrap());
+            world.store.checkpoint().unwrap();
+            (0..count).for_each(|at| change(&world.table(), at));
+            if is_closed {
+                world.store.close().unwrap()
+            } else {
+                world.rest(60)
+            }
+            let (bytes, case) = (world.file_bytes(), format!("{name}, {count}, {is_closed}"));
+            assert!(bytes < 4 * FULL * 3 / 2 + (1 << 20), "{case}: {bytes} bytes");
+            let world = World::on(crash(&world.disk), world.clock);
+            world.rest(3);
+            assert!(world.file_bytes() <= bytes + (64 << 10), "{case}: the reserve has grown");
+            assert_eq!(world.table().len().unwrap(), LIVE, "{case}");
+        }
+    }
+}
+
+#[test]
+fn an_idle_table_frees_its_memtable_and_a_writer_restores_its_reserve() {
+    let world = World::with(options().value_cache(0));
+    world.fill(&WriteOptions::new());
+    world.rest(60);
+    assert!(super::stats(&world.store).large_memory_bytes < FULL / 20);
+    assert!(world.file_bytes() < FULL * 3 / 2, "{} bytes", world.file_bytes());
+    world.table().put(key(0), VALUE).unwrap();
+    assert!(world.file_bytes() > 2 * FULL, "{} bytes", world.file_bytes());
+}
+
+#[test]
+fn a_nearly_full_disk_keeps_the_reserve_for_merges() {
+    let capacity_bytes = Some(32 * FULL);
+    let disk = SimDisk::new(SimOptions { capacity_bytes, ..SimOptions::default() });
+    let world = World::on(disk, Arc::default());
+    world.fill(&WriteOptions::new());
+    world.store.close().unwrap();
+    assert!(world.file_bytes() > 2 * FULL, "{} bytes", world.file_bytes());
 }
 
 #[test]

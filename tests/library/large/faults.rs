@@ -221,13 +221,13 @@ fn a_put_on_a_full_disk_waits_for_the_merge_that_frees_deleted_rows() {
     let mut loader = store.loader("t", &LargeOptions::new()).unwrap();
     (0..2000).for_each(|at| loader.push(key(at), [7; 2000]).unwrap());
     let table = loader.finish().unwrap();
-    // Too few for a merge on a disk with room.
-    (0..2000).step_by(4).for_each(|at| table.erase(key(at)).unwrap());
+    // Too few for a merge on a disk with room, even at a close.
+    (0..2000).step_by(6).for_each(|at| table.erase(key(at)).unwrap());
     store.close().unwrap();
     let store = options.background(true).open_in(slotcask_io::sim::env_of(9, &disk), ROOT).unwrap();
     let table = store.open_large("t").unwrap();
     table.put(key(0), "first").unwrap();
     crowd_out(&disk);
     (2000..2060).for_each(|at| table.put(key(at), [8; 2000]).unwrap());
-    assert_eq!(table.len().unwrap(), 1561);
+    assert_eq!(table.len().unwrap(), 1727);
 }

@@ -69,6 +69,7 @@ impl ShardGuard<'_> {
         let (work, large) = (&shard.large, &mut self.state().large);
         let (limit, mut pressure) = (work.home.settings.sizes.memtable, 0.0_f64);
         let mut layers = 0;
+        large.is_written = true;
         for part in large.parts.values() {
             match part.unspilled_bytes() {
                 (active, 0) if active >= limit => {

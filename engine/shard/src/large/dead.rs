@@ -6,6 +6,7 @@
 
 use super::LargeState;
 use super::agenda::Agenda;
+use super::rest::Quiet;
 use crate::shard::Shard;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -80,6 +81,7 @@ pub(super) struct DeadRows {
     /// Start of the current interval, and the log position at that time.
     since: Duration,
     position: u64,
+    quiet: Quiet,
 }
 
 impl DeadRows {
@@ -123,6 +125,7 @@ impl Shard {
         if now < rows.since + INTERVAL {
             return;
         }
+        self.tend_rest(&mut rows.quiet, now);
         let (position, removals) = {
             let mut guard = self.lock();
             (guard.position(), guard.state().large.removals.take())

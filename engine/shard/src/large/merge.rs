@@ -51,8 +51,8 @@ pub(super) struct Merges {
     tables: BTreeMap<u32, Running>,
     /// When rows expire in the other tables.
     expiries: Agenda,
-    /// The disk was short at the last look.
-    is_short: bool,
+    /// The urge at the last look.
+    urge: Urge,
     /// The table of the last step.
     last: u32,
 }
@@ -106,11 +106,15 @@ impl Shard {
     }
 
     fn urge(&self) -> Urge {
-        if self.lacks_space() { Urge::Space } else { Urge::Usual }
+        match self.large.is_resting.load(Relaxed) {
+            _ if self.lacks_space() => Urge::Space,
+            true => Urge::Rest,
+            false => Urge::Usual,
+        }
     }
 
     /// The time by which a table's merges drop expired rows.
-    fn merge_time(&self, table: u32) -> u64 {
+    pub(super) fn merge_time(&self, table: u32) -> u64 {
         let (now_ms, lacks_space) = (self.timer.now_ms(&self.env), self.lacks_space());
         self.lock().drop_time(table, now_ms, lacks_space)
     }
@@ -120,7 +124,7 @@ impl Shard {
         let mut tables = std::mem::take(&mut *self.large.spilled.lock());
         let now_ms = self.timer.now_ms(&self.env);
         tables.extend(std::iter::from_fn(|| merges.expiries.pop(now_ms)));
-        if !std::mem::replace(&mut merges.is_short, urge == Urge::Space) && merges.is_short {
+        if std::mem::replace(&mut merges.urge, urge) != urge && urge != Urge::Usual {
             tables.extend(self.lock().state_ref().large.parts.keys());
         }
         tables.into_iter().for_each(|table| _ = merges.tables.entry(table).or_default());
@@ -128,7 +132,7 @@ impl Shard {
 
     /// Does one step of a merge of a table. Returns false if none is due. `now` decides which failed
     /// merges are tried again.
-    fn step_table(
+    pub(super) fn step_table(
         &self,
         (merges, steps): (&mut Merges, &mut Steps),
         (table, part): (u32, Option<Arc<Part>>),
@@ -146,7 +150,7 @@ impl Shard {
     }
 
     /// Commits steps, and advances their merges.
-    fn end_steps(&self, merges: &mut Merges, steps: Steps) -> Result<()> {
+    pub(super) fn end_steps(&self, merges: &mut Merges, steps: Steps) -> Result<()> {
         let committed = self.commit_pending(&steps.pending);
         for pending in steps.pending {
             let jobs = &mut merges.tables.entry(pending.table).or_default().jobs;
@@ -255,7 +259,7 @@ impl Shard {
     /// Runs the merges that are due, until none is left. Returns whether there were any.
     pub(crate) fn run_large_merges(&self) -> bool {
         let (mut done, counters) = (false, &self.large.home.counters);
-        let may_rest = || self.urge() == Urge::Usual && self.may_merge_large();
+        let may_rest = || self.urge() != Urge::Space && self.may_merge_large();
         loop {
             let (start, written) =
                 (self.env.clock.monotonic(), counters.bytes_written.load(Relaxed));

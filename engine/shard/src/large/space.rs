@@ -3,6 +3,9 @@
 //! Without it, a full disk would stop spills, then checkpoints, and then the log, so that not even a
 //! delete could be written. Puts are refused while the reserve is too small. Spills may borrow all
 //! of it, and merges what spills do not need.
+//!
+//! The part for merges can be as large as a small table. Tables that nobody writes give most of it back, unless the
+//! disk is nearly full.
 
 use super::LargeState;
 use crate::error::{Error, Result};
@@ -22,12 +25,17 @@ const TABLE_MARGIN: u64 = 2;
 const SPILL_MARGIN: u64 = 6;
 /// A merge holds one file of each input longer than its rows. The reserve covers this many files.
 const MERGED_FILES_MAX: u64 = 8;
+/// At rest, the reserve for merges has this many bytes, and this part of its table.
+const RESTING_MIN: u64 = 256 << 10;
+const RESTING_PART: u64 = 8;
 
 /// The bytes that the reserve must have.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Needed {
     pub spills: u64,
     merges: u64,
+    /// The same while no table is written.
+    merges_at_rest: u64,
 }
 
 impl Needed {
@@ -58,6 +66,10 @@ impl Host for Borrower<'_> {
     fn goes_on(&mut self) -> bool {
         (self.goes_on)()
     }
+
+    fn has_readers(&self) -> bool {
+        !self.shard.closed.load(Relaxed)
+    }
 }
 
 impl Shard {
@@ -83,9 +95,25 @@ impl Shard {
             // A table that has shrunk keeps the files of its earlier size.
             let file = file.max(layers.file_size_max());
             let held = (layers.filled().count() as u64 + 1).min(MERGED_FILES_MAX);
-            needed.merges = needed.merges.max((held * file).min(layers.bytes()) + held * hidden);
+            let merge = (held * file).min(layers.bytes()) + held * hidden;
+            needed.merges = needed.merges.max(merge);
+            let at_rest = merge.min(RESTING_MIN + layers.bytes() / RESTING_PART);
+            needed.merges_at_rest = needed.merges_at_rest.max(at_rest);
         }
         needed
+    }
+
+    /// The bytes that the reserve needs now, and those by which it may grow ahead of writers.
+    fn large_reserve_wanted(&self) -> (u64, u64) {
+        let guard = self.lock();
+        let large = &guard.state_ref().large;
+        let (needed, is_written) = (self.reserve_needed(large), large.is_written);
+        drop(guard);
+        let is_roomy = |free: u64| free > 4 * (needed.total() + self.log.config().capacity());
+        if is_written || !self.env.disk.free_bytes(&self.log.ident().dir).is_none_or(is_roomy) {
+            return (needed.total(), needed.total() / 2);
+        }
+        (needed.spills + needed.merges_at_rest, 0)
     }
 
     /// Extends the reserve to what is needed now, and somewhat further if the disk allows it.
@@ -93,15 +121,15 @@ impl Shard {
         let _directory = self.loading.read_recursive();
         self.check_open()?;
         let _reserving = self.large.reserving.lock();
-        let needed = self.reserve_needed(&self.lock().state_ref().large).total();
+        let (needed, ahead) = self.large_reserve_wanted();
         let reserved = self.large.reserved.load(Relaxed);
         let hold = |bytes: u64| {
             let bytes = round_up(bytes as usize) as u64;
             hold(&*self.env.disk, &self.large_reserve(), bytes).map(|()| bytes)
         };
-        let held = match reserved >= needed + needed / 8 {
+        let held = match reserved >= needed + ahead / 4 {
             true => Ok(reserved),
-            false => hold(needed + needed / 2)
+            false => hold(needed + ahead)
                 .or_else(|_| if reserved >= needed { Ok(reserved) } else { hold(needed) }),
         };
         self.large.is_short.store(held.is_err(), Relaxed);
@@ -125,18 +153,17 @@ impl Shard {
 
     /// Frees what the reserve has beyond its needs.
     pub(super) fn trim_large_reserve(&self) {
-        let needed = self.reserve_needed(&self.lock().state_ref().large).total();
-        self.lend_large_reserve(u64::from(u32::MAX), needed);
+        self.lend_large_reserve(u64::from(u32::MAX), self.large_reserve_wanted().0);
     }
 
     /// Extends the reserve ahead of the writers.
     pub(super) fn tend_large_space(&self) {
-        let needed = self.reserve_needed(&self.lock().state_ref().large).total();
+        let (needed, ahead) = self.large_reserve_wanted();
         let reserved = self.large.reserved.load(Relaxed);
-        let spare = if needed == 0 { 0 } else { 4 * self.large.home.settings.sizes.memtable };
-        if reserved > 4 * needed + spare {
+        let spare = if ahead == 0 { 0 } else { 4 * self.large.home.settings.sizes.memtable };
+        if reserved > needed + 6 * ahead + spare {
             self.trim_large_reserve();
-        } else if reserved < needed + needed / 8 && !self.log.is_refused() {
+        } else if reserved < needed + ahead / 4 && !self.log.is_refused() {
             // The next put gets the error.
             let _ = self.hold_large_reserve();
         }

@@ -183,12 +183,4 @@ impl Shard {
             self.lock().rotate();
         }
     }
-
-    /// Deletes the files that the store no longer needs, when it is closed.
-    pub(crate) fn leave_large(&self) {
-        if self.large.is_used() {
-            self.remove_retired(true);
-            self.trim_large_reserve();
-        }
-    }
 }

@@ -30,6 +30,14 @@ pub(super) struct Steps {
     limits: Option<(u64, u64)>,
     /// No further step may join.
     pub is_full: bool,
+    /// The close, which cancels all other steps, does these itself.
+    is_closing: bool,
+}
+
+impl Steps {
+    pub(super) fn of_close() -> Self {
+        Self { is_closing: true, ..Self::default() }
+    }
 }
 
 impl Shard {
@@ -49,7 +57,9 @@ impl Shard {
             let leaves = self.reserve_needed(&self.lock().state_ref().large).spills;
             (leaves, self.bytes_per_commit())
         });
-        let goes_on = &mut || self.may_merge_large() && part.layers().era == job.era;
+        let is_closing = steps.is_closing;
+        let goes_on =
+            &mut || (is_closing || self.may_merge_large()) && part.layers().era == job.era;
         let host = &mut Borrower { shard: self, leaves: *leaves, goes_on };
         let step = match job.step((part, &layers), now_ms, host) {
             // The store is being closed, or a clear or a range mark has removed inputs.
