@@ -201,6 +201,8 @@ impl Store {
         let mut history = read_history(&env, root, id, shard_count as u8)?;
         history.epochs.extend(options.went_on.iter().map(|epoch| Epoch::clone(epoch)));
         let mut context = context(&env, root, &options, superblock, &history);
+        // A copied file may have lost its reserved space, and a reset must leave the segment with the wrong time.
+        context.resumes = !adopted && !context.reset_time;
         let marks = ClockMarks::read(&env, root)?;
         context.clock_mark = marks.newest().filter(|_| !context.reset_time);
         let has_waves = superblock.features_required.get() & Feature::WAVES.bit != 0;

@@ -29,7 +29,7 @@ pub const BATCH_LEN_MAX: usize = 32 << 20;
 pub const FLUSH_RESTART: u16 = 1;
 /// Flag of an empty flush, whose watermark proves that the previous flush is durable.
 pub const FLUSH_IDLE: u16 = 2;
-/// Flag of the flush that a clean close writes.
+/// Flag of the empty flush that a clean close may write. With waves, it repeats the position of the last durable wave.
 pub const FLUSH_CLOSE: u16 = 4;
 /// Flag of a flush that a merge has written. Its records are copies, and their sequences have gaps.
 pub const FLUSH_MERGED: u16 = 8;
@@ -129,7 +129,8 @@ impl FlushHeader {
                 found: u64::from(self.flags.get()),
             });
         }
-        let max = if self.count.get() == 0 { 0 } else { SHARD_COUNT_MAX };
+        let may_name_wave = self.count.get() > 0 || self.flags.get() == FLUSH_CLOSE;
+        let max = if may_name_wave { SHARD_COUNT_MAX } else { 0 };
         if self.wave_shards.get() > max {
             let (found, max) = (self.wave_shards.get().into(), max.into());
             return Some(Reason::Range { what: "shards of a wave", found, max });

@@ -192,6 +192,9 @@ pub const CASK: &[(&str, &str)] = &[
     ("evacuation_drops_tombstones", "a segment without values leaves the log with its deletes"),
     ("merge_removes_too_early", "the inputs of a merge go before its commit"),
     ("merge_skips_directory_sync", "the names of the outputs of a merge are not made durable"),
+    ("waking_keeps_mark", "a resumed log grows although its manifest says that it is closed"),
+    ("waking_skips_sync", "a resumed log grows before the end of its closing is durable"),
+    ("dead_file_forgets_tombstones", "a merge skips a dead file whose deletes hide older puts"),
     ("trust_found_end", "a data file is made of a segment with a flush that may not be synced"),
 ];
 

@@ -77,7 +77,7 @@ fn log_end(context: &ShardContext, number: u8) -> Result<String> {
     let mut opening =
         Opening::read(&context.env, &context.ident(number), &context.log).map_err(of_log)?;
     let manifest = opening.manifest();
-    let mut line = format!("{} {} {}", manifest.generation, manifest.sequence, manifest.torn);
+    let mut line = format!("{} {} {}", manifest.generation, manifest.checksum, manifest.torn);
     if opening.state().clean.is_none() {
         let end = opening.scan(u64::MAX, &mut Unread)?;
         line += &format!(

@@ -21,6 +21,8 @@ const TIMES: usize = 4;
 pub(crate) struct Filled {
     generation: u64,
     end: u64,
+    /// Bytes of the flushes since the opening. A short run gains nothing from more zeros than that.
+    flushed: usize,
 }
 
 impl Filled {
@@ -30,7 +32,10 @@ impl Filled {
             (self.generation, self.end) = (flight.generation, flight.filled);
         }
         let size = flight.size();
-        zeros_behind(size, flight.offset + size as u64, self.end, flight.file_len)
+        let zeros = zeros_behind(size, flight.offset + size as u64, self.end, flight.file_len);
+        let before = self.flushed;
+        self.flushed = before.saturating_add(size);
+        zeros.min(before)
     }
 
     /// Records that the file was truncated to `end`. Blocks added later are unwritten.

@@ -195,6 +195,7 @@ impl<S> ShardLog<S> {
         let mut chain = self.chain.lock();
         chain.time_floor_ms = chain.time_floor_ms.max(now_ms);
         let time_ms = chain.repeated_ms.take().unwrap_or(chain.time_floor_ms);
+        chain.manifest_named = self.manifest_sequence.load(Ordering::Acquire);
         let seed = flush_seed(self.ident.store, self.ident.shard, flight.generation);
         // Capped, because [`crate::Guard::skip_to`] marks skipped sequences as durable at once, while an older flush
         // without records may still be queued.
@@ -213,7 +214,7 @@ impl<S> ShardLog<S> {
             epoch: U32::new(flight.epoch),
             wave_shards: U32::new(flight.wave_shards as u32),
             durable_sequence: U64::new(watermark),
-            manifest_sequence: U64::new(self.manifest_sequence.load(Ordering::Acquire)),
+            manifest_sequence: U64::new(chain.manifest_named),
             previous: U64::new(chain.previous),
             time_floor_ms: U64::new(time_ms),
         };

@@ -290,16 +290,6 @@ impl<S> ShardLog<S> {
     pub fn cut_data(&self, file: &DataFileState) {
         cut_data(&self.env, &self.ident, file);
     }
-
-    /// Truncates the files of a closed log to their used length.
-    pub(crate) fn shrink_closed(&self) {
-        let place = self.locked.lock().writer.place.clone();
-        let len = file_len_for(place.offset, self.config.segment_size);
-        let cut = self.shrink().and_then(|()| Ok(place.file.truncate(len)?));
-        if let Err(error) = cut {
-            tracing::warn!(%error, "could not release unused space of a closed log");
-        }
-    }
 }
 
 /// Truncates a former segment to its used length. The manifest already lists it as a data file.

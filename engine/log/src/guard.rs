@@ -5,7 +5,7 @@ use crate::error::{Cause, Refusal};
 use crate::open_flush::{OpenFlush, Place};
 use crate::shard::{Locked, ShardLog, Writer};
 use parking_lot::MutexGuard;
-use slotcask_format::flush::{FLUSH_IDLE, FlushHeader, position_len};
+use slotcask_format::flush::{FLUSH_CLOSE, FLUSH_IDLE, FlushHeader, position_len};
 use slotcask_format::mutants;
 use slotcask_format::record::{Record, RecordKind};
 use slotcask_format::round_up;
@@ -219,6 +219,10 @@ impl<S> Guard<'_, S> {
         if std::mem::take(&mut writer.is_resting) {
             self.log.kick();
         }
+        if writer.is_dormant {
+            writer.turned_away = true;
+            return Err(Refusal::NoSegment);
+        }
         if writer.queued_bytes >= config.queue_size_max {
             return Err(Refusal::QueueFull);
         }
@@ -322,6 +326,10 @@ impl<S> Guard<'_, S> {
         }
         let mut open = writer.begin_flush(self.log.config.gather_size, writer.flush_max());
         open.flags = flag;
+        if flag == FLUSH_CLOSE {
+            // The segment with the last part may have left the log, and an opening compares the shards by it.
+            open.reserve_position(writer.wave_shards());
+        }
         writer.open_flush = Some(open);
         writer.close_gather();
         true

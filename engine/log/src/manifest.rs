@@ -1,4 +1,7 @@
 //! The manifest file of a shard: reading, appending and replacing it.
+//!
+//! A *mark* is a last record that says whether the log is closed. It adds only facts that a crash may lose, and no other
+//! file names its number. So the next mark overwrites it, and a torn one leaves the state of a crash before the closing.
 
 use crate::config::LogIdent;
 use crate::error::{LogError, Result};
@@ -9,7 +12,7 @@ use slotcask_format::manifest::{
     MANIFEST_DATA_OFFSET, MANIFEST_FILE_SIZE_MAX, ManifestHeader, ManifestRecordHeader,
     ManifestState, NUMBER_MAX, decode_record, encode_record, manifest_seed,
 };
-use slotcask_format::{BLOCK_SIZE, Reason};
+use slotcask_format::{BLOCK_SIZE, Reason, mutants};
 use slotcask_io::{AlignedBuf, Env, File, IoErrorKind, OpenMode};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -30,8 +33,18 @@ pub(crate) struct Manifest {
     size_min: u64,
     /// Size of the last record.
     pub record_size: u64,
+    /// Number and checksum of the last record, not counting a mark.
     pub sequence: u64,
     previous: u64,
+    /// The mark at `offset`.
+    mark: Option<Mark>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Mark {
+    size: u64,
+    checksum: u64,
+    is_closed: bool,
 }
 
 /// Result of reading a manifest.
@@ -45,8 +58,12 @@ pub struct ManifestScan {
     pub state: ManifestState,
     /// Number of the last valid record.
     pub sequence: u64,
+    /// Checksum of the last valid record.
+    pub checksum: u64,
     /// Offset after the last valid record.
     pub end: u64,
+    /// Offset of the last valid record, and the checksum of the one before it. `None` if it is the first of its file.
+    last: Option<(u64, u64)>,
     /// True when the last valid record is followed by an incomplete one.
     pub torn: bool,
     /// Older manifests that still exist.
@@ -82,7 +99,18 @@ impl ManifestScan {
             let state =
                 ManifestState::decode(state).ok().filter(|state| state.invalid().is_none())?;
             let (sequence, end, path) = (header.sequence.get(), (at + size) as u64, path.clone());
-            Some(Self { generation, path, state, sequence, end, torn: false, older: Vec::new() })
+            let (checksum, last, older) = (header.checksum.get(), None, Vec::new());
+            Some(Self {
+                generation,
+                path,
+                state,
+                sequence,
+                checksum,
+                end,
+                last,
+                torn: false,
+                older,
+            })
         })
     }
 
@@ -122,7 +150,7 @@ impl ManifestScan {
         let seed = manifest_seed(ident.store, ident.shard, generation);
         let mut offset = MANIFEST_DATA_OFFSET as usize;
         let mut last: Option<(ManifestRecordHeader, ManifestState)> = None;
-        let mut stopped = None;
+        let (mut stopped, mut last_offset) = (None, 0);
         while offset < bytes.len() {
             match decode_record(seed, offset as u64, &bytes[offset..]) {
                 Ok((header, state, size)) => {
@@ -155,7 +183,7 @@ impl ManifestScan {
                         return Err(bad(offset as u64, reason));
                     }
                     listener(&header, offset as u64, &state);
-                    last = Some((header, state));
+                    (last, last_offset) = (Some((header, state)), offset as u64);
                     offset += size;
                 }
                 Err(reason @ Reason::Version { .. }) => return Err(bad(offset as u64, reason)),
@@ -194,7 +222,10 @@ impl ManifestScan {
         Ok(Self {
             generation,
             sequence: header.sequence.get(),
+            checksum: header.checksum.get(),
             end: offset as u64,
+            last: (last_offset > MANIFEST_DATA_OFFSET)
+                .then(|| (last_offset, header.previous.get())),
             torn,
             older,
             state,
@@ -228,6 +259,33 @@ impl Manifest {
             .map_err(|(error, _)| error)
     }
 
+    /// Continues the manifest of a closed log, without writing to it. Returns `None` if it must be replaced instead.
+    pub(crate) fn resume(
+        env: &Env,
+        ident: &LogIdent,
+        scan: &ManifestScan,
+        size_min: u64,
+    ) -> Result<Option<Self>> {
+        let is_whole = scan.state.clean.is_some() && !scan.torn && scan.older.is_empty();
+        let Some((offset, previous)) = scan.last.filter(|_| is_whole) else { return Ok(None) };
+        let file = env.disk.open(&scan.path, OpenMode::ReadWrite)?;
+        let size = file.size()? / BLOCK_SIZE as u64 * BLOCK_SIZE as u64;
+        file.claim(0, size)?;
+        let record_size = scan.end - offset;
+        Ok(Some(Self {
+            file,
+            generation: scan.generation,
+            seed: manifest_seed(ident.store, ident.shard, scan.generation),
+            offset,
+            size,
+            size_min,
+            record_size,
+            sequence: scan.sequence - 1,
+            previous,
+            mark: Some(Mark { size: record_size, checksum: scan.checksum, is_closed: true }),
+        }))
+    }
+
     /// Like [`Manifest::create`]. The `bool` returned with an error is true if the new file may already have its final
     /// name. The next opening may then use it, so the previous manifest must not be appended to.
     fn create_named(
@@ -245,7 +303,8 @@ impl Manifest {
             encode_record(seed, MANIFEST_DATA_OFFSET, sequence, 0, &state.encode());
         let len = BLOCK_SIZE + record.len();
         let size_least = len as u64 + room;
-        let size = size_min.max(4 * len as u64).max(size_least);
+        // Each opening reads the whole file, so that of a small state stays small.
+        let size = size_min.min(8 * len as u64).max(4 * len as u64).max(size_least);
         // Writes the whole file, because a recycled one still holds old records.
         let whole = |size: u64| {
             let mut bytes = AlignedBuf::zeroed(size as usize);
@@ -323,12 +382,19 @@ impl Manifest {
             record_size: record.len() as u64,
             sequence,
             previous: checksum,
+            mark: None,
         })
+    }
+
+    /// True while the file says that the log is closed.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.mark.is_some_and(|mark| mark.is_closed)
     }
 
     /// True when `state` does not fit after the last record.
     pub(crate) fn is_full_for(&self, state: &ManifestState) -> bool {
-        self.offset + record_len(state) > self.size
+        let kept = self.mark.filter(|mark| !mark.is_closed).map_or(0, |mark| mark.size);
+        self.offset + kept + record_len(state) > self.size
     }
 
     /// Replaces this manifest with a new file that begins with the current `state` and has room for `next`. The `bool`
@@ -354,15 +420,44 @@ impl Manifest {
 
     /// Appends `state` and syncs. The caller has checked that it fits. After an error the shard must be poisoned.
     pub(crate) fn append(&mut self, state: &ManifestState) -> Result<()> {
-        let sequence = self.sequence + 1;
-        let (bytes, checksum) =
-            encode_record(self.seed, self.offset, sequence, self.previous, &state.encode());
-        self.file.write_at(self.offset, &AlignedBuf::copy_of(&bytes))?;
-        self.file.sync()?;
-        self.record_size = bytes.len() as u64;
-        self.offset += self.record_size;
-        self.sequence = sequence;
-        self.previous = checksum;
+        // The mark of a closing is overwritten, because the process that wrote it may not have synced it.
+        if let Some(mark) = self.mark.take_if(|mark| !mark.is_closed) {
+            self.pass(mark);
+        }
+        let record = self.write(state)?;
+        self.pass(record);
         Ok(())
+    }
+
+    /// Like [`Manifest::append`], for a mark.
+    pub(crate) fn mark(&mut self, state: &ManifestState) -> Result<()> {
+        self.mark = Some(self.write(state)?);
+        Ok(())
+    }
+
+    /// Writes and syncs the next record. Zeros cover the rest of a longer mark, which would look like a torn record.
+    fn write(&mut self, state: &ManifestState) -> Result<Mark> {
+        let (mut bytes, checksum) = encode_record(
+            self.seed,
+            self.offset,
+            self.sequence + 1,
+            self.previous,
+            &state.encode(),
+        );
+        self.record_size = bytes.len() as u64;
+        let covered = self.mark.take().map_or(0, |mark| mark.size);
+        bytes.resize(self.record_size.max(covered) as usize, 0);
+        self.file.write_at(self.offset, &AlignedBuf::copy_of(&bytes))?;
+        if state.clean.is_some() || covered == 0 || !mutants::active("waking_skips_sync") {
+            self.file.sync()?;
+        }
+        Ok(Mark { size: self.record_size, checksum, is_closed: state.clean.is_some() })
+    }
+
+    /// Moves the end of the manifest behind a record.
+    const fn pass(&mut self, record: Mark) {
+        self.offset += record.size;
+        self.sequence += 1;
+        self.previous = record.checksum;
     }
 }

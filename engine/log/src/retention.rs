@@ -93,6 +93,13 @@ impl<S> ShardLog<S> {
         self.retained.now.lock().has_led
     }
 
+    /// True if a known follower lacks durable records.
+    #[must_use]
+    pub fn is_lacked(&self) -> bool {
+        let now = self.retained.now.lock();
+        now.readers.iter().any(|(id, from)| id.0 != [0; 16] && *from <= self.durable())
+    }
+
     /// Records that a follower lacks the records from sequence `from` on.
     pub fn note_follower(&self, follower: ReaderId, from: u64) {
         if let Some(known) = self.retained.now.lock().readers.get_mut(&follower) {
@@ -236,7 +243,7 @@ impl<S> ShardLog<S> {
         fitting.last().unwrap_or(state.floor_sequence)
     }
 
-    /// The bytes that each segment of the history costs. Many are short, because each opening begins a segment.
+    /// The bytes that each segment of the history costs. Many are short, because a closing or a crash has ended them.
     fn history_sizes(&self, maintenance: &mut Maintenance, state: &ManifestState) -> Vec<u64> {
         maintenance.sizes.retain(|generation, _| history::is_history(state, *generation));
         let size = |generation: u64| {

@@ -12,11 +12,11 @@ use crate::history;
 use crate::manifest::Manifest;
 use crate::shard::{LeavingSegment, ShardLog, Writer};
 use crate::spares::{SPARES_OF_OPENING, Spare};
+use slotcask_format::BLOCK_SIZE;
 use slotcask_format::file_name::{MERGE_RESERVE, ShardFile};
-use slotcask_format::manifest::{CleanEnd, ManifestState};
+use slotcask_format::manifest::ManifestState;
 use slotcask_format::mutants;
 use slotcask_format::segment::{SEGMENT_DATA_OFFSET, SegmentHeader};
-use slotcask_format::{BLOCK_SIZE, flush::FLUSH_CLOSE};
 use slotcask_io::{AlignedBuf, Env, File};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -149,6 +149,9 @@ impl<S> ShardLog<S> {
         if let Some(cause) = self.poison_cause() {
             return Err(LogError::Poisoned { cause });
         }
+        if self.wake_for_writer(&mut maintenance)? {
+            return Ok(self.made(&mut maintenance));
+        }
         // If there is no room for one large flush, smaller writes may still continue.
         let refused = match self.grow_for_flush(&mut maintenance) {
             Ok(false) => None,
@@ -187,11 +190,7 @@ impl<S> ShardLog<S> {
         match self.make_segment(&mut maintenance) {
             Ok(prepared) => {
                 self.manifest_sequence.store(maintenance.manifest.sequence, Ordering::Release);
-                // Register an empty sequence range, so that old records in a recycled file are not
-                // mistaken for valid ones.
-                #[allow(clippy::reversed_empty_ranges)]
-                self.files.insert(prepared.generation, prepared.file.clone(), 1..=0);
-                self.lock().locked.writer.prepared.push_back(prepared);
+                self.add_prepared(prepared);
                 Ok(self.made(&mut maintenance))
             }
             Err((error, grave)) => {
@@ -214,7 +213,11 @@ impl<S> ShardLog<S> {
         if let Some(cause) = self.poison_cause() {
             return Err(LogError::Poisoned { cause });
         }
-        match self.grow_for_flush(&mut maintenance) {
+        let grown = match self.wake_for_writer(&mut maintenance) {
+            Ok(false) => self.grow_for_flush(&mut maintenance),
+            woken => woken,
+        };
+        match grown {
             Ok(false) if !self.grow_active()? => Ok(false),
             Ok(_) => {
                 self.made(&mut maintenance);
@@ -223,6 +226,14 @@ impl<S> ShardLog<S> {
             Err(error) if error.is_out_of_resources() => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    pub(crate) fn add_prepared(&self, prepared: Prepared) {
+        // Register an empty sequence range, so that old records in a recycled file are not
+        // mistaken for valid ones.
+        #[allow(clippy::reversed_empty_ranges)]
+        self.files.insert(prepared.generation, prepared.file.clone(), 1..=0);
+        self.lock().locked.writer.prepared.push_back(prepared);
     }
 
     /// Records that writers have more room than before.
@@ -481,55 +492,6 @@ impl<S> ShardLog<S> {
                 Err(error)
             }
         }
-    }
-
-    /// Closes the log cleanly: flushes everything, ends with a flush that marks the close, and records the end in the
-    /// manifest.
-    ///
-    /// # Errors
-    /// Fails if the log is poisoned or a write fails. The next opening then recovers the log.
-    pub fn close(&self) -> Result<()> {
-        self.sync()?;
-        loop {
-            match self.prepare() {
-                Ok(Preparation::Made) => {}
-                Ok(Preparation::Enough | Preparation::AtLimit) => break,
-                // The closing flush may still fit in the current segment.
-                Err(error) if error.is_out_of_resources() => break,
-                Err(error) => return Err(error),
-            }
-        }
-        let marked = self.lock().append_idle_flush(FLUSH_CLOSE);
-        if !marked {
-            // Without the mark, the next opening treats this as a crash. No data is lost.
-            return Ok(());
-        }
-        let mut previous = 0;
-        // Take the flush role, which also waits for a flush that another thread is writing.
-        while !self.try_lead(|flush, _| {
-            while self.has_unflushed() && !self.commit.is_poisoned() {
-                flush();
-            }
-            previous = self.chain.lock().previous;
-        }) {
-            std::thread::yield_now();
-        }
-        if let Some(cause) = self.poison_cause() {
-            return Err(LogError::Poisoned { cause });
-        }
-        let end = {
-            let guard = self.lock();
-            let writer = &guard.locked.writer;
-            CleanEnd {
-                generation: writer.place.generation,
-                offset: writer.place.offset,
-                sequence: writer.next_sequence - 1,
-                flush_checksum: previous,
-            }
-        };
-        self.commit_state(|state| state.clean = Some(end))?;
-        self.shrink_closed();
-        Ok(())
     }
 }
 

@@ -121,6 +121,8 @@ pub(crate) struct Writer {
     pub proven: u64,
     /// A write was refused for lack of a segment, and no room has been made since.
     pub turned_away: bool,
+    /// The log was resumed, and accepts no record yet; see [`crate::closing`].
+    pub is_dormant: bool,
     /// The shard's thread sleeps longer than the flush interval, so the next write must wake it.
     pub is_resting: bool,
     /// Full size of a segment in bytes.
@@ -143,6 +145,8 @@ pub(crate) struct Writer {
 pub(crate) struct Chain {
     pub previous: u64,
     pub time_floor_ms: u64,
+    /// Number of the manifest record that the flush names.
+    pub manifest_named: u64,
     /// The time of the flush that the restart repeats. Its records keep that time, because restores choose them by it.
     pub repeated_ms: Option<u64>,
     pub filled: Filled,
@@ -424,6 +428,16 @@ impl<S> ShardLog<S> {
     #[must_use]
     pub fn segment(&self) -> u64 {
         self.locked.lock().writer.place.generation
+    }
+
+    /// Returns the bytes of the log's segments and spares. Each segment before the active one
+    /// counts with its full size.
+    #[must_use]
+    pub fn file_bytes(&self) -> u64 {
+        let spares: u64 = self.lock_maintenance().spares.iter().map(|spare| spare.len).sum();
+        let writer = &self.locked.lock().writer;
+        let prepared: u64 = writer.prepared.iter().map(|segment| segment.len).sum();
+        spares + prepared + writer.used_bytes(self.config.segment_size) + writer.place.room() as u64
     }
 
     /// Current status of the log.

@@ -72,6 +72,8 @@ pub struct ShardContext {
     pub large_threads: bool,
     /// Open the store read-only.
     pub read_only: bool,
+    /// Closed logs continue in their last segments.
+    pub resumes: bool,
     /// The owner of the store sets its time, and removes its expired records.
     pub is_time_driven: bool,
     /// Ignore the latest time recorded in the shards, and start from the wall clock.
@@ -125,6 +127,7 @@ impl ShardContext {
             shard_count: superblock.shard_count.get(),
             large_threads: false,
             read_only: true,
+            resumes: false,
             reset_time: false,
             keeps_time: false,
             clock_mark: None,

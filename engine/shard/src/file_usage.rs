@@ -57,6 +57,8 @@ struct Counted {
     contents: Option<Contents>,
     /// Total size of the puts of ordered tables that a sorted file could hold. Known once a segment has left the log.
     sortable: u64,
+    /// Bit `id % 64` is set for each table with a tombstone that [`FileUsage::add`] has counted, and all bits after any other.
+    removed_from: u64,
     /// A merge could not read the file.
     unreadable: bool,
     /// The in-memory hint of a segment, built from the records appended since the store was opened.
@@ -108,6 +110,10 @@ impl Needs<'_> {
     }
 }
 
+const fn table_bit(table: u32) -> u64 {
+    1 << (table % u64::BITS)
+}
+
 impl Counted {
     fn puts(&self) -> u64 {
         self.used.records - self.used.tombstones
@@ -120,7 +126,7 @@ impl Counted {
     }
 
     #[inline]
-    fn count(&mut self, kind: RecordKind, at: Location) {
+    fn count(&mut self, kind: RecordKind, at: Location, table: Option<u32>) {
         let (file, size) = (&mut self.used, at.size_max() as u64);
         file.bytes += size;
         file.records += 1;
@@ -130,6 +136,7 @@ impl Counted {
         } else {
             file.tombstones += 1;
             file.tombstone_bytes += size;
+            self.removed_from |= table.map_or(u64::MAX, table_bit);
         }
     }
 
@@ -186,14 +193,14 @@ impl FileUsage {
 
     /// Counts a new record: a live put, or a record that removes keys.
     pub(crate) fn count(&mut self, kind: RecordKind, at: Location) {
-        self.files.entry(at.generation()).or_default().count(kind, at);
+        self.files.entry(at.generation()).or_default().count(kind, at, None);
     }
 
     /// Counts a new log record, and adds it to its segment's in-memory hint.
     #[inline]
     pub(crate) fn add(&mut self, listed: &Listed<'_>) {
         let file = self.files.entry(listed.at.generation()).or_default();
-        file.count(listed.kind, listed.at);
+        file.count(listed.kind, listed.at, Some(listed.table));
         file.list(listed, self.lists_small);
     }
 
@@ -258,6 +265,14 @@ impl FileUsage {
     pub(crate) fn other(&self, state: &DataFileState) -> Other {
         let contents = self.files.get(&state.generation).and_then(|file| file.contents.clone());
         Other { state: *state, contents }
+    }
+
+    /// True unless the tombstones of a file surely name no key of `other`.
+    pub(crate) fn may_hide(&self, generation: u64, other: &Other) -> bool {
+        let Some(file) = self.files.get(&generation) else { return true };
+        let tables = |it: &Contents| it.tables.iter().fold(0, |all, table| all | table_bit(*table));
+        let named = file.contents.as_ref().map_or(file.removed_from, tables);
+        file.used.tombstones > 0 && named & other.contents.as_ref().map_or(u64::MAX, tables) != 0
     }
 
     /// Number of keys that the tombstones of a file name.

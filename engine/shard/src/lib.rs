@@ -26,6 +26,7 @@ mod change;
 pub mod changes;
 mod checkpoint;
 mod clock_mark;
+mod closing;
 mod context;
 mod damage;
 mod deadlines;

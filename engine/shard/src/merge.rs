@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | segments leave the log | a checkpoint | a segment that is at least half live becomes a data file, truncated to its content. From other segments, live records and needed tombstones are copied to new files |
 //! | merge of data files | the files hold 1.28 times the needed bytes plus half a segment, or more under load (see `backlog`) | live records and needed tombstones are copied out of the files with the most dead space for their age (see `choice`) |
+//! | freeing of space | the shard is idle or being closed (see `compact`) | as above, with less tolerance and smaller files |
 //! | sorting | the shard is idle, and has many unsorted rows of ordered tables (see `sorting`) | former segments are merged into sorted files |
 //! | merge on a full disk | no space is left | see `reclaim` |
 //!
@@ -20,12 +21,15 @@
 //!  - A segment's hint is built in memory while the segment is written (`file_usage`). If the hint would exceed 1/16 of
 //!    the size of the records (1/4 under a load of overwrites), or if recovery has rewritten records in the segment, the
 //!    hint is built later by reading the segment.
+//!  - A file without live records or needed tombstones is not read (see `dead`).
 //!  - Unreadable files are reported, and excluded from merges until the next opening.
 //!  - Writers are held to about the rate of merges while these are behind, which bounds disk usage.
 //!    `Options::merge_rate` turns this throttling off.
 
 pub(crate) mod backlog;
 pub(crate) mod choice;
+pub(crate) mod compact;
+mod dead;
 pub(crate) mod job;
 mod leaving;
 pub(crate) mod loan;
@@ -230,11 +234,15 @@ impl Shard {
     /// Returns the output limits of a normal merge. An output file holds up to four segments, but
     /// only a small part of the live data, because the reserve for merges on a full disk must be as
     /// large as the largest file.
-    fn limits(&self) -> Limits {
+    fn limits(&self, upkeep: &Upkeep) -> (Limits, SortedLimits) {
         let segment_size = self.log.config().segment_size;
-        let live: u64 = self.lock().state_ref().usage.all().map(|(_, file)| file.live_bytes).sum();
         let largest = (segment_size * 4).min(DATA_FILE_SIZE_MAX).max(segment_size);
-        Limits { file_size: (live / FILE_PART).clamp(segment_size, largest), in_reserve: false }
+        let compact = self.compact_file_size().filter(|_| upkeep.freeing.is_merging);
+        let file_size =
+            compact.unwrap_or_else(|| (self.live_bytes() / FILE_PART).clamp(segment_size, largest));
+        let sorted = self.sorted_limits();
+        let sorted = SortedLimits { file_size: sorted.file_size.min(file_size), ..sorted };
+        (Limits { file_size, in_reserve: false }, sorted)
     }
 
     /// Opens the outputs of a merge for reading, and adds their statistics. Their records count as live when the
@@ -474,18 +482,19 @@ impl Shard {
             let (generation, origin, end) = (file.generation, file.origin, file.end);
             Some(Input { generation, origin, end, file: files.get_with_images(generation)? })
         };
-        let Some(inputs_open) = inputs.iter().map(open).collect() else {
+        let Some(mut inputs_open) = inputs.iter().map(open).collect() else {
             return Err(Error::corrupt(&self.log.ident().dir, 0, "a data file is not open"));
         };
-        let in_reserve = room == Room::Reserve;
+        self.omit_dead(&mut inputs_open, &others);
+        let (in_reserve, (limits, sorted)) = (room == Room::Reserve, self.limits(upkeep));
         let limits = match in_reserve {
             true => Limits { file_size: RESERVED_FILE_SIZE_MAX, in_reserve },
-            false => self.limits(),
+            false => limits,
         };
         let merge = Merge::new(&self.env, &self.cask_ident(), inputs_open, others, limits)
             .carrying(!must_judge);
         let merge = match in_reserve {
-            false => merge.with_sorted_files(self.sorted_limits()),
+            false => merge.with_sorted_files(sorted),
             true if inputs.iter().any(|file| file.origin == DataOrigin::Sorted) => {
                 merge.with_sorted_files(SortedLimits { file_size: ROWS_END_MAX, run_min: 0 })
             }

@@ -7,11 +7,11 @@
 //!    explained by an interrupted checkpoint or a log record.
 //! 4. The indexes and the trees of ordered tables are built.
 //! 5. Once all shards have been read, recovery starts writing: pages from the double-write area,
-//!    files for replayed tables, a new manifest and a new segment. It never appends to an existing
-//!    file.
+//!    files for replayed tables, a new manifest and a new segment. A log that was closed needs
+//!    neither: it continues where it ends.
 //!
 //! A read-only opening stops before step 5. It reads cask records from their segments, and it restores torn pages and
-//! completes catalogue changes in memory only (`complete_ddl_in_memory`). Each writable opening adds a segment, which
+//! completes catalogue changes in memory only (`complete_ddl_in_memory`). An opening after a crash adds a segment, which
 //! replaces the newest segment if that segment has no records. Checkpoints then shorten a log that is at its limit.
 
 mod cask;
@@ -187,6 +187,9 @@ pub fn read_shard(
     }
     if context.keeps_time {
         opening.keep_time();
+    }
+    if context.resumes {
+        opening.allow_resume();
     }
     let time_floor_ms = if context.reset_time { 0 } else { scan.time_floor_ms };
     Ok(ReadShard {

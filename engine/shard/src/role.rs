@@ -9,7 +9,9 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 pub struct ShardRole {
     follows: AtomicBool,
     awaits_leader: AtomicBool,
+    has_heard: AtomicBool,
     is_followed: AtomicBool,
+    was_watched: AtomicBool,
 }
 
 impl ShardRole {
@@ -27,11 +29,26 @@ impl ShardRole {
     /// Records that the leader has accepted the shard's position, or sends a new copy. Segments may leave the log again.
     pub fn join_leader(&self) {
         self.awaits_leader.store(false, Release);
+        self.has_heard.store(true, Relaxed);
+    }
+
+    /// Returns whether [`ShardRole::join_leader`], which each heartbeat repeats, was called since the last call.
+    pub(crate) fn take_heard(&self) -> bool {
+        self.has_heard.swap(false, Relaxed)
     }
 
     /// Records that the store accepts followers. Their watchers need the keys of expired values.
     pub fn accept_followers(&self) {
         self.is_followed.store(true, Relaxed);
+    }
+
+    pub(crate) fn note_watcher(&self) {
+        self.was_watched.store(true, Relaxed);
+    }
+
+    /// True if the shard has had a watcher since the opening.
+    pub(crate) fn was_watched(&self) -> bool {
+        self.was_watched.load(Relaxed)
     }
 
     #[inline]

@@ -6,7 +6,6 @@
 
 use crate::error::{Error, Result};
 use crate::merge::Progress;
-use crate::merge::job::Stage;
 use crate::shard::{MergeRefused, Shard, Upkeep};
 use parking_lot::MutexGuard;
 use slotcask_format::flush::FLUSH_IDLE;
@@ -117,7 +116,7 @@ impl Shard {
         self.checkpoint(&mut upkeep, &mut || self.between())
     }
 
-    /// Shortens the log to its limit. This is needed because each opening adds a segment, and a store without writes
+    /// Shortens the log to its limit. An opening after a crash adds a segment, and a store without writes
     /// takes no checkpoints. Normally the shard's thread shortens the log in the background. If interrupted openings
     /// have left the log over its limit, this call shortens it at once, so that repeated interruptions cannot grow the
     /// log without bound.
@@ -452,52 +451,5 @@ impl Shard {
     /// [`Error::Closed`]. Another process may have opened the store.
     pub fn check_open(&self) -> Result<()> {
         if self.closed.load(Ordering::Acquire) { Err(Error::Closed) } else { Ok(()) }
-    }
-
-    /// Flushes, takes a checkpoint and marks the end of the log.
-    pub fn close(&self) -> Result<()> {
-        if self.closed.swap(true, Ordering::AcqRel) {
-            return Ok(());
-        }
-        // A bulk load completes its file first.
-        drop(self.loading.write());
-        let mut upkeep = self.upkeep.lock();
-        let result = self.close_held(&mut upkeep);
-        self.release_layers();
-        // Threads that wait for the upkeep lock must give up, because the directory may soon belong to another process.
-        upkeep.ended = true;
-        upkeep.merge = None;
-        result
-    }
-
-    fn close_held(&self, upkeep: &mut MutexGuard<'_, Upkeep>) -> Result<()> {
-        // Complete a committed merge, and cancel an uncommitted one.
-        while let Some(Stage::Telling(..)) = upkeep.merge.as_ref().map(|merge| &merge.stage) {
-            self.step_merge(upkeep)?;
-        }
-        upkeep.merge = None;
-        self.remove_all_left();
-        if self.number == 0 {
-            self.timer.keep_mark(&self.env);
-        }
-        self.log.sync().map_err(|error| Error::of_log(error, self.id()))?;
-        let epoch_open = self.lock().state().epoch_open;
-        // Skip the checkpoint while waiting for a leader, so that records which the leader lacks
-        // can still be rolled back.
-        let awaits_leader = self.role.awaits_leader();
-        let has_dirty =
-            || self.lock().state().tables.iter().flatten().any(|table| table.has_dirty());
-        let has_unspilled = || {
-            let guard = self.lock();
-            let large = &guard.state_ref().large;
-            large.unspilled_bytes() > 0 || large.unlisted.is_some()
-        };
-        if !awaits_leader && (epoch_open || has_dirty() || has_unspilled()) {
-            self.close_large();
-            self.checkpoint(upkeep, &mut || {})?;
-        }
-        self.leave_large();
-        self.keep_opening_spare(upkeep)?;
-        self.log.close().map_err(|error| Error::of_log(error, self.id()))
     }
 }

@@ -40,7 +40,7 @@ impl ManifestWitness {
     }
 }
 
-/// Generation of the manifest, and number of its newest record.
+/// Generation of the manifest, and checksum of its newest record. That record may be overwritten under the same number.
 fn newest(opening: &Opening) -> (u64, u64) {
-    (opening.manifest().generation, opening.manifest().sequence)
+    (opening.manifest().generation, opening.manifest().checksum)
 }

@@ -30,7 +30,7 @@ pub struct Tally {
 }
 
 /// Workloads that end with unsynced writes of different kinds.
-const LIVES: [&[Op]; 9] = [
+const LIVES: [&[Op]; 11] = [
     // Creation of the store, from its first call on.
     &[],
     // A second process, whose recovery invalidates a segment.
@@ -39,16 +39,21 @@ const LIVES: [&[Op]; 9] = [
     &[Op::Put, Op::Sync, Op::Poll],
     &[Op::Rotate, Op::Put, Op::Sync],
     &[Op::Reopen, Op::Put, Op::Sync],
+    // A closing and an opening that never writes; a closing and the first write after it.
+    &[Op::Put, Op::Reopen, Op::Reopen],
+    &[Op::Put, Op::Reopen, Op::Put, Op::Reopen, Op::Overwrite],
     &[Op::Clear],
     &[Op::Grow, Op::Checkpoint],
     &[Op::Seal, Op::Put, Op::Sync],
 ];
 /// As `LIVES`, with a cask table.
-const CASK_LIVES: [&[Op]; 4] = [
+const CASK_LIVES: [&[Op]; 5] = [
     &[Op::CaskPut, Op::Sync],
     &[Op::CaskFill, Op::Seal],
     &[Op::Seal, Op::CaskOverwrite, Op::CaskDelete, Op::Seal, Op::Merge],
     &[Op::CaskDelete, Op::CaskDrop],
+    // A closing that merges.
+    &[Op::CaskFlood, Op::CaskFlood, Op::CaskDelete, Op::Reopen],
 ];
 /// As `LIVES`, with large tables.
 const LARGE_LIVES: [&[Op]; 5] = [

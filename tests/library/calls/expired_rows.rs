@@ -172,7 +172,9 @@ fn catalogue_changes_go_on_between_the_steps_of_a_merge() {
     let merges = || store.stats().unwrap().shards[0].merges;
     // Returns whether the merge has read before and after a whole change.
     let changes_within_merge = || {
-        for key in (0..80_000_u32).map(|number| number % 20_000) {
+        // Some rows of each file stay, so that the merge must read it.
+        let key = |number| if number % 100 == 99 { 20_000 + number } else { number % 20_000 };
+        for key in (0..20_000).chain((0..80_000_u32).map(key)) {
             table.put(key.to_le_bytes(), [7; 300]).unwrap();
         }
         store.rotate().unwrap();

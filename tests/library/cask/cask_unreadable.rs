@@ -257,6 +257,7 @@ fn a_checkpoint_that_cannot_read_the_log_is_not_taken_in_every_round() {
     for round in 0..148_u64 {
         slots.put(round.to_le_bytes(), [1; 1000]).unwrap();
         put(&table, 1000);
+        table.put((2000 + round).to_le_bytes(), [1]).unwrap();
         if round == 60 {
             store.sync().unwrap();
             damage(&disk, generation + 1);
@@ -274,7 +275,9 @@ fn a_checkpoint_that_cannot_read_the_log_is_not_taken_in_every_round() {
 
 #[test]
 fn a_merge_of_all_files_goes_on_with_the_other_shards() {
-    let (store, disk) = crate::common::store(63, 2);
+    let (env, disk) = crate::common::world(63);
+    // Without a cache, the merge reads the damaged files.
+    let store = crate::common::tiny(2).value_cache(0).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     (0..200).for_each(|key| table.put(crate::common::b(key), [1; 400]).unwrap());
     store.rotate().unwrap();
@@ -326,6 +329,8 @@ fn what_vanished_in_it_does_not_keep_the_others_from_being_merged() {
     let store = options().open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let soon = WriteOptions::new().ttl(Duration::from_secs(30));
+    // With a lasting row, a merge must read the file.
+    table.put(9999_u64.to_le_bytes(), [1]).unwrap();
     for key in 10_000..10_900_u64 {
         table.put_with(key.to_le_bytes(), [1; 1000], &soon).unwrap();
     }

@@ -2,6 +2,7 @@
 
 mod after_expiry;
 mod after_removals;
+mod at_rest;
 mod basics;
 #[cfg(feature = "replication")]
 mod cache_limits;

@@ -293,7 +293,10 @@ fn files_that_are_longer_than_the_format_makes_them_are_refused_unread() {
 
 #[test]
 fn a_spare_manifest_that_is_too_long_is_not_used() {
-    let disk = closed_store(17);
+    // Only an opening after a crash writes a manifest.
+    let (store, disk) = store(17, 2);
+    table(&store, "t").put(b(1), b(1)).unwrap();
+    let disk = crate::common::crash(&disk);
     let spare = Path::new(ROOT).join("shard-000/manifest-spare.tmp");
     disk.put_file(&spare, &[]);
     let file = disk.open(&spare, OpenMode::ReadWrite).unwrap();

@@ -21,6 +21,7 @@ mod salvage;
 mod salvage_lost;
 mod scrub;
 mod shared_blocks;
+mod short_runs;
 mod small_disk;
 mod streams;
 mod torn_pages;

@@ -214,7 +214,8 @@ fn live_rows_and_a_few_dead_ones_cause_no_work() {
             .for_each(|row| world.table().put_with(key(row), VALUE, &lasting).unwrap());
         (0..10).for_each(|row| world.table().erase(key(row)).unwrap());
         let world = stop(world);
-        world.rest(3);
+        // The idle store empties its log once.
+        world.rest(100);
         let kinds = [OpKind::Read, OpKind::Write, OpKind::Allocate];
         let calls = || kinds.map(|kind| world.disk.op_count(OpFilter::Kind(kind)));
         let before = calls();

@@ -211,6 +211,8 @@ fn a_sweep_reads_only_files_with_expired_rows_and_nothing_at_rest() {
     let world = World::new(tiny(1).segment_size(256 << 10).log_size(4 << 20));
     super::fill(&world.table, 40_000, 1);
     world.put(20_000, 100);
+    // Otherwise the idle store would empty its log, and spill.
+    world.store.rotate().and_then(|()| world.store.checkpoint()).unwrap();
     world.store.merge().unwrap();
     let mut watcher = world.table.watch().start().unwrap();
     let reads_within = |seconds| {

@@ -210,7 +210,8 @@ impl Cursor {
         draft: &mut Draft<'_>,
     ) -> Result<Step> {
         let (seed, records) = (source.ident().record_seed(), &body[..header.length.get() as usize]);
-        let position = self.by_wave.then(|| header.position(body)).flatten().map(Arc::from);
+        let is_part = self.by_wave && header.count.get() > 0;
+        let position = is_part.then(|| header.position(body)).flatten().map(Arc::from);
         if !draft.takes(source, records, position.as_deref()) {
             self.at = Some(*at);
             return Ok(Step::Full);

@@ -6,6 +6,7 @@
 //! but are not proven to be durable. Existing files are never appended to.
 
 mod opening;
+mod resume;
 pub mod rows;
 mod scan;
 mod start;

@@ -54,13 +54,14 @@ pub struct Opening {
     /// The store's epochs, each as its number and the last sequence before it.
     pub(crate) cuts: Vec<(u32, u64)>,
     pub(crate) keeps_time: bool,
+    pub(crate) may_resume: bool,
     /// First sequence of the last flush, if the other logs lack parts of its wave.
     pub(crate) dropped: Option<u64>,
     /// The last sequence of every shard before the store's newest epoch.
     pub(crate) before_epoch: Vec<u64>,
 }
 
-/// Generation of a new store's first manifest. Each opening for writing creates the next generation.
+/// Generation of a new store's first manifest. Its first opening creates the next generation.
 pub const FIRST_MANIFEST: u64 = 1;
 
 impl Opening {
@@ -230,6 +231,7 @@ impl Opening {
             end: None,
             cuts: Vec::new(),
             keeps_time: false,
+            may_resume: false,
             dropped: None,
             before_epoch: Vec::new(),
             manifest,
@@ -387,7 +389,7 @@ impl Opening {
     }
 }
 
-/// Size of a new manifest file. Small logs, as in tests, get small manifests, so that replacing them is tested.
+/// Size of a new manifest file, unless its state is very small or large. Small logs, as in tests, get small manifests, so that replacing them is tested.
 pub(crate) fn manifest_size(config: &LogConfig) -> u64 {
     if config.segment_size < 1 << 20 { 8 * BLOCK_SIZE as u64 } else { 64 * BLOCK_SIZE as u64 }
 }

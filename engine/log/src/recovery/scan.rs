@@ -1,6 +1,6 @@
 //! Walks the chain of flushes and finds the end of the log.
 //!
-//! The header of each flush contains the checksum of the previous flush. Each opening for writing begins a segment with
+//! The header of each flush contains the checksum of the previous flush. An opening after a crash begins a segment with
 //! a *restart*: a flush that continues after the last durable flush, and repeats any records that may not be durable.
 //! Flushes that a restart replaces are *void*. The *watermark* in a header is the last sequence that was known to be
 //! durable when the flush was written.

@@ -20,6 +20,7 @@ use crate::stream::Stream;
 use parking_lot::Mutex;
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::flush::{FLUSH_RESTART, FlushHeader};
+use slotcask_format::manifest::ManifestState;
 use slotcask_format::mutants;
 use slotcask_format::record;
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
@@ -35,7 +36,7 @@ pub type Moved<'a, S> = dyn FnMut(&mut S, &record::Record<'_>, u64, u64) + 'a;
 
 impl Opening {
     /// Makes the first writes and returns the log, with `state` protected by the shard lock. Afterwards all records
-    /// that the scan accepted are durable.
+    /// that the scan accepted are durable. After [`Opening::allow_resume`], a closed log needs no writes.
     ///
     /// # Errors
     /// Fails on I/O errors. The existing files are unchanged, so opening can be retried.
@@ -56,11 +57,7 @@ impl Opening {
     /// Same as [`Opening::start`].
     pub fn start_with<S>(mut self, state: S, moved: &mut Moved<'_, S>) -> Result<ShardLog<S>> {
         let mut end = self.end.take().expect("the log is scanned before it is started");
-        self.leave_out_empty_tail(&mut end);
-        self.sync_restart()?;
-        // Removes unneeded files first: the disk may be full.
-        self.complete_replacement()?;
-        self.remove(&self.leftovers)?;
+        let found = self.manifest.state.clone();
         let retention = &mut self.manifest.state.retention;
         retention.size = self.config.history_size.unwrap_or(retention.size);
         retention.limit = self.config.history_limit.unwrap_or(retention.limit);
@@ -68,17 +65,28 @@ impl Opening {
         if self.config.history_time.is_zero() {
             self.shorten_history();
         }
+        if self.may_resume && self.manifest.state == found {
+            match self.reopen(&end) {
+                Ok(Some(reopened)) => return Ok(self.resume(state, &end, reopened)),
+                Err(error) if !error.is_out_of_resources() => return Err(error),
+                // A new segment and manifest can take space from the reserve.
+                _ => {}
+            }
+        }
+        self.leave_out_empty_tail(&mut end);
+        self.sync_restart()?;
+        // Removes unneeded files first: the disk may be full.
+        self.complete_replacement()?;
+        self.remove(&self.leftovers)?;
         let mut maintenance = self.fresh_manifest()?;
         self.collect(&mut maintenance)?;
         let body_len = |header: FlushHeader| header.length.get() as usize + header.position_len();
         let repeated = end.pending.iter().map(|flush| body_len(flush.header)).sum();
         let step = self.config.step_for(repeated).min(self.config.segment_size);
         let first = self.first_segment(&mut maintenance, step)?;
-        let (redo, keeps_time) = (maintenance.state.redo_sequence, self.keeps_time);
-        let log = self.assemble(state, &end, maintenance, (&first, step));
-        if keeps_time {
-            log.set_time(|| 0);
-        }
+        let redo = maintenance.state.redo_sequence;
+        let place = Place::at_front(&first, self.config.segment_size);
+        let log = self.assemble(state, &end, maintenance, (place, step));
         log.write_restart((&end, &self.before_epoch), moved)?;
         tracing::debug!(shard = log.ident.shard, last = end.last_sequence, redo, "log started");
         Ok(log)
@@ -207,6 +215,10 @@ impl Opening {
             &state,
             manifest_size(&self.config),
         )?;
+        Ok(self.maintenance(manifest, state))
+    }
+
+    pub(super) fn maintenance(&self, manifest: Manifest, state: ManifestState) -> Maintenance {
         let spare_next = self.spares.iter().map(|spare| spare.number + 1).max().unwrap_or(1);
         let spare_next = spare_next.max(state.generation_last + 1);
         let mut maintenance = Maintenance {
@@ -223,7 +235,7 @@ impl Opening {
             sizes: BTreeMap::new(),
         };
         self.spares.iter().for_each(|spare| maintenance.put_spare(*spare));
-        Ok(maintenance)
+        maintenance
     }
 
     /// Deletes files that the manifest no longer names, and turns unused segments into spares.
@@ -265,12 +277,13 @@ impl Opening {
         Ok(())
     }
 
-    fn assemble<S>(
+    /// Builds the log, which continues at `place`: in a new segment, or at the end of a closed one.
+    pub(super) fn assemble<S>(
         &self,
         state: S,
         end: &ScanEnd,
         maintenance: Maintenance,
-        (first, step): (&Prepared, u64),
+        (place, step): (Place, u64),
     ) -> ShardLog<S> {
         let mut placed: VecDeque<(u64, u64)> = end.placed.iter().copied().collect();
         let begin = if mutants::active("append_to_found_segment") {
@@ -278,7 +291,9 @@ impl Opening {
         } else {
             end.watermark
         };
-        placed.push_back((first.generation, begin + 1));
+        if place.offset == SEGMENT_DATA_OFFSET {
+            placed.push_back((place.generation, begin + 1));
+        }
         // The last flush may not have been synced, so a power failure could still lose it. Continue
         // the chain from the flush before it, and treat its segment as ending there. The restart
         // flush rewrites its records.
@@ -296,6 +311,7 @@ impl Opening {
         let repeated = end.pending.last().filter(|_| end.time_floor_ms > 0);
         let repeated_ms = repeated.map(|flush| flush.header.time_floor_ms.get());
         let mut ends = end.ends.clone();
+        ends.remove(&place.generation);
         if let Some(flush) = unproven
             && !mutants::active("trust_found_end")
         {
@@ -311,8 +327,9 @@ impl Opening {
                 files.insert(segment.generation, segment.file.clone(), first..=end.last_sequence);
             }
         }
-        files.insert(first.generation, first.file.clone(), begin + 1..=u64::MAX);
-        files.set_flushed(first.generation, SEGMENT_DATA_OFFSET);
+        let first = placed.back().map_or(1, |(_, first)| *first);
+        files.insert(place.generation, place.file.clone(), first..=u64::MAX);
+        files.set_flushed(place.generation, place.offset);
         let writer = Writer {
             next_sequence: begin + 1,
             epoch: end.epoch,
@@ -322,7 +339,7 @@ impl Opening {
             queue: VecDeque::new(),
             queued_bytes: 0,
             is_writing: false,
-            place: Place::at_front(first, self.config.segment_size),
+            place,
             prepared: VecDeque::new(),
             placed,
             ends,
@@ -330,6 +347,7 @@ impl Opening {
             position: 0,
             proven: begin,
             turned_away: false,
+            is_dormant: maintenance.manifest.is_closed(),
             is_resting: false,
             segment_size: self.config.segment_size,
             step,
@@ -352,6 +370,7 @@ impl Opening {
             chain: Mutex::new(Chain {
                 previous,
                 time_floor_ms: end.time_floor_ms,
+                manifest_named: maintenance.manifest.sequence,
                 repeated_ms,
                 filled: Filled::default(),
             }),
@@ -380,6 +399,9 @@ impl Opening {
             waves: OnceLock::new(),
         };
         log.note_fill(&log.locked.lock().writer);
+        if self.keeps_time {
+            log.set_time(|| 0);
+        }
         log
     }
 }

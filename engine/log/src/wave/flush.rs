@@ -114,7 +114,9 @@ impl<S> Waves<S> {
         let taken = self.shards.iter().map(|(_, taken)| taken.load(Ordering::Relaxed));
         let position: Arc<[u64]> = taken.collect();
         for (_, part) in &parts {
-            part.append_position(&named(&position, &parts));
+            // An opening cannot drop a flush without records, so that must not depend on the other parts.
+            let durable = (part.count == 0).then(|| self.position.lock().clone());
+            part.append_position(&durable.unwrap_or_else(|| named(&position, &parts)));
         }
         Some((parts, position))
     }

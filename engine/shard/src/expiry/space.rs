@@ -1,14 +1,16 @@
-//! Frees the memory and disk space of removed rows: expired, deleted and cleared ones, and those of dropped tables.
+//! Frees the memory and disk space of dead records: those of overwritten, expired, deleted and cleared rows, and of dropped
+//! tables.
 //!
-//! Checkpoints and merges are driven by writes, so a store that has become quiet would keep the records of its removed
-//! rows for good. Such a store empties its log, merges its data files, and truncates the other files. A busy store
-//! is left to the ordinary checkpoints, because it would soon need the space again.
+//! Checkpoints and merges are driven by writes, so a store that has become quiet would keep its dead records for good.
+//! Such a store empties its log, merges its data files, and truncates the other files: at once after removals, and
+//! otherwise after [`QUIET_DELAY`]. A busy store is left to the ordinary checkpoints, because it would soon need the space again.
 //!
 //! Watchers and followers read the log. A shard that has any closes its segment first, and takes the checkpoint a minute
 //! later. Only closed segments leave the log, so the records of that minute stay.
 
 use crate::apply::ShardGuard;
 use crate::error::{Error, Result};
+use crate::merge::compact::bytes_with_reserve;
 use crate::shard::{Shard, Upkeep};
 use crate::state::ShardState;
 use parking_lot::MutexGuard;
@@ -23,18 +25,21 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Time that watchers and followers get to read a record, before the log is emptied.
 const READERS_DELAY: Duration = Duration::from_secs(60);
+/// Without removals, the shard must be quiet for this long. A store that overwrites rows in bursts then keeps its files.
+const QUIET_DELAY: Duration = Duration::from_secs(30);
 /// The writes of one interval must be less than this part of the unneeded bytes.
 const QUIET_PART: u64 = 64;
 /// Fewer unneeded bytes than this stay on the disk.
 const UNNEEDED_MIN: u64 = 2 << 20;
+/// With very small segments, a closing frees this many of them already.
+const UNNEEDED_SEGMENTS: u64 = 8;
 /// The unneeded bytes must be at least this part of the bytes that freeing them may rewrite.
 const WORTH_PART: u64 = 8;
 /// Files may take this many tenths of their live records, with the dead records that merges tolerate.
 const NEEDED_TENTHS: u64 = 13;
 /// Bytes of heap that an expired row leaves free: its entry in the list of expiry times.
 const ENTRY_SIZE: u64 = 16;
-/// Fewer bytes of deleted and cleared rows do not empty the log. A store that only overwrites rows keeps its log for
-/// watchers and followers that resume.
+/// Fewer bytes of deleted and cleared rows do not empty the log at once.
 const REMOVED_MIN: u64 = 1 << 20;
 /// An estimate visits all tables and files. The next one waits for this many bytes of changes for each of them, or for
 /// [`REMOVED_MIN`].
@@ -68,13 +73,20 @@ struct Estimate {
     changed_max: u64,
 }
 
-/// The state of freeing space after removals.
+impl Estimate {
+    /// The unneeded bytes from which freeing them pays, but at least `least`.
+    fn worth(&self, least: u64) -> u64 {
+        least.max(self.rewritten / WORTH_PART)
+    }
+}
+
+/// The state of freeing space.
 #[derive(Debug, Default)]
 pub struct Freeing {
     /// Start of the current interval, and the log position at that time.
     since: Duration,
     position: u64,
-    /// The deletes and clears from before the opening stay in the log until this time, for its readers.
+    /// The records from before the opening stay in the log until this time, for its readers.
     found_wait: Duration,
     /// Number of expired rows when memory was last freed.
     expired_for_memory: u64,
@@ -85,6 +97,8 @@ pub struct Freeing {
     estimate: Option<Estimate>,
     /// Unneeded bytes that were left the last time.
     left: u64,
+    /// Since when the shard has been quiet, with enough unneeded bytes.
+    due_since: Option<Duration>,
     /// While readers of the log get their time: when the segment was closed, and the removals then.
     closed: Option<(Duration, Removed)>,
     /// The log was emptied. Merges now run even if they free less than half a segment.
@@ -114,7 +128,7 @@ impl Shard {
         }
     }
 
-    /// Frees the space of removed rows, if that is due. Returns whether it did anything. The caller holds the upkeep
+    /// Frees the space of dead records, if that is due. Returns whether it did anything. The caller holds the upkeep
     /// lock.
     pub(crate) fn free_removed(&self, upkeep: &mut Upkeep) -> Result<bool> {
         let now = self.env.clock.monotonic();
@@ -134,32 +148,36 @@ impl Shard {
         }
         let has_slots = freeing.has_kept_slots && !self.lock().state_ref().has_snapshots();
         let is_early = removed.expired == 0 && now < freeing.found_wait;
-        if !(removed.is_beyond(freeing.freed) || has_slots)
-            || is_early
-            || upkeep.merge.is_some()
-            || !self.may_empty_log()
-        {
+        if is_early || upkeep.merge.is_some() || !self.may_empty_log() {
             return Ok(false);
         }
         let estimate = freeing.estimate.filter(|it| self.still_holds(it));
-        let Estimate { unneeded, rewritten, .. } =
-            *freeing.estimate.insert(estimate.unwrap_or_else(|| self.estimate()));
-        freeing.left = freeing.left.min(unneeded);
-        let least = UNNEEDED_MIN.max(rewritten / WORTH_PART).max(written / seconds * QUIET_PART);
-        let is_due = unneeded >= least + 2 * freeing.left;
+        let estimate = *freeing.estimate.insert(estimate.unwrap_or_else(|| self.estimate()));
+        freeing.left = freeing.left.min(estimate.unneeded);
+        let least = estimate.worth(UNNEEDED_MIN).max(written / seconds * QUIET_PART);
+        let is_worth = estimate.unneeded >= least + 2 * freeing.left;
+        freeing.due_since = freeing.due_since.or(Some(now)).filter(|_| is_worth);
+        let delay = if self.has_log_readers() { READERS_DELAY } else { Duration::ZERO };
+        let is_settled = self.is_replicated();
+        let is_due = freeing.due_since.is_some_and(|since| {
+            let has_waited = now + delay >= since + QUIET_DELAY;
+            removed.is_beyond(freeing.freed) || has_slots || (has_waited && is_settled)
+        });
         if freeing.closed.is_none() && is_due {
             // A further segment for each attempt would use up the log.
             if upkeep.checkpoint_failed.is_some() {
                 return self.checkpoint_or_wait(upkeep, &mut || self.between());
             }
-            // Before the first write, the segment has at most the flush that the opening has repeated.
+            // Before the first write, the active segment is small.
             let mut guard = self.lock();
             let is_closed = guard.rotate() || !guard.state_ref().epoch_open;
             freeing.closed = is_closed.then_some((now, removed));
         }
-        let delay = if self.has_log_readers() { READERS_DELAY } else { Duration::ZERO };
-        let closed = freeing.closed.take_if(|(since, _)| now >= *since + delay);
-        let Some((_, removed)) = closed.filter(|_| is_due) else { return Ok(false) };
+        let closed = freeing.closed.take_if(|(since, _)| is_due && now >= *since + delay);
+        let Some((_, removed)) = closed else {
+            freeing.closed.take_if(|(since, _)| !is_worth && now >= *since + delay);
+            return Ok(false);
+        };
         let has_kept_slots = self.lock().state_ref().keeps_free_slots();
         self.shrink_keydirs();
         freeing.is_merging = true;
@@ -172,6 +190,19 @@ impl Shard {
             _ => upkeep.freeing.is_merging = false,
         }
         done
+    }
+
+    /// True if a closing should free space.
+    pub(crate) fn has_space_to_free(&self) -> bool {
+        let least = UNNEEDED_MIN.min(UNNEEDED_SEGMENTS * self.log.config().segment_size);
+        let estimate = self.estimate();
+        self.may_empty_log() && estimate.unneeded >= estimate.worth(least)
+    }
+
+    /// False while a failover may be under way: a follower lacks records of this shard, or the shard's leader has been
+    /// silent since the last call. Rolling back is then cheaper than a new copy, but only records in the log allow it.
+    fn is_replicated(&self) -> bool {
+        (self.role.take_heard() || !self.role.follows()) && !self.log.is_lacked()
     }
 
     /// Shrinks the slot files and the files of the log, if [`Shard::free_removed`] has emptied the log. Called when no merge is due.
@@ -194,8 +225,9 @@ impl Shard {
         }
         self.shrink();
         let (position, removed) = self.position_and_removed();
-        // Rows that were removed while the readers had their time are still in the log, and the next turn frees them.
-        let has_more = self.has_log_readers() && removed.is_beyond(upkeep.freeing.freed);
+        // The records from the time of the readers are still in the log, and the next turn frees them.
+        let has_more = self.has_log_readers()
+            && (removed.is_beyond(upkeep.freeing.freed) || self.lock().end_place().1 > REMOVED_MIN);
         upkeep.freeing.left = if has_more { 0 } else { self.estimate().unneeded };
         (upkeep.freeing.position, upkeep.freeing.estimate) = (position, None);
         true
@@ -211,6 +243,7 @@ impl Shard {
 
     /// Counts the removals from before the opening that the replay of the log does not show.
     pub(crate) fn begin_freeing(&self) {
+        let log_bytes = self.log.status().used_bytes;
         let (freeing, now) = (&mut self.upkeep.lock().freeing, self.env.clock.monotonic());
         let mut guard = self.lock();
         let floor = guard.segments().next().map_or(u64::MAX, |(_, first)| first.max(1));
@@ -228,7 +261,7 @@ impl Shard {
         // Large tables count theirs later.
         let has_large = state.large.unspilled_bytes() > 0
             || state.large.parts.values().any(|part| part.layers().has_removed_rows(0));
-        if state.usage.removed_bytes >= REMOVED_MIN || has_large {
+        if state.usage.removed_bytes >= REMOVED_MIN || has_large || log_bytes >= REMOVED_MIN {
             freeing.found_wait = now + READERS_DELAY;
         }
     }
@@ -267,13 +300,14 @@ impl Shard {
 
     fn estimate(&self) -> Estimate {
         let files_version = self.files_version();
-        let log = self.log.status();
-        let data: u64 = self.log.data_files().iter().map(|file| file.end).sum();
-        let kept = log.history_bytes / self.log.config().segment_size;
-        let size = log.used_bytes + log.segment_files.saturating_sub(kept) * self.log.step() + data;
+        let (data, live) = (self.log.data_files(), self.live_bytes());
+        let size = self.log.file_bytes() + bytes_with_reserve(&data);
         let guard = self.lock();
         let state = guard.state_ref();
-        let live: u64 = state.usage.all().map(|(_, file)| file.live_bytes).sum();
+        // A segment that leaves the log as a data file may need a larger reserve.
+        let reserve = data.iter().map(|file| file.end).max().unwrap_or(0);
+        let logged = guard.segments().map(|(it, _)| state.usage.of(it).live_bytes).max();
+        let size = size + logged.unwrap_or(0).saturating_sub(reserve);
         let pages: u64 = state.tables.iter().flatten().map(|table| table.dirty_pages()).sum();
         let visits = (state.tables.len() + state.usage.len()) as u64;
         Estimate {

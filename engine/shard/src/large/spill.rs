@@ -14,10 +14,6 @@ use slotcask_large::{Part, Spill};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
-/// A close begins a new log segment if the last one has this many bytes, so that the next opening
-/// need not read them.
-const REREAD_MAX: u64 = 4 << 20;
-
 /// The shard's thread tends the reserve after this many bytes of log for each table.
 const LOGGED_PER_TABLE: u64 = 32;
 
@@ -174,13 +170,5 @@ impl Shard {
             *tended = Some(Tended { position, state });
         }
         is_due
-    }
-
-    /// Prepares the last checkpoint of a close.
-    pub(crate) fn close_large(&self) {
-        if self.large.is_used() && self.lock().end_place().1 > REREAD_MAX {
-            self.between();
-            self.lock().rotate();
-        }
     }
 }

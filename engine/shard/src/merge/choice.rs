@@ -3,12 +3,12 @@
 use crate::error::Result;
 use crate::file_usage::{FileUsage, FileUse};
 use crate::merge::Room;
-use crate::merge::backlog::Backlog;
 use crate::merge::sorting::{Quiet, SORTED_FILE_SIZE_MAX};
 use crate::shard::{Shard, Upkeep};
 use slotcask_cask::ENTRIES_PER_TOMBSTONE;
 use slotcask_format::hint::HintEntry;
 use slotcask_format::manifest::{DataFileState, DataOrigin};
+use slotcask_format::sorted::ROW_BLOCK_LEN_MAX;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ const WASTEFUL_MAX: usize = 8;
 /// Maximum number of files in one merge.
 pub(super) const INPUTS_MAX: usize = 16;
 /// A file is small if it is below 1/`SMALL_FILES` of a segment. Small files are merged once there
-/// are `SMALL_FILES` of them.
+/// are `SMALL_FILES` of them. A small shard keeps the [smaller files](super::compact) that it has written on purpose.
 const SMALL_FILES: usize = 8;
 /// A merge that must read hints takes further files of tombstones along, up to this many files and segments in all.
 const ALONG_FILES_MAX: usize = 64;
@@ -40,6 +40,8 @@ pub struct Choice {
     quiet: Quiet,
     /// A value of [`Shard::files_version`], and the size of the largest data file at that time.
     pub(super) largest: Option<(u64, u64)>,
+    /// Small files whose dead puts have made a checkpoint read segments without live records.
+    pub(super) hindering: Vec<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -177,28 +179,39 @@ impl Shard {
             return Ok(false);
         }
         upkeep.choice.in_vain = None;
-        let data = self.log.data_files();
-        let Chosen { files: mut chosen, gain, must_judge } =
-            self.choose(&data, &mut upkeep.backlog, is_thorough);
-        if chosen.is_empty() {
-            self.log.set_behind(0);
-            chosen = self.choose_unsorted(&data);
-            let has_unsorted = !chosen.is_empty();
-            if !(has_unsorted && is_quiet && self.has_room_to_sort()) {
-                let died_max = died + data.len() as u64 * DIED_PER_FILE;
-                upkeep.choice.in_vain =
-                    Some(InVain { files_version, died_max, has_unsorted, was_loaded: is_loaded });
-                return Ok(false);
-            }
+        if self.begin_chosen_merge(upkeep)? {
+            return Ok(true);
         }
-        self.begin_merge(upkeep, &data, &chosen, (Room::Free, must_judge))?;
+        let data = self.log.data_files();
+        self.log.set_behind(0);
+        let chosen = self.choose_unsorted(&data);
+        let has_unsorted = !chosen.is_empty();
+        if !(has_unsorted && is_quiet && self.has_room_to_sort()) {
+            let died_max = died + data.len() as u64 * DIED_PER_FILE;
+            upkeep.choice.in_vain =
+                Some(InVain { files_version, died_max, has_unsorted, was_loaded: is_loaded });
+            return Ok(false);
+        }
+        self.begin_merge(upkeep, &data, &chosen, (Room::Free, false))?;
+        Ok(true)
+    }
+
+    /// Begins a merge if the data files have enough dead space, or the wrong sizes. Returns whether it did.
+    pub(crate) fn begin_chosen_merge(&self, upkeep: &mut Upkeep) -> Result<bool> {
+        let data = self.log.data_files();
+        let Chosen { files, gain, must_judge } = self.choose(&data, upkeep);
+        if files.is_empty() {
+            return Ok(false);
+        }
+        self.begin_merge(upkeep, &data, &files, (Room::Free, must_judge))?;
         upkeep.merge.iter_mut().for_each(|merge| merge.gain = gain);
         Ok(true)
     }
 
-    /// Selects the files for the next merge; none if it is not due. With `is_thorough`, a merge is due even if it frees
-    /// less than half a segment.
-    fn choose(&self, data: &[DataFileState], backlog: &mut Backlog, is_thorough: bool) -> Chosen {
+    /// Selects the files for the next merge; none if it is not due. While the shard frees its space, a merge is due even
+    /// if it frees less than half a segment.
+    fn choose(&self, data: &[DataFileState], upkeep: &mut Upkeep) -> Chosen {
+        let (backlog, is_thorough) = (&mut upkeep.backlog, upkeep.freeing.is_merging);
         let segment_size = self.log.config().segment_size;
         let (all, mut files) = self.lock().state_ref().usage.worth(data);
         self.fit_slack(backlog, all);
@@ -217,9 +230,12 @@ impl Shard {
             true => (0, segment_size / THOROUGH_PART),
             false => (backlog.tolerated(), segment_size),
         };
-        let mut due = all.gain.saturating_sub(all.left(0) + slack);
+        let compact_size = self.compact_file_size();
+        let is_tight = is_thorough && compact_size.is_some() && self.is_above_goal(data);
+        let mut due =
+            if is_tight { all.gain } else { all.gain.saturating_sub(all.left(0) + slack) };
         let (mut gain, mut tombstones) = (0, 0);
-        if all.gain > all.left(margin) + slack {
+        if is_tight || all.gain > all.left(margin) + slack {
             for (file, worth) in files.iter().take(WASTEFUL_MAX) {
                 if due == 0 || merit(file, worth).is_none() {
                     break;
@@ -235,7 +251,18 @@ impl Shard {
             let taken = files.iter().filter(|(file, _)| chosen.contains(&file.generation));
             gain = taken.map(|(_, worth)| worth.gain).sum();
         }
+        if let Some(size) = compact_size.filter(|_| is_tight && chosen.is_empty()) {
+            // The reserve is as large as the largest file. A merge cannot divide one record.
+            let size_max = 2 * size + ROW_BLOCK_LEN_MAX as u64;
+            let large = files.iter().filter(|(file, _)| file.end > size_max && file.records > 1);
+            let largest = large.max_by_key(|(file, _)| file.end);
+            chosen.extend(largest.map(|(file, _)| file.generation));
+        }
+        let hindering = std::mem::take(&mut upkeep.choice.hindering);
+        chosen
+            .extend(files.iter().map(|(it, _)| it.generation).filter(|it| hindering.contains(it)));
         let small_size = segment_size / SMALL_FILES as u64;
+        let small_size = compact_size.map_or(small_size, |size| small_size.min(size / 2));
         let small: Vec<u64> = files
             .iter()
             .filter(|(file, _)| match file.origin {

@@ -19,7 +19,7 @@ impl Shard {
     pub(crate) fn leave_log(
         &self,
         redo: u64,
-        upkeep: &Upkeep,
+        upkeep: &mut Upkeep,
         between: &mut dyn FnMut(),
     ) -> Result<DepartingSegments> {
         let mut leaving = DepartingSegments::default();
@@ -61,7 +61,9 @@ impl Shard {
         let data = self.log.data_files();
         let others = self.others(data.iter().filter(|file| !is_merged(file)).chain(made));
         let (inputs, checksums): (Vec<Input>, Vec<Option<u64>>) = inputs.into_iter().unzip();
-        match self.evacuate(&inputs, others, between) {
+        let mut read = inputs.clone();
+        upkeep.choice.hindering = self.omit_dead(&mut read, &others);
+        match self.evacuate(read, others, upkeep, between) {
             Ok(Some(merged)) => {
                 leaving.gone.extend(inputs.iter().map(|input| input.generation));
                 leaving.data.extend(merged.outputs.iter().map(|output| output.state));
@@ -127,13 +129,14 @@ impl Shard {
     /// Copies the needed records of segments that leave the log. Returns `None` if this was cancelled.
     fn evacuate(
         &self,
-        inputs: &[Input],
+        inputs: Vec<Input>,
         others: Vec<Other>,
+        upkeep: &Upkeep,
         between: &mut dyn FnMut(),
     ) -> Result<Option<Merged>> {
-        let (ident, inputs) = (self.cask_ident(), inputs.to_vec());
-        let mut merge = Merge::new(&self.env, &ident, inputs, others, self.limits())
-            .with_sorted_files(self.sorted_limits())
+        let (ident, (limits, sorted)) = (self.cask_ident(), self.limits(upkeep));
+        let mut merge = Merge::new(&self.env, &ident, inputs, others, limits)
+            .with_sorted_files(sorted)
             .carrying(!self.log.is_refused());
         // The flushes of a stream make the steps that long anyway.
         if self.options.background && self.log.is_streaming() {

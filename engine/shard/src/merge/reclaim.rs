@@ -84,14 +84,18 @@ impl Shard {
 
     /// Like [`Shard::reserve_wanted`], if the largest data file in the manifest has this size.
     fn reserve_wanted_beside(&self, largest: u64) -> u64 {
-        let loaded = {
+        let logged = {
             let guard = self.lock();
             if guard.state_ref().casks.is_empty() {
                 return 0;
             }
-            guard.state_ref().loaded.iter().map(|(_, file)| file.end).max().unwrap_or(0)
+            // A checkpoint on a full disk turns the ended segments into data files, when the reserve can no longer grow.
+            let (state, active) = (guard.state_ref(), guard.end_place().0);
+            let ended = guard.segments().filter(|(generation, _)| *generation != active);
+            let ended = ended.map(|(generation, _)| state.usage.of(generation).live_bytes);
+            state.loaded.iter().map(|(_, file)| file.end).chain(ended).max().unwrap_or(0)
         };
-        largest.max(loaded).max(self.log.step())
+        largest.max(logged.next_multiple_of(BLOCK_SIZE as u64)).max(self.log.step())
     }
 
     /// Grows the reserve for a new data file of up to `size` bytes. Returns false if the disk is too full for that. The

@@ -52,9 +52,8 @@ impl Shard {
     /// The limits of the sorted files of a normal merge.
     pub(super) fn sorted_limits(&self) -> SortedLimits {
         let segment_size = self.log.config().segment_size;
-        let live: u64 = self.lock().state_ref().usage.all().map(|(_, file)| file.live_bytes).sum();
         let least = (segment_size / SEGMENT_PART).max(segment_size.min(FILE_SIZE_MIN));
-        let size = (live / FILE_PART).clamp(least, segment_size * 4);
+        let size = (self.live_bytes() / FILE_PART).clamp(least, segment_size * 4);
         SortedLimits { file_size: size.min(SORTED_FILE_SIZE_MAX), run_min: self.run_min() }
     }
 

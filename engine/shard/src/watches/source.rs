@@ -174,6 +174,7 @@ impl Source for Shards {
         }
         for shard in &self.shards {
             if now.0 != before.0 {
+                shard.role.note_watcher();
                 let mut watched = shard.watched.write();
                 if now.0 {
                     watched.insert(table)

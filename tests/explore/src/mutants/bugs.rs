@@ -101,7 +101,10 @@ fn catcher(name: &str, component: &str) -> &'static str {
         _ if component == "waves" => "waves",
         _ if component == "large tables" => "ends-large",
         _ if component == "replication" => "replication",
-        "trust_found_restart" | "trust_found_names" => "killed",
+        "trust_found_restart" | "trust_found_names" | "waking_keeps_mark" | "waking_skips_sync" => {
+            "killed"
+        }
+        "dead_file_forgets_tombstones" => "resurrect",
         "believe_torn_body"
         | "truncate_silently"
         | "accept_bad_slot"
