@@ -3,7 +3,7 @@
 //! Finding them takes a pass over all entries. So the writer only marks the row, and the next build removes the entries
 //! of all marked rows in one pass. Lookups skip them meanwhile.
 
-use super::entries::Indexes;
+use super::entries::{Indexes, SeenRows};
 use super::stored::{MARKS, State, Stored, mark_of};
 use super::table::IndexedTable;
 use crate::backing::{Backing, Outcome, Rest, SOON, after, read_some, step};
@@ -57,16 +57,24 @@ impl<R: Backing> IndexedTable<R> {
                     return Ok(Rest::None);
                 };
                 let (entries, rest) = read_some(transaction, &guard, &span, limit)?;
+                let mut seen = SeenRows::default();
                 for (entry, row) in entries {
                     let mark = mark_of(&row);
                     if !marks.contains_key(&mark) {
                         continue;
                     }
-                    let value = transaction.get_row(self.rows(), &row)?;
-                    match value.map(|value| indexes.entries(&self.0.declared, &row, &value)) {
-                        Some(Ok(own)) if own.contains(&entry) => {}
-                        Some(Err(_)) => drop(marks.remove(&mark)),
-                        _ => transaction.with_backend(|backend| {
+                    // The error is `None` for a row that cannot be decoded.
+                    let own = || match transaction.get_row(self.rows(), &row).map_err(Some)? {
+                        Some(value) => {
+                            indexes.entries(&self.0.declared, &row, &value).or(Err(None))
+                        }
+                        None => Ok(Default::default()),
+                    };
+                    match seen.has((&row, &entry), own) {
+                        Ok(true) => {}
+                        Err(None) => drop(marks.remove(&mark)),
+                        Err(Some(error)) => return Err(error),
+                        Ok(false) => transaction.with_backend(|backend| {
                             guard.stage_passing(backend, &entry, None, None)
                         })?,
                     }

@@ -1,8 +1,9 @@
 //! Lookups in an index. An entry counts only if its row exists, and still has the entry's key.
 
 use super::declared::Index;
+use super::entries::{self, SeenRows};
 use super::stored::{State, Stored};
-use super::table::{IndexedTable, Known};
+use super::table::{IndexedTable, Known, is_too_long};
 use crate::backing::{Backing, Outcome, Placed, after};
 use crate::store::Store;
 use slotcask_shard::Error;
@@ -11,10 +12,12 @@ use slotcask_typed::{
     Transaction, Value, offload, span_of_prefix,
 };
 use std::collections::{BTreeMap, btree_map};
+use std::convert::Infallible;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
+use std::sync::Arc;
 
 /// The lookups of an index with keys `I`, in a map from `K` to `V`; see [`IndexedMap::by`](crate::IndexedMap::by). Each
 /// lookup reads one snapshot, and returns the keys and values of rows. They fail with `Error::IndexBuilding` until the
@@ -48,6 +51,7 @@ struct Open<R: Backing> {
     index: Stored,
     entries: Entries<R>,
     rows: R::View,
+    seen: SeenRows,
 }
 
 enum Entries<R: Backing> {
@@ -76,7 +80,32 @@ impl<K: Key, V: Value, I: Key, R: Backing> By<K, V, I, R> {
     /// # Errors
     /// `IndexBuilding`, `IndexChanged`, and the errors of reads.
     pub fn get<Q: AsKey<I> + ?Sized>(&self, key: &Q) -> Outcome<Option<Row<K, V>>, R> {
-        self.all(key).next().transpose()
+        if !self.index.is_unique {
+            return self.all(key).next().transpose();
+        }
+        let (snapshot, known) = self.open()?;
+        let Ok((guard, index)) = self.stored(&known) else {
+            return self.at(&snapshot).all(key).next().transpose();
+        };
+        let mut entry = Vec::with_capacity(entries::USUAL_LEN);
+        entry.push(index.number);
+        key.write(&mut entry, Place::Inner);
+        let row = match guard.view(&snapshot).get_with(&entry, <[u8]>::to_vec) {
+            Ok(Some(row)) => row,
+            Err(error) if !is_too_long(&error) => return Err(error),
+            _ => return Ok(None),
+        };
+        let value = self.table.rows().view(&snapshot).get_with(&row, V::of_value)?;
+        let Some(value) = value.map(|value| self.typed(value)).transpose()? else {
+            return Ok(None);
+        };
+        let len = entry.len();
+        let has_key = (self.index.keys)(&value).iter().any(|key| {
+            entry.truncate(len);
+            key.write(&mut entry, Place::Inner);
+            entry[1..len] == entry[len..]
+        });
+        Ok(has_key.then_some((self.typed(K::of_bytes(&row))?, value)))
     }
 
     /// Iterates over the rows that have `key`.
@@ -105,6 +134,12 @@ impl<K: Key, V: Value, I: Key, R: Backing> By<K, V, I, R> {
 
     fn find(&self, wanted: Wanted) -> Found<K, V, I, R> {
         Found { by: self.clone(), wanted: Some(wanted), is_descending: false, open: None }
+    }
+
+    /// The snapshot of a lookup, and its indexes.
+    fn open(&self) -> Outcome<(R::Snapshot, Arc<Known<R>>), R> {
+        let Some(snapshot) = &self.snapshot else { return self.table.snapshot() };
+        Ok((snapshot.clone(), self.table.known_at(snapshot)?))
     }
 
     /// Finds the index among the stored ones.
@@ -214,18 +249,18 @@ impl<K: Key, V: Value, I: Key, R: Backing> By<K, V, I, R> {
     /// Decodes the row of an entry. Returns `None` if the row no longer has the entry.
     fn row(
         &self,
-        index: &Stored,
+        (index, seen): (&Stored, &mut SeenRows),
         entry: &[u8],
         row: &[u8],
         value: &[u8],
     ) -> Outcome<Option<Row<K, V>>, R> {
         let value = self.typed(V::of_value(value))?;
-        let mut bytes = Vec::new();
-        let has_entry = (self.index.keys)(&value).iter().any(|key| {
-            bytes.clear();
-            bytes.push(index.number);
-            key.write(&mut bytes, Place::Inner);
-            entry.starts_with(&bytes)
+        let Ok(has_entry) = seen.has::<Infallible>((row, entry), || {
+            let keys = (self.index.keys)(&value);
+            let mut own = entries::Entries::with_capacity(keys.len());
+            keys.iter()
+                .for_each(|key| own.push((index, 0), row, &|out| key.write(out, Place::Inner)));
+            Ok(own)
         });
         Ok(has_entry.then_some((self.typed(K::of_bytes(row))?, value)))
     }
@@ -262,13 +297,14 @@ impl<K: Key, V: Value, I: Key, R: Backing> TransactIndex<R::Backend> for By<K, V
         let (guard, index) = self.stored(&known)?;
         let (mut span, mut found) =
             (self.entries(index, &Wanted::Range(span.clone()))?, Vec::new());
+        let mut seen = SeenRows::default();
         while found.len() < limit {
             let wanted = limit - found.len();
             let entries = transaction.get_rows(guard, &span, wanted)?;
             let is_last = entries.len() < wanted;
             for (entry, row) in entries {
                 if let Some(value) = transaction.get_row(self.table.rows(), &row)? {
-                    found.extend(self.row(index, &entry, &row, &value)?);
+                    found.extend(self.row((index, &mut seen), &entry, &row, &value)?);
                 }
                 span.0 = after(Some(entry));
             }
@@ -291,10 +327,9 @@ impl<K: Key, V: Value, I: Key, R: Backing> Found<K, V, I, R> {
     fn next_at(&mut self, is_back: bool) -> Outcome<Option<Row<K, V>>, R> {
         let by = &mut self.by;
         if let Some(wanted) = self.wanted.take() {
-            let (snapshot, known) = match by.snapshot.take() {
-                Some(snapshot) => by.table.known_at(&snapshot).map(|known| (snapshot, known))?,
-                None => by.table.snapshot()?,
-            };
+            let (snapshot, known) = by.open()?;
+            // The snapshot ends with the last row.
+            by.snapshot = None;
             let (guard, index) = match by.stored(&known) {
                 Ok((guard, index)) => (Some(guard), index),
                 Err(error) => (None, by.other_version(&known, error)?),
@@ -304,9 +339,11 @@ impl<K: Key, V: Value, I: Key, R: Backing> Found<K, V, I, R> {
                 Some(guard) => Entries::Stored(Map::new(guard.view(&snapshot)).range(span)),
                 None => Entries::Computed(by.compute(&rows, index, &span)?.into_iter()),
             };
-            self.open = Some(Open { index: index.clone(), entries, rows });
+            // A computed entry always ends with its row.
+            let index = Stored { is_unique: index.is_unique && guard.is_some(), ..index.clone() };
+            self.open = Some(Open { index, entries, rows, seen: SeenRows::default() });
         }
-        let Some(Open { index, entries, rows }) = &mut self.open else { return Ok(None) };
+        let Some(Open { index, entries, rows, seen }) = &mut self.open else { return Ok(None) };
         let is_back = is_back != self.is_descending;
         let mut next = || match entries {
             Entries::Stored(entries) if is_back => entries.next_back(),
@@ -316,7 +353,7 @@ impl<K: Key, V: Value, I: Key, R: Backing> Found<K, V, I, R> {
         };
         while let Some(entry) = next() {
             let (entry, row) = entry?;
-            let found = rows.get_with(&row, |value| by.row(index, &entry, &row, value))?;
+            let found = rows.get_with(&row, |value| by.row((index, seen), &entry, &row, value))?;
             if let Some(found) = found.transpose()?.flatten() {
                 return Ok(Some(found));
             }

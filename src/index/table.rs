@@ -87,8 +87,14 @@ impl<R: Backing> IndexedTable<R> {
     pub(super) fn known_at(&self, snapshot: &R::Snapshot) -> Outcome<Arc<Known<R>>, R> {
         let known = self.last_known();
         let guard = self.rows().indexes_at(snapshot, known.guard.as_ref())?;
-        let read = guard.as_ref().map(|guard| guard.view(snapshot).get_with(LIST, <[u8]>::to_vec));
-        let bytes = read.transpose()?.flatten();
+        let is_known = matches!(guard, Some(Cow::Borrowed(_)));
+        let new =
+            |it: &[u8]| (!is_known || known.bytes.as_deref() != Some(it)).then(|| it.to_vec());
+        let read = guard.as_ref().map(|guard| guard.view(snapshot).get_with(LIST, new));
+        let bytes = match read.transpose()?.flatten() {
+            Some(None) => return Ok(known),
+            bytes => bytes.flatten(),
+        };
         Ok(self.learn(&known, guard, bytes)?.unwrap_or(known))
     }
 

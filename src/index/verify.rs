@@ -1,6 +1,6 @@
 //! Compares the entries of indexes with their rows.
 
-use super::entries::Indexes;
+use super::entries::{Indexes, SeenRows};
 use super::stored::{State, Stored, mark_of};
 use super::table::IndexedTable;
 use crate::backing::{Backing, Outcome};
@@ -52,6 +52,7 @@ impl<R: Backing> IndexedTable<R> {
             let (row, key) = ((declared.show_row)(row), (declared.indexes[at].show)(&entry[1..]));
             Err(self.changed(&index.name, format!("row {row} {what} {key}")).into())
         };
+        let mut count = 0;
         for pair in rows.scan_all(false)?.take(sample.unwrap_or(usize::MAX)) {
             let (row, value) = pair?;
             let life = self.rows().life_at(snapshot, &row)?;
@@ -66,19 +67,25 @@ impl<R: Backing> IndexedTable<R> {
                     != life.map(|it| it.vanish)
                 {
                     return differs(&row, "expires at another time than its entry for", entry);
+                } else {
+                    count += 1;
                 }
             }
         }
-        if sample.is_some() {
-            return Ok(0);
+        // The rows have found `count` distinct entries. Only if the index has more, the rows must be read again.
+        let all = || entries.scan(span_of_prefix(vec![index.number]), false);
+        if sample.is_some() || all()?.try_fold(0, |all, pair| pair.map(|_| all + 1))? == count {
+            return Ok(count);
         }
-        let mut count = 0;
-        for pair in entries.scan(span_of_prefix(vec![index.number]), false)? {
+        let mut seen = SeenRows::default();
+        for pair in all()? {
             let (entry, row) = pair?;
-            let own = rows.get_with(&row, |value| entries_of(&row, value))?.transpose()?;
-            if own.is_some_and(|own| own.contains(&entry)) {
-                count += 1;
-            } else if !is_leased(guard.life_at(snapshot, &entry)?)
+            let own = || {
+                let own = rows.get_with(&row, |value| entries_of(&row, value))?;
+                own.unwrap_or_else(|| Ok(Default::default()))
+            };
+            if !seen.has((&row, &entry), own)?
+                && !is_leased(guard.life_at(snapshot, &entry)?)
                 && entries.get_with(&mark_of(&row), |_| ())?.is_none()
             {
                 return differs(&row, "has an entry for a key that it lacks,", &entry);

@@ -4,20 +4,22 @@
 //! terminator sorts before any continuation of the text, even an escaped zero.
 
 use crate::key::{AsKey, Key, Malformed, Place, take};
+use std::ffi::CStr;
 
 const ESCAPED: u8 = 0xFF;
 const END: u8 = 0;
 
-fn write(text: &[u8], out: &mut Vec<u8>, place: Place) {
+fn write(mut text: &[u8], out: &mut Vec<u8>, place: Place) {
     if place == Place::Last {
         return out.extend_from_slice(text);
     }
-    let mut parts = text.split(|byte| *byte == 0);
-    out.extend_from_slice(parts.next().unwrap_or_default());
-    for part in parts {
-        out.extend_from_slice(&[0, ESCAPED]);
-        out.extend_from_slice(part);
+    // The search of C strings takes two words at a time.
+    while let Ok(part) = CStr::from_bytes_until_nul(text) {
+        out.extend_from_slice(part.to_bytes_with_nul());
+        out.push(ESCAPED);
+        text = &text[part.count_bytes() + 1..];
     }
+    out.extend_from_slice(text);
     out.extend_from_slice(&[0, END]);
 }
 

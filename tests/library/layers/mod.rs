@@ -6,6 +6,7 @@ mod dropped;
 mod edges;
 mod fixed_maps;
 mod four_shards;
+mod many_keys;
 mod migrations;
 mod model;
 mod planted;
@@ -16,6 +17,7 @@ mod shared;
 #[cfg(feature = "serde")]
 #[path = "../../common/layers/values.rs"]
 mod shared_values;
+mod unique_lookups;
 #[cfg(feature = "serde")]
 mod values;
 mod vocabulary;
