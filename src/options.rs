@@ -224,7 +224,7 @@ impl Options {
     }
 
     /// Number of leading bits of a key that choose its shard. Recorded at creation. Default: 0, which means the whole
-    /// key.
+    /// key. A range of a fixed or cask table whose keys share these bits searches only their shard.
     #[must_use]
     pub fn shard_prefix_bits(mut self, bits: u32) -> Self {
         self.shard_prefix_bits = Some(bits);

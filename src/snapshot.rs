@@ -6,8 +6,8 @@ use parking_lot::RwLock;
 use slotcask_cask::{KeyHash, Location};
 use slotcask_io::File;
 use slotcask_large::{Part, View};
-use slotcask_shard::scan::{PastOrder, Sources};
-use slotcask_shard::{Error, OpenSnapshot, Reads, Result, Shard, TableHead};
+use slotcask_shard::scan::{PastShards, Sources};
+use slotcask_shard::{End, Error, OpenSnapshot, Reads, Result, Shard, TableHead};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -20,12 +20,13 @@ pub struct Snapshot {
     inner: Arc<SnapshotInner>,
 }
 
+#[derive(Debug)]
 struct SnapshotInner {
     store: StoreHandle,
     /// `None` in read-only stores, where nothing changes.
-    open: Option<Arc<OpenSnapshot>>,
-    /// By shard: the last visible sequence, and the file generation and offset of the end of the log.
-    ends: Vec<(u64, (u64, u64))>,
+    moment: Option<Arc<OpenSnapshot>>,
+    /// See [`Snapshot::released`].
+    is_released: bool,
     now_ms: u64,
     /// The large tables that were read, by shard and id. Further reads need no shard lock.
     large: RwLock<BTreeMap<(usize, u32), View>>,
@@ -35,7 +36,7 @@ struct SnapshotInner {
 
 impl fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let last: Vec<_> = self.inner.ends.iter().map(|(last, _)| last).collect();
+        let last: Vec<_> = self.ends().iter().map(|end| end.last).collect();
         f.debug_struct("Snapshot").field("last", &last).finish_non_exhaustive()
     }
 }
@@ -71,22 +72,12 @@ impl Snapshot {
         refuse_in_update()?;
         store.check_open()?;
         let names_taken = store.names_taken.load(Ordering::Acquire);
-        let (now_ms, ends, open) = match store.shards.first() {
-            None => (store.now_ms(), Vec::new(), None),
-            Some(first) => {
-                // No deadlock: other threads hold at most one of these locks.
-                let mut guards: Vec<_> = store.shards.iter().map(|shard| shard.lock()).collect();
-                let now_ms = store.now_ms();
-                let open = first.snapshots.open(now_ms, store.env.clock.monotonic(), reads);
-                let views =
-                    guards.iter_mut().map(|guard| (guard.open_view(&open), guard.end_place()));
-                (now_ms, views.collect(), Some(open))
-            }
-        };
+        let now = || (store.now_ms(), store.env.clock.monotonic());
+        let moment = store.shards.first().map(|it| it.snapshots.open(&store.shards, reads, now));
+        let now_ms = moment.as_ref().map_or_else(|| store.now_ms(), |it| it.now_ms);
         let (store, large) = (store.clone(), RwLock::default());
-        Ok(Self {
-            inner: Arc::new(SnapshotInner { store, open, ends, now_ms, large, names_taken }),
-        })
+        let inner = SnapshotInner { store, moment, is_released: false, now_ms, large, names_taken };
+        Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Returns an error if a table was dropped or renamed since the snapshot. For readers that find tables by name after
@@ -103,13 +94,20 @@ impl Snapshot {
     }
 
     /// Checks whether a table can be read at this snapshot.
+    #[inline(always)]
     pub(crate) fn check(&self, store: &StoreHandle, table: u32) -> Result<()> {
         if !store.is(&self.inner.store) {
-            self.inner.store.role.check_not_replaced()?;
-            let reason = "the snapshot belongs to another store than the table".to_owned();
-            return Err(Error::Options { option: "snapshot", reason });
+            return self.refuse_other_store();
         }
-        self.inner.open.as_ref().map_or(Ok(()), |open| open.check(table))
+        let Some(open) = self.state() else { return Ok(()) };
+        open.check(table)
+    }
+
+    #[cold]
+    fn refuse_other_store(&self) -> Result<()> {
+        self.inner.store.role.check_not_replaced()?;
+        let reason = "the snapshot belongs to another store than the table".to_owned();
+        Err(Error::Options { option: "snapshot", reason })
     }
 
     /// The part of a large table on a shard. It is empty if the table is newer than the snapshot.
@@ -125,7 +123,12 @@ impl Snapshot {
 
     /// Returns a shard together with the snapshot's shared state; `None` in read-only stores.
     pub(crate) fn shard(&self, shard: usize) -> Option<(&Shard, &OpenSnapshot)> {
-        Some((self.inner.store.shards.get(shard)?, self.inner.open.as_ref()?))
+        self.inner.shard(shard)
+    }
+
+    /// As [`Snapshot::shard`], but also `None` if all that the caller has read from the shard is as it was at the snapshot.
+    pub(crate) fn changed_shard(&self, shard: usize) -> Option<(&Shard, &OpenSnapshot)> {
+        self.shard(shard).filter(|(shard, open)| shard.has_left(open))
     }
 
     /// Returns the record that a key of a cask table had before its first change since the snapshot, with its file.
@@ -159,7 +162,7 @@ impl Snapshot {
     /// Tells the snapshot that its iterator has read all slots of a shard before `slot`, so their old rows are no
     /// longer needed.
     pub(crate) fn pass(&self, shard: usize, slot: u32) {
-        if let Some(open) = &self.inner.open {
+        if let Some(open) = self.state() {
             open.pass(shard as u8, slot);
         }
     }
@@ -172,36 +175,36 @@ impl Snapshot {
     }
 
     /// State of the snapshot that the shards share.
+    #[inline]
     pub(crate) fn state(&self) -> Option<&OpenSnapshot> {
-        self.inner.open.as_deref()
+        self.inner.open()
     }
 
     /// The sorted keys of a table, including keys that were deleted since the snapshot.
-    pub(crate) fn sources(&self, table: u32, now: Sources) -> Sources {
-        let Some(snapshot) = self.inner.open.clone() else { return now };
-        let shards = self.inner.store.shards.clone();
-        Sources::Past(Arc::new(PastOrder { now, shards, snapshot, table }))
+    pub(crate) fn sources(&self, now: Sources) -> Sources {
+        Sources { past: Some(Arc::clone(&self.inner) as _), ..now }
     }
 
     /// Returns a snapshot of the same moment, for which the shards keep no old rows. An iterator switches to it once it
     /// has listed all records that it will read.
     pub(crate) fn released(&self) -> Self {
-        let (store, ends) = (self.inner.store.clone(), self.inner.ends.clone());
-        Self {
-            inner: Arc::new(SnapshotInner {
-                store,
-                open: None,
-                ends,
-                large: RwLock::default(),
-                ..*self.inner
-            }),
-        }
+        let (store, moment) = (self.inner.store.clone(), self.inner.moment.clone());
+        let large = RwLock::default();
+        let inner = SnapshotInner { store, moment, is_released: true, large, ..*self.inner };
+        Self { inner: Arc::new(inner) }
+    }
+
+    /// The ends of the logs, by shard; empty in read-only stores.
+    #[inline]
+    fn ends(&self) -> &[End] {
+        self.inner.moment.as_ref().map_or(&[], |moment| &moment.ends)
     }
 
     /// Returns true if the location of a record shows that the record is newer than the snapshot. A merged file may mix
     /// older and newer records; the result is then false.
     pub(crate) fn is_before(&self, shard: usize, at: Location) -> bool {
-        let Some((_, (generation, offset))) = self.inner.ends.get(shard) else { return false };
+        let place = self.ends().get(shard).and_then(|end| end.place.get());
+        let Some((generation, offset)) = place else { return false };
         if at.generation() == *generation {
             return at.offset() >= *offset;
         }
@@ -213,7 +216,7 @@ impl Snapshot {
     /// Returns whether the snapshot includes the write with this sequence.
     #[inline]
     pub(crate) fn sees(&self, shard: usize, sequence: u64) -> bool {
-        self.inner.ends.get(shard).is_none_or(|(last, _)| sequence <= *last)
+        self.ends().get(shard).is_none_or(|end| sequence <= end.last)
     }
 
     /// Returns whether a value with this expiry time was live at the snapshot. An expiry time of 0 means no expiry.
@@ -241,9 +244,23 @@ impl Snapshot {
     }
 }
 
+impl SnapshotInner {
+    /// The moment, if the shards keep old rows for it.
+    #[inline]
+    fn open(&self) -> Option<&OpenSnapshot> {
+        self.moment.as_deref().filter(|_| !self.is_released)
+    }
+}
+
+impl PastShards for SnapshotInner {
+    fn shard(&self, shard: usize) -> Option<(&Shard, &OpenSnapshot)> {
+        Some((self.store.shards.get(shard)?, self.open()?))
+    }
+}
+
 impl Drop for SnapshotInner {
     fn drop(&mut self) {
-        let Some(open) = &self.open else { return };
+        let Some(open) = self.open() else { return };
         if self.store.using.is_of_parent() {
             return;
         }
@@ -253,7 +270,9 @@ impl Drop for SnapshotInner {
         // This thread may hold a shard lock inside an `update` or a waker. The upkeep of the shards then releases the
         // rows.
         if refuse_in_update().is_ok() && !slotcask_log::is_waking() {
-            self.store.shards.iter().for_each(|shard| shard.release_snapshots());
+            // No shard opens a view of a closed snapshot, so the others have none.
+            let changed = self.store.shards.iter().filter(|shard| shard.has_left(open));
+            changed.for_each(|shard| shard.release_snapshots());
         }
     }
 }

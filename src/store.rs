@@ -50,6 +50,8 @@ use slotcask_shard::{
     Error, Leases, RecordReader, RecoveryReport, Result, ScrubReport, Shard, ShardStats, TableHead,
     TableInfo, Timer, Watches, Worker,
 };
+use slotcask_typed::Span;
+use std::ops::Bound::{Excluded, Included};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -648,6 +650,27 @@ impl StoreInner {
             }
             Placement::Hashed => self.route_slowly(key),
         }
+    }
+
+    /// The shard of all keys in a range, if they share the prefix that chooses it.
+    #[inline]
+    pub(crate) fn route_range(&self, placement: &Placement, span: &Span) -> Option<usize> {
+        let (Placement::Hashed, 1.., 2..) = (placement, self.shard_prefix_bits, self.shard_count)
+        else {
+            return None;
+        };
+        let (Included(from) | Excluded(from), Included(to) | Excluded(to)) = span else {
+            return None;
+        };
+        let prefix = from.get(..self.shard_prefix_bits.div_ceil(8) as usize)?;
+        let ends_with_prefix = || {
+            // As `prefix_end`, without an allocation.
+            let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+            Some(to.split_last()? == (&(prefix[last] + 1), &prefix[..last]))
+        };
+        let is_within =
+            to.starts_with(prefix) || matches!(span.1, Excluded(_)) && ends_with_prefix()?;
+        is_within.then(|| self.route_slowly(prefix))
     }
 
     #[inline(never)]

@@ -56,6 +56,7 @@ macro_rules! view {
                 Ok(self.len()? == 0)
             }
 
+            #[inline(always)]
             pub(crate) fn check(&self) -> Result<()> {
                 self.table.check_readable()?;
                 self.snapshot.check(&self.table.store, self.table.shared.id)

@@ -22,4 +22,5 @@ pub use shared::CaskTable;
 
 pub(crate) use iter::{NEAR_MAX, is_near};
 pub(crate) use options::check_compression;
+pub(crate) use read::with_buffer;
 pub(crate) use shared::CaskRoute;

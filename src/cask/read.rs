@@ -21,7 +21,7 @@ thread_local! {
 
 /// Calls `read` with this thread's value buffer.
 #[inline(always)]
-fn with_buffer<T>(read: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+pub(crate) fn with_buffer<T>(read: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     // A nested read finds the cell empty, and allocates its own buffer. A read from the destructor of another
     // thread-local also allocates, if `VALUE` is already destroyed.
     let mut value = VALUE.try_with(Cell::take).unwrap_or_default();

@@ -322,6 +322,6 @@ fn lend<T>(table: &Table, key: impl AsRef<[u8]>, f: impl FnOnce(&[u8]) -> T) -> 
 }
 
 pub(crate) fn range<T: OrderedTable>(table: &T, span: Span, descending: bool) -> Result<Range<T>> {
-    let range = Range::new(table, span)?;
+    let range = Range::of_span(table, span)?;
     Ok(if descending { range.descending() } else { range })
 }

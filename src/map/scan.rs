@@ -14,10 +14,17 @@ enum Rows {
 
 /// A scan that returns rows without allocating.
 trait Lend: Send + Sync {
+    /// See [`Range::next_at_once`].
+    fn next_at_once(&mut self) -> Option<(&[u8], &[u8])>;
+
     fn next_lent(&mut self) -> Option<Result<(&[u8], &[u8])>>;
 }
 
 impl<T: OrderedTable + Send + Sync> Lend for (Range<T>, ErrorFuse) {
+    fn next_at_once(&mut self) -> Option<(&[u8], &[u8])> {
+        self.0.next_at_once()
+    }
+
     fn next_lent(&mut self) -> Option<Result<(&[u8], &[u8])>> {
         self.1.item(self.0.next_ref())
     }
@@ -40,10 +47,25 @@ impl Scan {
     /// Passes the next row to `f`. Returns `None` at the end.
     #[inline]
     pub(crate) fn next_with<T>(&mut self, f: impl FnOnce(&[u8], &[u8]) -> T) -> Option<Result<T>> {
-        Some(match &mut self.0 {
-            Rows::Lent(rows) => rows.next_lent()?.map(|(key, value)| f(key, value)),
-            Rows::Owned(rows) => rows.next()?.map(|(key, value)| f(&key, &value)),
-        })
+        // One call of `f`, so that it is inlined.
+        let owned;
+        let (key, value) = match &mut self.0 {
+            Rows::Lent(rows) => match rows.next_at_once() {
+                Some(pair) => pair,
+                None => match rows.next_lent()? {
+                    Ok(pair) => pair,
+                    Err(error) => return Some(Err(error)),
+                },
+            },
+            Rows::Owned(rows) => match rows.next()? {
+                Ok(pair) => {
+                    owned = pair;
+                    (&*owned.0, &*owned.1)
+                }
+                Err(error) => return Some(Err(error)),
+            },
+        };
+        Some(Ok(f(key, value)))
     }
 }
 

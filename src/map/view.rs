@@ -1,6 +1,6 @@
 //! Typed maps at a snapshot.
 
-use crate::cask::CaskTable;
+use crate::cask::{CaskTable, with_buffer};
 use crate::either::{AnyTable, MapTable, either};
 use crate::map::{Scan, range};
 use crate::snapshot::Snapshot;
@@ -54,7 +54,16 @@ impl ReadRows for MapTableView {
     }
 
     fn get_with<T>(&self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
-        Ok(either!(Self: self, view => view.get(key))?.map(|value| f(&value)))
+        with_buffer(|value| {
+            let is_there = match self {
+                Self::Fixed(view) => {
+                    value.resize(view.table.shared.layout.value_len, 0);
+                    view.get_into(key, value)
+                }
+                Self::Cask(view) => view.get_into(key, value),
+            };
+            Ok(is_there?.then(|| f(value)))
+        })
     }
 
     fn get_many(&self, keys: &[Vec<u8>]) -> Result<Vec<Option<Vec<u8>>>> {

@@ -5,6 +5,7 @@ use crate::ordered::ahead::Ahead;
 use crate::ordered::tables::{Fetched, OrderedTable};
 use slotcask_shard::scan::{Current, Cursor};
 use slotcask_shard::{Error, Result, prefix_end};
+use slotcask_typed::Span;
 use std::ops::{Bound, RangeBounds};
 
 /// Number of slots of a fixed table that are prefetched.
@@ -61,9 +62,13 @@ pub struct Page {
 impl<T: OrderedTable> Range<T> {
     pub(crate) fn new<K: AsRef<[u8]>>(table: &T, bounds: impl RangeBounds<K>) -> Result<Self> {
         let owned = |bound: Bound<&K>| bound.map(|key| key.as_ref().to_vec());
-        let (from, to) = (owned(bounds.start_bound()), owned(bounds.end_bound()));
+        Self::of_span(table, (owned(bounds.start_bound()), owned(bounds.end_bound())))
+    }
+
+    #[inline]
+    pub(crate) fn of_span(table: &T, span: Span) -> Result<Self> {
         let table = table.for_scan();
-        let mut cursor = Cursor::new(table.sources()?, from, to);
+        let mut cursor = Cursor::on(table.shard_of(&span), table.sources()?, span.0, span.1);
         cursor.copy_values(T::HAS_PAGES);
         cursor.guess(table.scan_length().guess());
         let (ahead, ended) = (Ahead::default(), ErrorFuse::default());
@@ -72,7 +77,7 @@ impl<T: OrderedTable> Range<T> {
 
     pub(crate) fn of_prefix(table: &T, prefix: &[u8]) -> Result<Self> {
         let end = prefix_end(prefix).map_or(Bound::Unbounded, Bound::Excluded);
-        Self::new::<Vec<u8>>(table, (Bound::Included(prefix.to_vec()), end))
+        Self::of_span(table, (Bound::Included(prefix.to_vec()), end))
     }
 
     /// Reverses the order: the highest key comes first. Call it before the first pair is read. A second call reverses
@@ -150,6 +155,18 @@ impl<T: OrderedTable> Range<T> {
     #[inline(always)]
     pub fn next_ref(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         Ok(self.next_after(|_, _| ())?.map(|seen| (seen.key, seen.value)))
+    }
+
+    /// As [`Range::next_ref`] in the usual case, which has no error to pass on. Returns `None` in any other.
+    #[inline(always)]
+    pub(crate) fn next_at_once(&mut self) -> Option<(&[u8], &[u8])> {
+        let Self { table, cursor, left, .. } = self;
+        if !T::HAS_PAGES || *left == 0 || table.check_readable().is_err() {
+            return None;
+        }
+        let pair = cursor.advance_if(|next| table.is_copied(next))?;
+        *left -= 1;
+        Some(pair)
     }
 
     /// Returns the next pair with its shard. Calls `before` for the key before the value is read.

@@ -9,8 +9,9 @@ use crate::view::TableView;
 use slotcask_cask::KeyHash;
 use slotcask_format::mutants;
 use slotcask_io::Handle;
-use slotcask_shard::scan::{Copied, Current, Cursor, Hit, Sources, Writers};
+use slotcask_shard::scan::{Copied, Current, Cursor, Hit, Sorted, Sources, Writers};
 use slotcask_shard::{Error, Result, ScanLength, Shard};
+use slotcask_typed::Span;
 use std::sync::Arc;
 
 /// Result of fetching the value of a scan's current key.
@@ -31,15 +32,17 @@ impl Fetched {
 }
 
 mod sealed {
-    use super::{Ahead, Current, Cursor, Fetched, Hit, Result, ScanLength, Sources, Writers};
+    use super::{Ahead, Current, Cursor, Fetched, Hit, Result, ScanLength, Sources, Span, Writers};
 
     pub trait Sealed: Clone {
-        /// Whether values are stored in the tree's pages, beside their keys.
+        /// Whether scans copy values with their keys: from the tree's pages, or at a snapshot also from slots.
         const HAS_PAGES: bool;
         /// A clone for one scan.
         fn for_scan(&self) -> Self;
         /// Returns the sorted keys of the table.
         fn sources(&self) -> Result<Sources>;
+        /// The shard of all keys in a range, if its bounds tell it.
+        fn shard_of(&self, span: &Span) -> Option<usize>;
         /// How a scan deals with the writers of its shards.
         fn writers(&self) -> Writers<'_>;
         fn check_readable(&self) -> Result<()>;
@@ -98,7 +101,12 @@ impl sealed::Sealed for Table {
             return Err(Error::NotOrdered { table: self.name().to_owned() });
         }
         self.check_readable()?;
-        Ok(Sources::Fixed(self.shared.local()))
+        Ok(Sources { table: Sorted::Fixed(self.shared.local()), past: None })
+    }
+
+    #[inline]
+    fn shard_of(&self, span: &Span) -> Option<usize> {
+        self.store.route_range(&self.shared.schema.placement, span)
     }
 
     fn writers(&self) -> Writers<'_> {
@@ -185,7 +193,12 @@ impl sealed::Sealed for CaskTable {
             return Err(Error::NotOrdered { table: self.name().to_owned() });
         }
         self.check_readable()?;
-        Ok(Sources::Cask(self.shared.local()))
+        Ok(Sources { table: Sorted::Cask(self.shared.local()), past: None })
+    }
+
+    #[inline]
+    fn shard_of(&self, span: &Span) -> Option<usize> {
+        self.store.route_range(&self.shared.schema.placement, span)
     }
 
     fn writers(&self) -> Writers<'_> {
@@ -232,6 +245,18 @@ impl sealed::Sealed for CaskTable {
 /// The methods that are equal for the views of both kinds of tables.
 macro_rules! like_its_table {
     () => {
+        const HAS_PAGES: bool = true;
+
+        /// A row that the snapshot sees cannot change, so the copy stays valid.
+        #[inline(always)]
+        fn is_copied(&self, Current { shard, row, value, moment, .. }: &Current<'_>) -> bool {
+            value.is_some()
+                && row.sequence.is_some_and(|sequence| self.snapshot.sees(*shard, sequence))
+                && row.expires_ms.is_none_or(|expires_ms| self.snapshot.is_live(expires_ms))
+                && !moment.may_be_stale(row.expires_ms)
+                && refuse_in_update().is_ok()
+        }
+
         #[inline]
         fn for_scan(&self) -> Self {
             Self { table: self.table.local(), snapshot: self.snapshot.clone() }
@@ -244,7 +269,12 @@ macro_rules! like_its_table {
 
         fn sources(&self) -> Result<Sources> {
             self.check()?;
-            Ok(self.snapshot.sources(self.table.shared.id, self.table.sources()?))
+            Ok(self.snapshot.sources(self.table.sources()?))
+        }
+
+        #[inline]
+        fn shard_of(&self, span: &Span) -> Option<usize> {
+            sealed::Sealed::shard_of(&self.table, span)
         }
 
         #[inline]
@@ -252,7 +282,7 @@ macro_rules! like_its_table {
             Writers::Ignored
         }
 
-        #[inline]
+        #[inline(always)]
         fn check_readable(&self) -> Result<()> {
             self.check()
         }
@@ -264,8 +294,6 @@ macro_rules! like_its_table {
 }
 
 impl sealed::Sealed for TableView<Table> {
-    const HAS_PAGES: bool = false;
-
     like_its_table!();
 
     fn fetch(&self, scan: &Cursor, _: &mut Ahead, value: &mut Vec<u8>) -> Result<Fetched> {
@@ -288,8 +316,6 @@ impl sealed::Sealed for TableView<Table> {
 }
 
 impl sealed::Sealed for TableView<CaskTable> {
-    const HAS_PAGES: bool = true;
-
     like_its_table!();
 
     #[inline]

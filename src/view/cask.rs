@@ -12,11 +12,15 @@ impl TableView<CaskTable> {
     /// # Errors
     /// As [`CaskTable::get`]; [`crate::Error::SnapshotOver`].
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
-        let key = key.as_ref();
+        let mut value = Vec::new();
+        Ok(self.get_into(key.as_ref(), &mut value)?.then_some(value))
+    }
+
+    /// As `get`, into a buffer. Returns false if there is no value.
+    pub(crate) fn get_into(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool> {
         self.table.check_key(key)?;
         self.check()?;
-        let mut value = Vec::new();
-        Ok(self.copy_to(self.table.route(key), key, &mut value)?.then_some(value))
+        self.copy_to(self.table.route(key), key, value)
     }
 
     /// Copies the value of `key` to `value`. Returns false if there is no value.

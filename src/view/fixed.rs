@@ -37,7 +37,7 @@ impl TableView<Table> {
         {
             return Ok(self.snapshot.is_live(meta.deadline_ms));
         }
-        let Some((shard, open)) = self.snapshot.shard(shard) else { return Ok(false) };
+        let Some((shard, open)) = self.snapshot.changed_shard(shard) else { return Ok(false) };
         let past = shard.row_at(open, self.table.shared.id, hash, key)?;
         let past = past.filter(|(_, deadline_ms)| self.snapshot.is_live(*deadline_ms));
         if let Some((row, _)) = &past {

@@ -42,7 +42,7 @@ pub struct Chunk {
     pub keys: Keys,
     /// Slots of the keys; empty for a cask table.
     pub slots: Vec<u32>,
-    /// The metadata of each row; empty for a fixed table.
+    /// The metadata of each row; empty for a fixed table, until [`Chunk::copy_slots`].
     rows: Vec<CopiedRow>,
     values: Vec<u8>,
 }
@@ -125,6 +125,27 @@ impl Chunk {
         });
         let sequence = row.value.map(|value| value.sequence);
         self.rows.push(CopiedRow { expires_ms: row.expires_ms, sequence, value });
+    }
+
+    /// Copies the rows of a fixed table, whose values have `len` bytes and less than 4 GiB in total. `read` gets a slot and
+    /// its key, copies the value, and returns its sequence and expiry time (0 for none); `None` if the key has left.
+    #[inline(always)]
+    pub fn copy_slots(
+        &mut self,
+        len: usize,
+        mut read: impl FnMut(u32, &[u8], &mut [u8]) -> Option<(u64, u64)>,
+    ) {
+        self.values.resize(self.slots.len() * len, 0);
+        self.rows.reserve(self.slots.len());
+        for (at, slot) in self.slots.iter().enumerate() {
+            let (start, end) = (at * len, at * len + len);
+            let found = read(*slot, self.keys.get(at), &mut self.values[start..end]);
+            self.rows.push(CopiedRow {
+                expires_ms: found.map(|(_, expires_ms)| expires_ms).filter(|it| *it != 0),
+                sequence: found.map(|(sequence, _)| sequence),
+                value: Some((start as u32, end as u32)),
+            });
+        }
     }
 
     /// Removes all keys.

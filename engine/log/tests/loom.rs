@@ -1,6 +1,6 @@
 //! All interleavings of group commit: every waiter wakes, acknowledged records are flushed, and a failure reaches all
-//! waiters. Also those of [`Changes`]: a reader without the shard lock accepts no part of a change. And those of
-//! the [`WaveCounter`]: no write is in an earlier wave than one that it follows, and no batch is in two.
+//! waiters. Also those of [`Changes`]: a reader without the shard lock accepts no part of a change, and no change
+//! overlooks a snapshot. And those of the [`WaveCounter`]: no write is in an earlier wave than one that it follows, and no batch is in two.
 //!
 //! Run with `RUSTFLAGS="--cfg loom" cargo test -p slotcask-log --test loom --release`.
 //!
@@ -12,7 +12,7 @@ use loom::sync::atomic::{AtomicU64, Ordering};
 use loom::sync::{Arc, Mutex};
 use loom::thread;
 use slotcask_log::Cause;
-use slotcask_log::changes::Changes;
+use slotcask_log::changes::{Changes, Moments};
 use slotcask_log::commit::{Commit, WaitError};
 use slotcask_log::wave::WaveCounter;
 use std::time::Duration;
@@ -229,6 +229,63 @@ fn a_reader_accepts_only_states_between_changes() {
 #[should_panic(expected = "a part of a change")]
 fn the_model_catches_a_reader_that_ignores_its_stamp() {
     read_two_shards(false);
+}
+
+/// A shard with one row, which each change sets to its sequence. Its lock guards the row's value at the moment.
+struct Kept(Changes, AtomicU64, Mutex<Option<u64>>);
+
+/// One thread changes a shard twice, which outlasts its alert. Another takes a moment, and reads the row at it.
+fn read_at_a_moment(is_halted: fn(&Changes) -> bool) {
+    model(3, move || {
+        let shard = Kept(Changes::new(0), AtomicU64::new(0), Mutex::new(None));
+        shard.0.alert();
+        let shared = Arc::new((shard, Moments::default(), Mutex::new(())));
+        let written = shared.clone();
+        let writer = thread::spawn(move || {
+            let (Kept(changes, row, lock), moments, mutex) = &*written;
+            for sequence in 1..=2 {
+                let mut kept = lock.lock().unwrap();
+                changes.begin();
+                if changes.is_alert() && changes.halt_for(moments) {
+                    let _mutex = mutex.lock().unwrap();
+                    changes.resume(moments);
+                    *kept = Some(row.load(Ordering::Relaxed));
+                }
+                row.store(sequence, Ordering::Relaxed);
+                changes.end(sequence);
+            }
+        });
+        let (Kept(changes, row, lock), moments, mutex) = &*shared;
+        let held = mutex.lock().unwrap();
+        let moment = moments.announce();
+        let sequence = is_halted(changes).then(|| changes.sequence());
+        drop(held);
+        if let Some(sequence) = sequence {
+            let now = row.load(Ordering::Relaxed);
+            let then = if changes.has_left(moment) { *lock.lock().unwrap() } else { Some(now) };
+            assert_eq!(then, Some(sequence), "a change has overlooked the moment");
+        }
+        writer.join().unwrap();
+    });
+}
+
+#[test]
+fn no_change_overlooks_a_moment() {
+    read_at_a_moment(Changes::is_halted);
+}
+
+#[test]
+#[should_panic(expected = "overlooked the moment")]
+fn the_model_catches_a_reader_that_ignores_a_running_change() {
+    read_at_a_moment(Changes::is_alert);
+}
+
+#[test]
+#[should_panic(expected = "overlooked the moment")]
+fn the_model_catches_a_reader_that_misses_the_end_of_an_alert() {
+    read_at_a_moment(|changes| {
+        changes.is_alert() && Changes::stamp([changes].into_iter()).is_some()
+    });
 }
 
 mod waker {

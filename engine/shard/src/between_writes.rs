@@ -4,7 +4,7 @@ use crate::shard::Shard;
 use slotcask_log::changes::Changes;
 
 /// A reader waits this many spins for a change to end. They take a few microseconds in total.
-const SPINS: u32 = 100;
+pub(crate) const SPINS: u32 = 100;
 /// A reader takes the locks once this many of its reads have overlapped a change.
 const ATTEMPTS: u32 = 3;
 

@@ -103,7 +103,7 @@ pub use state::{NewTable, ShardState};
 pub use stats::ShardStats;
 pub use timer::Timer;
 pub use versions::{
-    KeySpan, KeySpans, OpenSnapshot, Past, ReadSet, ReadSetId, Reads, SnapshotStats, Snapshots,
+    End, KeySpan, KeySpans, OpenSnapshot, Past, ReadSet, ReadSetId, Reads, SnapshotStats, Snapshots,
 };
 pub use watches::{Watch, WatchOptions, WatchedTable, Watches};
 pub use worker::Worker;

@@ -4,7 +4,7 @@ mod emptiness;
 mod sources;
 mod together;
 
-pub use sources::{PastOrder, Sources};
+pub use sources::{PastShards, Sorted, Sources};
 pub use together::Writers;
 
 pub(crate) use sources::Source;
@@ -14,6 +14,7 @@ use slotcask_cask::Moment;
 use slotcask_format::mutants;
 use slotcask_ordered::{Chunk, CopiedRow, Direction, Wanted, word_of};
 use std::cell::Cell;
+use std::mem::take;
 use std::ops::Bound;
 
 /// Each of several shards contributes at least this many keys to the first chunk.
@@ -30,16 +31,19 @@ const SHORT_MAX: usize = 200;
 /// Minimum and maximum number of keys to merge at once, after the expected ones.
 const MERGED_FIRST: usize = 16;
 const MERGED_MAX: usize = 256;
-/// A thread keeps this many chunks for its next scans, each with at most this many bytes.
-const SPARE_CHUNKS: usize = 2;
+/// A thread keeps the buffers of this many scans for its next ones, each with at most this many bytes of chunks.
+const SPARE_SCANS: usize = 2;
 const SPARE_BYTES: usize = 192 << 10;
 
+/// The `streams` and `merged` of a cursor.
+type Buffers = (Vec<Stream>, Vec<(u32, u32)>);
+
 thread_local! {
-    static SPARE: [Cell<Option<Chunk>>; SPARE_CHUNKS] = const { [const { Cell::new(None) }; SPARE_CHUNKS] };
+    static SPARE: [Cell<Option<Buffers>>; SPARE_SCANS] = const { [const { Cell::new(None) }; SPARE_SCANS] };
 }
 
 /// The keys of a shard, copied in chunks.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Stream {
     shard: usize,
     /// The keys from `low` to `high` have not been merged yet.
@@ -120,21 +124,29 @@ pub struct Cursor {
 impl Cursor {
     /// Begins a scan of the keys between `from` and `to` in ascending order.
     pub fn new(sources: Sources, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>) -> Self {
-        let stream = |shard: usize| {
-            let spare = SPARE.try_with(|spare| spare.iter().find_map(Cell::take));
-            let chunk = spare.ok().flatten().unwrap_or_default();
-            let (moment, changes) = (Moment::default(), None);
-            Stream { shard, chunk, moment, low: 0, high: 0, has_more: false, changes, next_len: 0 }
-        };
-        let mut streams = Vec::with_capacity(sources.shards().count());
-        sources.shards().for_each(|shard| streams.push(stream(shard)));
+        Self::on(None, sources, from, to)
+    }
+
+    /// As [`Cursor::new`]. If all keys of the range lie on one `shard`, searches only that one.
+    #[inline]
+    pub fn on(
+        shard: Option<usize>,
+        sources: Sources,
+        from: Bound<Vec<u8>>,
+        to: Bound<Vec<u8>>,
+    ) -> Self {
+        let spare = SPARE.try_with(|spare| spare.iter().find_map(Cell::take));
+        let (mut streams, merged) = spare.ok().flatten().unwrap_or_default();
+        let shards = || sources.shards().filter(|it| shard.is_none_or(|shard| shard == *it));
+        streams.resize_with(shard.map_or_else(|| shards().count(), |_| 1), Stream::default);
+        streams.iter_mut().zip(shards()).for_each(|(stream, shard)| stream.shard = shard);
         Self {
             streams,
             sources,
             from,
             to,
             direction: Direction::Ascending,
-            merged: Vec::new(),
+            merged,
             at: 0,
             passed: 0,
             has_begun: false,
@@ -213,7 +225,7 @@ impl Cursor {
         self.is_disturbed = false;
         for stream in &mut self.streams {
             stream.chunk.clear();
-            (stream.low, stream.high, stream.changes) = (0, 0, None);
+            (stream.low, stream.high, stream.has_more, stream.changes) = (0, 0, false, None);
         }
     }
 
@@ -299,6 +311,19 @@ impl Cursor {
         true
     }
 
+    /// Moves to the next key and returns it with its value, if both are copied already and `is_valid`.
+    #[inline(always)]
+    pub fn advance_if(
+        &mut self,
+        is_valid: impl Fn(&Current<'_>) -> bool,
+    ) -> Option<(&[u8], &[u8])> {
+        let (stream, at) = *self.merged.get(self.at)?;
+        let next = self.streams[stream as usize].current(at as usize);
+        let value = next.value.filter(|_| is_valid(&next))?;
+        self.at += 1;
+        Some((next.key, value))
+    }
+
     /// Returns the current key with its shard and slot.
     ///
     /// # Panics
@@ -356,9 +381,7 @@ impl Cursor {
     #[inline(always)]
     pub fn current(&self) -> Current<'_> {
         let (stream, at) = self.place();
-        let Stream { shard, chunk, moment, .. } = &self.streams[stream];
-        let (key, row, value) = chunk.get(at);
-        Current { shard: *shard, key, row, value, moment: *moment }
+        self.streams[stream].current(at)
     }
 
     /// Returns the index of the current key in the current batch of merged keys.
@@ -476,21 +499,27 @@ impl Cursor {
     }
 }
 
-impl Drop for Stream {
-    /// Keeps the memory of the chunk for the next scan of this thread.
+impl Drop for Cursor {
+    /// Keeps the buffers for the next scan of this thread.
     fn drop(&mut self) {
-        if self.chunk.memory_bytes() <= SPARE_BYTES {
-            self.chunk.clear();
-            let chunk = Some(std::mem::take(&mut self.chunk));
-            // Each chunk moves on by one place, and the last is dropped.
+        if self.streams.iter().map(|it| it.chunk.memory_bytes()).sum::<usize>() <= SPARE_BYTES {
+            self.restart();
+            let buffers = Some((take(&mut self.streams), take(&mut self.merged)));
+            // Each entry moves on by one place, and the last is dropped.
             let _ = SPARE.try_with(|spare| {
-                spare.iter().try_fold(chunk, |chunk, place| place.replace(chunk).map(Some))
+                spare.iter().try_fold(buffers, |buffers, place| place.replace(buffers).map(Some))
             });
         }
     }
 }
 
 impl Stream {
+    #[inline(always)]
+    fn current(&self, at: usize) -> Current<'_> {
+        let (key, row, value) = self.chunk.get(at);
+        Current { shard: self.shard, key, row, value, moment: self.moment }
+    }
+
     /// Number of keys that have not been merged yet.
     const fn left(&self) -> usize {
         self.high - self.low

@@ -7,20 +7,11 @@ pub use read::{OpenFiles, PastRow};
 
 use crate::apply::ShardGuard;
 use crate::shard::Shard;
+use crate::state::ShardState;
 use crate::versions::{OpenSnapshot, ReadSet, ReadSetId};
-use slotcask_format::mutants;
 use slotcask_large::Part;
-use std::sync::Arc;
 
 impl ShardGuard<'_> {
-    /// Opens the view of a snapshot. Returns the last sequence that the snapshot sees.
-    pub fn open_view(&mut self, snapshot: &Arc<OpenSnapshot>) -> u64 {
-        let (place, shard) = (self.end_place(), self.shard.number);
-        let last = self.last_sequence() - u64::from(mutants::active("snapshot_splits_batch"));
-        self.state().past.get_or_insert_default().open_view(snapshot, shard, last, place);
-        last
-    }
-
     /// Saves a large table for the open snapshots, before its rows, marks or layers change. New layers
     /// count as a change, because they lack the rows that have expired since a snapshot.
     pub(crate) fn keep_large(&mut self, table: u32, part: &Part) {
@@ -42,6 +33,22 @@ impl ShardGuard<'_> {
 }
 
 impl Shard {
+    /// Opens the views of the snapshots that are new to this shard. The caller has begun a change, but changed nothing.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn open_views(&self, end: (u64, u64), state: &mut ShardState) {
+        self.snapshots.each_new(self.log.changes(), |snapshot| {
+            state.past.get_or_insert_default().open_view(snapshot, self.number, end);
+        });
+    }
+
+    /// Returns whether the shard may have changed since a snapshot. If not, it has no view of the snapshot, and all that
+    /// the caller has read from it is as it was then.
+    #[inline]
+    pub fn has_left(&self, snapshot: &OpenSnapshot) -> bool {
+        self.log.changes().has_left(snapshot.number())
+    }
+
     /// Frees the versions of closed snapshots, except those that older snapshots can see.
     pub fn release_snapshots(&self) {
         loop {

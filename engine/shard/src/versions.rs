@@ -1,6 +1,7 @@
 //! Replaced versions of rows, for snapshots that can still see them.
 //!
-//! A shard has one [`View`] per open snapshot, oldest first. Before a writer replaces a version of a row, it saves the
+//! A shard has one [`View`] per open snapshot, oldest first. The first thread that takes the shard lock after the
+//! snapshot opens that view, so a snapshot that no write overlaps needs no shard lock. Before a writer replaces a version of a row, it saves the
 //! version in the newest view that can see it. The writer saves nothing if that view or a newer view already has an
 //! older version of the row.
 //!
@@ -27,7 +28,7 @@ mod spans;
 pub(crate) use previous::{Known, Old, OldValue};
 pub use read_sets::{ReadSet, ReadSetId};
 pub(crate) use registry::Cause;
-pub use registry::{OpenSnapshot, Reads, SnapshotStats, Snapshots};
+pub use registry::{End, OpenSnapshot, Reads, SnapshotStats, Snapshots};
 pub use slotcask_format::span::KeySpan;
 pub use spans::KeySpans;
 
@@ -163,14 +164,10 @@ impl Past {
         !self.views.is_empty()
     }
 
-    /// Adds the view of a snapshot that sees the sequences up to `last`. `place` is the end of the log.
-    pub(crate) fn open_view(
-        &mut self,
-        of: &Arc<OpenSnapshot>,
-        shard: u8,
-        last: u64,
-        place: (u64, u64),
-    ) {
+    /// Adds the view of a snapshot, since which the shard has not changed. `place` is the end of the log.
+    pub(crate) fn open_view(&mut self, of: &Arc<OpenSnapshot>, shard: u8, place: (u64, u64)) {
+        let End { last, place: noted } = &of.ends[usize::from(shard)];
+        let (last, place) = (*last, *noted.get_or_init(|| place));
         let (rows, files, removed, lens, large, gaps) = Default::default();
         let snapshot = Arc::clone(of);
         self.views.push(View {
@@ -390,6 +387,6 @@ impl Past {
                 self.views[older].large.entry(*table).or_insert_with(|| kept.clone());
             }
         }
-        (Some(view), true)
+        (Some(view), self.views[closed..].iter().any(|view| !view.snapshot.is_open()))
     }
 }

@@ -95,7 +95,7 @@ impl<const N: usize> KeyPrefix<Vec<u8>> for [u8; N] {
 
 /// The range of all keys with a prefix.
 pub(crate) fn prefix_span<K>(prefix: &(impl KeyPrefix<K> + ?Sized)) -> Span {
-    let mut from = Vec::new();
+    let mut from = Vec::with_capacity(16);
     prefix.write_prefix(&mut from);
     span_of_prefix(from)
 }

@@ -78,7 +78,7 @@ pub trait Key: AsKey<Self> + Sized {
         let value = Self::read(&mut bytes, Place::Last)?;
         match bytes.len() {
             0 => Ok(value),
-            left => Err(Malformed::new(Self::type_name(), format!("{left} bytes too many"))),
+            left => Err(too_long(Self::type_name, left)),
         }
     }
 }
@@ -130,7 +130,19 @@ pub(crate) const fn len_of_all(parts: &[Option<usize>]) -> Option<usize> {
     Some(sum)
 }
 
+// These keep the formatting out of the decoders, which are then small enough to be inlined.
+#[cold]
+fn too_long(expected: fn() -> String, left: usize) -> Malformed {
+    Malformed::new(expected(), format!("{left} bytes too many"))
+}
+
+#[cold]
+fn too_short(expected: impl FnOnce() -> String, len: usize, needed: usize) -> Malformed {
+    Malformed::new(expected(), format!("{len} bytes where {needed} are needed"))
+}
+
 /// Removes the first `N` bytes from `bytes` and returns them.
+#[inline]
 pub(crate) fn take<const N: usize>(
     bytes: &mut &[u8],
     expected: impl FnOnce() -> String,
@@ -140,8 +152,6 @@ pub(crate) fn take<const N: usize>(
             *bytes = rest;
             Ok(*first)
         }
-        None => {
-            Err(Malformed::new(expected(), format!("{} bytes where {N} are needed", bytes.len())))
-        }
+        None => Err(too_short(expected, bytes.len(), N)),
     }
 }

@@ -32,6 +32,7 @@ mod ranges_over_shards;
 mod read_only;
 mod readers;
 mod repeated_reads;
+mod short_snapshots;
 mod snapshot_costs;
 mod snapshots;
 mod test_targets;

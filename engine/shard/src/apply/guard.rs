@@ -57,8 +57,11 @@ impl Shard {
     }
 
     #[inline]
-    fn guard_of<'a>(&'a self, log: Guard<'a, ShardState>) -> ShardGuard<'a> {
+    fn guard_of<'a>(&'a self, mut log: Guard<'a, ShardState>) -> ShardGuard<'a> {
         log.changes().begin();
+        if log.changes().is_alert() {
+            self.open_views(log.end_place(), log.state());
+        }
         ShardGuard { shard: self, log: Changing(log), written: Written::Nothing, over: None }
     }
 }

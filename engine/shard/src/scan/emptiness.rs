@@ -1,6 +1,6 @@
 //! Makes sure that a scan without rows has not missed one that a writer has moved.
 
-use super::{Cursor, Sources, Writers};
+use super::{Cursor, Writers};
 use crate::between_writes::between_writes;
 use crate::shard::Shard;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Cursor {
     /// passed. Returns false instead if the table has not changed since the last such call.
     #[cold]
     pub fn begin_again(&mut self, writers: Writers<'_>) -> bool {
-        if self.passed == 0 || self.is_disturbed || matches!(self.sources, Sources::Past(_)) {
+        if self.passed == 0 || self.is_disturbed || self.sources.past.is_some() {
             return false;
         }
         // A delete in progress has removed the row, but may not have counted yet.

@@ -5,59 +5,56 @@ use crate::shared::{CaskShared, TableHandle, TableShared};
 use crate::versions::{KeySpan, OpenSnapshot};
 use slotcask_cask::{Keydir, Moment};
 use slotcask_ordered::{Chunk, Direction, Order, Wanted};
+use std::fmt::Debug;
 use std::ops::Bound;
 use std::sync::Arc;
+
+/// A scan at a snapshot copies the values of a fixed table along with their keys, up to this length.
+const COPIED_MAX: usize = 1024;
 
 type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// The sorted keys of a table on all its shards.
 #[derive(Debug, Clone)]
-pub enum Sources {
-    /// Those of a fixed table.
-    Fixed(TableHandle<TableShared>),
-    /// Those of a cask table.
-    Cask(TableHandle<CaskShared>),
-    /// Those of either kind, including the keys that were removed since a snapshot.
-    Past(Arc<PastOrder>),
+pub struct Sources {
+    /// The table.
+    pub table: Sorted,
+    /// For a scan at a snapshot, which also gets the keys that were removed since. Keys written after the snapshot may be
+    /// included, and the reader must skip them.
+    pub past: Option<Arc<dyn PastShards>>,
 }
 
-/// The sorted keys of a table for a scan at a snapshot. Keys written after the snapshot may be
-/// included, and the reader must skip them.
-#[derive(Debug)]
-pub struct PastOrder {
-    /// The current keys.
-    pub now: Sources,
-    /// All shards of the store.
-    pub shards: Vec<Arc<Shard>>,
-    /// The snapshot.
-    pub snapshot: Arc<OpenSnapshot>,
-    /// Id of the table.
-    pub table: u32,
+/// An ordered table of either kind.
+#[derive(Debug, Clone)]
+pub enum Sorted {
+    /// A fixed table.
+    Fixed(TableHandle<TableShared>),
+    /// A cask table.
+    Cask(TableHandle<CaskShared>),
+}
+
+/// A snapshot that knows its store.
+pub trait PastShards: Debug + Send + Sync {
+    /// Returns a shard together with the snapshot's shared state; `None` if the shard keeps no rows for it.
+    fn shard(&self, shard: usize) -> Option<(&Shard, &OpenSnapshot)>;
 }
 
 impl Sources {
     /// The current keys on a shard; `None` if the shard has no part of the table.
     #[inline]
     fn on(&self, shard: usize) -> Option<Source<'_>> {
-        match self.now() {
-            Self::Fixed(table) => table.orders[shard].as_deref().map(Source::Fixed),
-            Self::Cask(table) => table.keydirs[shard].as_deref().map(Source::Cask),
-            Self::Past(_) => None,
+        match &self.table {
+            Sorted::Fixed(table) => table.orders[shard].as_deref().map(Source::Fixed),
+            Sorted::Cask(table) => table.keydirs[shard].as_deref().map(Source::Cask),
         }
-    }
-
-    #[inline]
-    fn now(&self) -> &Self {
-        if let Self::Past(past) = self { &past.now } else { self }
     }
 
     /// The shards that hold a part of the table, in ascending order.
     #[inline]
     pub fn shards(&self) -> impl Iterator<Item = usize> {
-        let count = match self.now() {
-            Self::Fixed(table) => table.orders.len(),
-            Self::Cask(table) => table.keydirs.len(),
-            Self::Past(_) => 0,
+        let count = match &self.table {
+            Sorted::Fixed(table) => table.orders.len(),
+            Sorted::Cask(table) => table.keydirs.len(),
         };
         (0..count).filter(|shard| self.on(*shard).is_some())
     }
@@ -82,11 +79,31 @@ impl Sources {
         chunk: &mut Chunk,
     ) -> (Moment, bool) {
         let now = self.on(shard).expect("the shard has a part of the table");
-        let Self::Past(past) = self else {
+        let Some((shard, snapshot)) = self.past.as_ref().and_then(|past| past.shard(shard)) else {
             return (now.read(range, direction, max, wanted, chunk), false);
         };
-        let (shard, snapshot) = (&*past.shards[shard], &*past.snapshot);
-        Past { now, shard, snapshot, table: past.table }.read(range, direction, max, wanted, chunk)
+        let table = match &self.table {
+            Sorted::Fixed(table) => table.id,
+            Sorted::Cask(table) => table.id,
+        };
+        let read = Past { now, shard, snapshot, table }.read(range, direction, max, wanted, chunk);
+        if let Sorted::Fixed(table) = &self.table
+            && wanted != Wanted::Keys
+            && table.layout.value_len <= COPIED_MAX
+            && let Some(reader) = &table.readers[usize::from(shard.number)]
+        {
+            chunk.slots.iter().for_each(|slot| reader.prefetch_in(*slot));
+            chunk.copy_slots(table.layout.value_len, |slot, key, value| {
+                // Keys and values of one or two numbers are common, and known lengths halve the work.
+                let meta = match (key.len(), value.len()) {
+                    (8, 8) => reader.get_in(slot, &key[..8], &mut value[..8]),
+                    (16, 8) => reader.get_in(slot, &key[..16], &mut value[..8]),
+                    _ => reader.get_in(slot, key, value),
+                };
+                meta.map(|meta| (meta.sequence, meta.deadline_ms))
+            });
+        }
+        read
     }
 }
 
@@ -130,7 +147,7 @@ impl Source<'_> {
     }
 }
 
-/// A [`PastOrder`] on one shard.
+/// The keys of a table on one shard, for a scan at a snapshot.
 struct Past<'a> {
     now: Source<'a>,
     shard: &'a Shard,
@@ -149,6 +166,13 @@ impl Past<'_> {
         wanted: Wanted,
         chunk: &mut Chunk,
     ) -> (Moment, bool) {
+        if !self.shard.has_left(self.snapshot) {
+            let moment = self.now.read(range, direction, max, wanted, chunk);
+            if self.shard.has_left(self.snapshot) {
+                self.add_removed(range, direction, max, chunk);
+            }
+            return (moment, false);
+        }
         let descending = direction == Direction::Descending;
         let mut rest: Option<KeySpan> = None;
         loop {

@@ -1,4 +1,5 @@
-//! Reads of rows that have changed since a snapshot. They hold the shard lock, and never read the disk.
+//! Reads of rows that have changed since a snapshot. They never read the disk, and hold the shard lock unless the shard
+//! is unchanged.
 
 use crate::error::Result;
 use crate::shard::Shard;
@@ -134,6 +135,9 @@ impl Shard {
         table: u32,
         hash: KeyHash,
     ) -> Result<Option<(Location, Arc<dyn File>)>> {
+        if !self.has_left(snapshot) {
+            return Ok(None);
+        }
         let guard = self.lock();
         let views = guard.state_ref().views_since(snapshot, table)?;
         let found = record_in(views, RowId::record(table, hash));
@@ -254,8 +258,11 @@ impl Shard {
         &self,
         snapshot: &OpenSnapshot,
         table: u32,
-        now: impl FnOnce() -> u64,
+        now: impl Fn() -> u64,
     ) -> Result<u64> {
+        if let Some(len) = Some(now()).filter(|_| !self.has_left(snapshot)) {
+            return Ok(len);
+        }
         let guard = self.lock();
         let views = guard.state_ref().views_since(snapshot, table)?;
         let noted = views.iter().find_map(|view| view.lens.get(&table).copied());
@@ -271,6 +278,9 @@ impl Shard {
         snapshot: &OpenSnapshot,
         (table, part): (u32, &Part),
     ) -> Result<slotcask_large::View> {
+        if let Some(view) = Some(part.view()).filter(|_| !self.has_left(snapshot)) {
+            return Ok(view);
+        }
         let guard = self.lock();
         let views = guard.state_ref().views_since(snapshot, table)?;
         let kept = views.iter().find_map(|view| view.large.get(&table).cloned());

@@ -1,10 +1,15 @@
 //! The open snapshots of a store, and the size of the data that they keep.
 
+use crate::between_writes::SPINS;
 use crate::error::{Error, Result};
+use crate::shard::Shard;
+use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
+use slotcask_format::mutants;
+use slotcask_log::changes::{Changes, Moments};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The open snapshots of a store, shared by its shards.
@@ -16,12 +21,14 @@ pub struct Snapshots {
     kept: AtomicU64,
     /// Bytes of files that only snapshots still use.
     held: AtomicU64,
+    /// The mutex of `moments`. A thread that holds it must not wait for a shard lock.
     open: Mutex<Open>,
+    /// The number of a snapshot is that of its moment.
+    moments: CachePadded<Moments>,
 }
 
 #[derive(Debug, Default)]
 struct Open {
-    next: u64,
     by_number: BTreeMap<u64, Arc<OpenSnapshot>>,
     /// Bytes of files that only snapshots still use, by shard.
     held: BTreeMap<u8, u64>,
@@ -74,10 +81,21 @@ impl Reads {
     }
 }
 
+/// The end of a shard's log at a snapshot.
+#[derive(Debug)]
+pub struct End {
+    /// The last visible sequence.
+    pub last: u64,
+    /// File generation and offset. Set before the shard's first change after the snapshot.
+    pub place: OnceLock<(u64, u64)>,
+}
+
 /// The state of a snapshot that all shards share.
 #[derive(Debug)]
 pub struct OpenSnapshot {
     number: u64,
+    /// The ends of the logs, by shard.
+    pub ends: Box<[End]>,
     /// Time of the snapshot in milliseconds since 1970. Reads at the snapshot compare expiry times
     /// with it.
     pub now_ms: u64,
@@ -119,15 +137,48 @@ impl Snapshots {
     #[must_use]
     pub fn new(size_max: u64) -> Self {
         let (kept, held) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { size_max, kept, held, open: Mutex::default() }
+        Self { size_max, kept, held, open: Mutex::default(), moments: CachePadded::default() }
     }
 
-    /// Adds a snapshot. The caller must then open a view on every shard.
-    pub fn open(&self, now_ms: u64, opened: Duration, reads: Reads) -> Arc<OpenSnapshot> {
+    /// Opens a snapshot of `shards`, which are all shards of the store. `now` returns the store's time and the monotonic
+    /// one. Takes the shard locks only if snapshots are rare, or a change takes long.
+    pub fn open(
+        &self,
+        shards: &[Arc<Shard>],
+        reads: Reads,
+        now: impl FnOnce() -> (u64, Duration),
+    ) -> Arc<OpenSnapshot> {
+        let all = || shards.iter().map(|shard| shard.log.changes());
         let mut open = self.open.lock();
-        open.next += 1;
+        let mut number = self.moments.announce();
+        let mut spins = 0..SPINS;
+        let has_halted = all().all(|changes| {
+            while !changes.is_halted() {
+                if !changes.is_alert() || spins.next().is_none() {
+                    return false;
+                }
+                std::hint::spin_loop();
+            }
+            true
+        });
+        if !has_halted {
+            // Halted writers hold their shard locks, and wait for `open`.
+            drop(open);
+            // No deadlock: other threads hold at most one of these locks, or take them in this order.
+            let _guards: Vec<_> = shards.iter().map(|shard| shard.log.lock()).collect();
+            open = self.open.lock();
+            number = self.moments.announce();
+            all().for_each(Changes::alert);
+        }
+        // No shard changes until `open` is unlocked, so the time and all sequences belong to one moment.
+        let (now_ms, opened) = now();
+        let end = |changes: &Changes| End {
+            last: changes.sequence() - u64::from(mutants::active("snapshot_splits_batch")),
+            place: OnceLock::new(),
+        };
         let snapshot = Arc::new(OpenSnapshot {
-            number: open.next,
+            number,
+            ends: all().map(end).collect(),
             now_ms,
             opened,
             reads,
@@ -138,16 +189,26 @@ impl Snapshots {
             has_lost: AtomicBool::new(false),
             bytes: AtomicU64::new(0),
         });
-        open.by_number.insert(snapshot.number, Arc::clone(&snapshot));
+        open.by_number.insert(number, Arc::clone(&snapshot));
         snapshot
     }
 
-    /// Closes a snapshot. [`crate::Shard::release_snapshots`] then frees its versions on each shard.
+    /// Calls `f` with each open snapshot that is new to an alert shard, oldest first. The caller has just begun a change.
+    #[inline]
+    pub(crate) fn each_new(&self, changes: &Changes, f: impl FnMut(&Arc<OpenSnapshot>)) {
+        if changes.halt_for(&self.moments) {
+            let open = self.open.lock();
+            let first = changes.resume(&self.moments);
+            open.by_number.range(first..).map(|(_, snapshot)| snapshot).for_each(f);
+        }
+    }
+
+    /// Closes a snapshot. [`crate::Shard::release_snapshots`] then frees its versions on each shard that has left it.
     pub fn close(&self, snapshot: &OpenSnapshot) {
         {
             let mut open = self.open.lock();
             open.by_number.remove(&snapshot.number);
-            if open.by_number.is_empty() {
+            if open.by_number.is_empty() && !open.held.is_empty() {
                 // No snapshot uses files any more. Their last readers may still have them open.
                 open.held.clear();
                 self.held.store(0, Ordering::Relaxed);
@@ -196,6 +257,9 @@ impl Snapshots {
             let mut open = self.open.lock();
             let oldest = open.by_number.values().find(|snapshot| snapshot.reads.overlaps(reads));
             let Some(oldest) = oldest.cloned() else { return false };
+            // Its readers must fail before a writer can overlook it.
+            oldest.lost.lock().cause = Some(cause);
+            oldest.has_lost.store(true, Ordering::Release);
             open.by_number.remove(&oldest.number);
             // Each shard recounts the remaining snapshots' files after it has closed this
             // snapshot's files.
@@ -203,8 +267,6 @@ impl Snapshots {
             self.held.store(0, Ordering::Relaxed);
             oldest
         };
-        oldest.lost.lock().cause = Some(cause);
-        oldest.has_lost.store(true, Ordering::Release);
         self.settle(&oldest);
         true
     }
