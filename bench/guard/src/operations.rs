@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// Rows of a table, and calls of most operations.
-const ROWS: u64 = 16_000;
+pub const ROWS: u64 = 16_000;
 
 type Key = [u8; 16];
 
@@ -29,9 +29,12 @@ pub fn key(number: u64) -> Key {
     (u128::from(mix(number)) | u128::from(number) << 64).to_le_bytes()
 }
 
+pub fn options(cache: u64) -> Options {
+    Options::new().durability(Durability::Buffered).background(false).value_cache(cache)
+}
+
 fn open(dir: &Path, cache: u64) -> Result<Store> {
-    let options = Options::new().durability(Durability::Buffered).background(false);
-    options.value_cache(cache).open_in(meter::env(), dir)
+    options(cache).open_in(meter::env(), dir)
 }
 
 /// Runs all operations in new stores under `dir`. With `is_planted`, one row does 5 % more work than it reports.
@@ -42,12 +45,13 @@ pub fn run(dir: &Path, is_planted: bool) -> Result<Counts> {
     ordered(&mut counts, &dir.join("ordered"))?;
     maps(&mut counts, &dir.join("maps"))?;
     layers(&mut counts, &dir.join("layers"))?;
+    crate::snapshots::run(&mut counts, dir)?;
     Ok(counts)
 }
 
 /// Calls `call` with the numbers below `calls`.
 #[inline(always)]
-fn each<T>(calls: u64, mut call: impl FnMut(u64) -> Result<T>) -> Result<()> {
+pub fn each<T>(calls: u64, mut call: impl FnMut(u64) -> Result<T>) -> Result<()> {
     (0..calls).try_for_each(|number| call(number).map(|answer| _ = black_box(answer)))
 }
 
