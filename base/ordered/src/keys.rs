@@ -217,15 +217,6 @@ impl Keys {
     #[inline]
     pub(crate) fn rank(&self, key: &[u8], inclusive: bool) -> usize {
         let (mut low, mut high) = (0, self.len());
-        // Keys of one length need no offsets, and their first words usually decide.
-        while low < high && self.width >= 8 && key.len() >= 8 {
-            let middle = usize::midpoint(low, high);
-            match word_of(&self.bytes[middle * self.width as usize..][..8]).cmp(&word_of(key)) {
-                Ordering::Less => low = middle + 1,
-                Ordering::Greater => high = middle,
-                Ordering::Equal => break,
-            }
-        }
         while low < high {
             let middle = usize::midpoint(low, high);
             match compare(self.get(middle), key) {
