@@ -1,5 +1,6 @@
 //! Options of stores, tables and writes.
 
+mod scope;
 mod write;
 
 pub(crate) use write::Expiration;
@@ -43,6 +44,7 @@ pub struct Options {
     pub(crate) segment_size: Option<u64>,
     pub(crate) create: bool,
     pub(crate) read_only: bool,
+    pub(crate) temporary: bool,
     pub(crate) lock_timeout: Duration,
     pub(crate) torn_page_protection: Option<bool>,
     pub(crate) huge_pages: bool,
@@ -139,6 +141,7 @@ impl Default for Options {
             segment_size: None,
             create: true,
             read_only: false,
+            temporary: false,
             lock_timeout: LOCK_TIMEOUT_DEFAULT,
             torn_page_protection: None,
             huge_pages: true,
@@ -574,6 +577,7 @@ impl Options {
                 format!("{} is not between 4 KiB and 64 MiB", self.checkpoint_batch),
             );
         }
+        self.check_scope()?;
         self.creation().log_geometry(self.shards.unwrap_or(1), None).map(|_| ())
     }
 

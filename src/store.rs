@@ -154,6 +154,22 @@ impl Store {
         Options::new().open(path)
     }
 
+    /// Creates a store for a test, which removes itself; see [`Options::open_temporary`].
+    ///
+    /// ```
+    /// let store = slotcask::Store::temporary()?;
+    /// store.map::<u64, u64>("squares")?.put(&3, &9)?;
+    /// store.close()?;
+    /// assert!(!store.path().exists());
+    /// # Ok::<(), slotcask::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Options::open`].
+    pub fn temporary() -> Result<Self> {
+        Options::new().open_temporary()
+    }
+
     /// Returns the report of the recovery that ran when the store was opened.
     #[must_use]
     pub fn recovery(&self) -> &RecoveryReport {

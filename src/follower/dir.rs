@@ -61,6 +61,7 @@ impl CopyDir {
         let env = options.encrypting(env);
         let (root, leader) = (env.disk.absolute(path)?, leader.to_owned());
         (options.follow, options.leader.address) = (true, None);
+        options.check_scope()?;
         // The leader decides these.
         (options.shards, options.shard_prefix_bits, options.segment_size) = (None, None, None);
         let (state, held) = (Mutex::default(), Mutex::new(None));

@@ -41,6 +41,17 @@ impl Options {
         self.open_in(env, path)
     }
 
+    /// Creates a [temporary](Options::temporary) store in a new directory under [`std::env::temp_dir`].
+    ///
+    /// # Errors
+    /// As [`Options::open`].
+    pub fn open_temporary(self) -> Result<Store> {
+        let (env, mut random) = (self.env(), [0; 16]);
+        env.entropy.fill(&mut random);
+        let name = format!("slotcask-{:032x}", u128::from_le_bytes(random));
+        self.temporary(true).open_in(env, std::env::temp_dir().join(name))
+    }
+
     /// As [`Options::open`], with another environment: for example a simulated disk and clock.
     ///
     /// # Errors
@@ -67,6 +78,10 @@ impl Store {
     pub(crate) fn open_with(env: Env, root: &Path, options: Options) -> Result<Self> {
         // Use an absolute path, because the working directory may change while the store is open.
         let root = &*env.disk.absolute(root)?;
+        if options.temporary {
+            let file_lock = directory::lock_temporary(&env, root, options.lock_timeout)?;
+            return Self::open_held(env, root, options, Some(file_lock));
+        }
         match look_before_lock(&env, root)? {
             // Do not create a new lock file: the store would look like a copied directory.
             Some(Found::Store(..)) if !options.may_adopt() && !options.read_only => {

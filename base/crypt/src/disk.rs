@@ -106,6 +106,10 @@ impl Disk for EncryptedDisk {
         self.disk.remove_dir_all(dir)
     }
 
+    fn remove_dir(&self, dir: &Path) -> Result<()> {
+        self.disk.remove_dir(dir)
+    }
+
     fn sync_dir(&self, dir: &Path) -> Result<()> {
         self.disk.sync_dir(dir)
     }

@@ -139,6 +139,14 @@ pub trait Disk: Send + Sync + Debug {
     /// Returns the operating system's error.
     fn remove_dir_all(&self, dir: &Path) -> Result<()>;
 
+    /// Removes a directory if it is empty; no-op otherwise.
+    ///
+    /// # Errors
+    /// Returns the operating system's error.
+    fn remove_dir(&self, dir: &Path) -> Result<()> {
+        if self.list(dir)?.is_empty() { self.remove_dir_all(dir) } else { Ok(()) }
+    }
+
     /// Makes the names in `dir` durable.
     ///
     /// # Errors

@@ -13,6 +13,7 @@ mod look;
 mod superblock;
 pub mod swap;
 mod target;
+mod temporary;
 pub mod tools;
 mod unfinished;
 mod witness;
@@ -27,5 +28,6 @@ pub use lock::{
 pub use look::{Found, LOST_AND_FOUND, look, look_before_lock};
 pub use superblock::{place_superblock, prepare_superblock, require_feature, write_superblock};
 pub use target::Target;
+pub use temporary::lock_temporary;
 pub use unfinished::{WORK, is_work_name, refuse_unfinished};
 pub use witness::undisturbed;

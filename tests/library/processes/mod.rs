@@ -6,4 +6,5 @@ mod lock_processes;
 mod memory_limits;
 mod moved_directory;
 mod table_per_tenant;
+mod temporary;
 mod want_of_descriptors;

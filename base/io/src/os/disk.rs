@@ -354,6 +354,13 @@ impl Disk for OsDisk {
         }
     }
 
+    fn remove_dir(&self, dir: &Path) -> Result<()> {
+        match std::fs::remove_dir(dir) {
+            Err(error) if error.kind() == std::io::ErrorKind::DirectoryNotEmpty => Ok(()),
+            removed => removed.map_err(|error| IoError::from_os("remove", dir, &error)),
+        }
+    }
+
     fn sync_dir(&self, dir: &Path) -> Result<()> {
         match self.shared.dirs.sync(dir_path(dir)) {
             // This happens on shared folders of virtual machines, and on some FUSE file systems.
