@@ -245,7 +245,7 @@ impl Store {
             result => result,
         }?;
         if !table.head().schema.ordered {
-            return Err(Error::NotOrdered { table: table.name().to_owned() });
+            return Err(self.inner.options.not_ordered(table.name()));
         }
         // Check this first, so that no types are recorded for a refused map.
         check_placement(&table, self.inner.placement(placement))?;

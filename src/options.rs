@@ -15,7 +15,7 @@ use slotcask_format::slot::SlotLayout;
 use slotcask_format::superblock::SHARD_COUNT_MAX;
 use slotcask_io::{CachePool, Env};
 use slotcask_replication::progress::SyncLevel;
-use slotcask_shard::{Error, Result};
+use slotcask_shard::{Error, Result, Selection};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,6 +45,7 @@ pub struct Options {
     pub(crate) create: bool,
     pub(crate) read_only: bool,
     pub(crate) temporary: bool,
+    pub(crate) selection: Selection,
     pub(crate) lock_timeout: Duration,
     pub(crate) torn_page_protection: Option<bool>,
     pub(crate) huge_pages: bool,
@@ -142,6 +143,7 @@ impl Default for Options {
             create: true,
             read_only: false,
             temporary: false,
+            selection: Selection::default(),
             lock_timeout: LOCK_TIMEOUT_DEFAULT,
             torn_page_protection: None,
             huge_pages: true,

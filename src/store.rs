@@ -209,11 +209,12 @@ impl Store {
     /// Lists all tables by name. Does not wait for concurrent creations and drops; see [`Store::open_table`].
     ///
     /// # Errors
-    /// [`Error::Closed`], [`Error::Reentered`].
+    /// [`Error::Closed`], [`Error::Reentered`]; [`Error::Options`] with [`Options::only_tables`].
     pub fn tables(&self) -> Result<Vec<TableInfo>> {
         forward!(self.inner, copy => copy.tables());
         refuse_in_update()?;
         self.inner.check_open()?;
+        self.inner.options.check_loaded(None)?;
         Ok(self.inner.table_infos())
     }
 
@@ -461,11 +462,12 @@ impl Store {
     /// table.
     ///
     /// # Errors
-    /// [`Error::Closed`], [`Error::Reentered`].
+    /// [`Error::Closed`], [`Error::Reentered`]; [`Error::Options`] with [`Options::only_tables`].
     pub fn stats(&self) -> Result<Stats> {
         forward!(self.inner, copy => copy.stats());
         refuse_in_update()?;
         self.inner.check_open()?;
+        self.inner.options.check_loaded(None)?;
         Ok(self.inner.stats())
     }
 

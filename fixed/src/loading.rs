@@ -156,6 +156,11 @@ impl Loading {
         self.at_rest = at_rest;
     }
 
+    /// Finishes the table as an unordered one. Call it after the last record, because only ordered tables have range deletes.
+    pub fn omit_order(&mut self) {
+        self.schema.ordered = false;
+    }
+
     /// Sets the newest epoch of the history. Slots of later epochs are errors.
     pub fn set_epoch_last(&mut self, epoch_last: u32) {
         self.epoch_last = epoch_last;

@@ -111,6 +111,15 @@ pub fn for_reading(dir: &Path, wait: Duration) -> Result<Store, Failure> {
     Ok(crate::keys::options().create(false).read_only(true).lock_timeout(wait).open(dir)?)
 }
 
+/// As [`for_reading`], but loads only one table. Its keys are sorted only with `needs_order`.
+///
+/// # Errors
+/// Errors of the store.
+pub fn for_table(at: &TableArgs, needs_order: bool, wait: Duration) -> Result<Store, Failure> {
+    let options = crate::keys::options().only_tables([&at.table]).omit_order(!needs_order);
+    Ok(options.create(false).read_only(true).lock_timeout(wait).open(&at.dir)?)
+}
+
 /// Warns if the store has leases, because rows that are copied or exported lose theirs.
 pub fn warn_of_leases(store: &Store) {
     if store.leases().list().is_ok_and(|leases| !leases.is_empty()) {

@@ -10,7 +10,7 @@ use slotcask_cask::KeyHash;
 use slotcask_format::mutants;
 use slotcask_io::Handle;
 use slotcask_shard::scan::{Copied, Current, Cursor, Hit, Sorted, Sources, Writers};
-use slotcask_shard::{Error, Result, ScanLength, Shard};
+use slotcask_shard::{Result, ScanLength, Shard};
 use slotcask_typed::Span;
 use std::sync::Arc;
 
@@ -98,7 +98,7 @@ impl sealed::Sealed for Table {
 
     fn sources(&self) -> Result<Sources> {
         if !self.shared.schema.ordered {
-            return Err(Error::NotOrdered { table: self.name().to_owned() });
+            return Err(self.store.options.not_ordered(self.name()));
         }
         self.check_readable()?;
         Ok(Sources { table: Sorted::Fixed(self.shared.local()), past: None })
@@ -190,7 +190,7 @@ impl sealed::Sealed for CaskTable {
 
     fn sources(&self) -> Result<Sources> {
         if !self.shared.schema.ordered {
-            return Err(Error::NotOrdered { table: self.name().to_owned() });
+            return Err(self.store.options.not_ordered(self.name()));
         }
         self.check_readable()?;
         Ok(Sources { table: Sorted::Cask(self.shared.local()), past: None })

@@ -165,7 +165,8 @@ impl Store {
         self.inner.check_open()?;
         visible(name)?;
         let found = self.inner.names.read().get(name).cloned();
-        found.ok_or_else(|| Error::NoSuchTable { table: name.to_owned() })
+        let found = found.ok_or_else(|| Error::NoSuchTable { table: name.to_owned() })?;
+        self.inner.options.check_loaded(Some(name)).map(|()| found)
     }
 }
 

@@ -386,6 +386,7 @@ fn context(
         large_threads: options.background,
         snapshots: Arc::new(Snapshots::new(options.snapshot_size)),
         read_only: options.read_only,
+        selection: options.selection.clone(),
         is_time_driven: options.is_time_driven,
         reset_time: options.reset_time && !options.read_only,
         keeps_time: options.keeps_time,
@@ -407,7 +408,8 @@ fn assemble(
     }
     // The shards with the newest change determine the tables. The other shards get the change before the store is used.
     let newest = opened.iter().max_by_key(|shard| shard.ddl.as_ref().map_or(0, |ddl| ddl.number));
-    for (id, schema) in newest.map(|shard| shard.schemas.clone()).unwrap_or_default() {
+    for (id, mut schema) in newest.map(|shard| shard.schemas.clone()).unwrap_or_default() {
+        schema.ordered = options.selection.orders(&schema);
         let mut parts = TableParts::default();
         for shard in &opened {
             let slots = shard.readers.get(&id).cloned();

@@ -273,13 +273,7 @@ pub fn decode_hint(ident: &HintIdent, bytes: &[u8]) -> Result<HintTables, Reason
     reader.raw(header.directory_size())?;
     let mut tables: HintTables = Vec::new();
     for (table, count) in directory {
-        let bytes = reader.raw(count * header.entry_size())?;
-        let entries: Vec<HintEntry> = match header.is_short() {
-            true => ShortEntry::widen(bytes).collect(),
-            false => {
-                bytes.as_chunks().0.iter().map(|it: &[u8; 32]| zerocopy::transmute!(*it)).collect()
-            }
-        };
+        let entries = header.entries_in(reader.raw(count * header.entry_size())?);
         check_entries(&entries, ident.data_end)?;
         tables.push((table, entries));
     }
@@ -361,6 +355,15 @@ impl HintHeader {
     #[must_use]
     pub fn entry_size(&self) -> usize {
         if self.is_short() { ShortEntry::SIZE } else { HintEntry::SIZE }
+    }
+
+    /// The entries in `bytes`, in their long form.
+    #[must_use]
+    pub fn entries_in(&self, bytes: &[u8]) -> Vec<HintEntry> {
+        if self.is_short() {
+            return ShortEntry::widen(bytes).collect();
+        }
+        bytes.as_chunks().0.iter().map(|it: &[u8; 32]| zerocopy::transmute!(*it)).collect()
     }
 
     /// Size of the directory of tables in bytes, as the header claims.

@@ -6,7 +6,7 @@
 use crate::CaskIdent;
 use crate::error::Result;
 use crate::hash::STRIPES;
-use crate::hints::{Contents, hint_of, open_hint, unless_unreadable};
+use crate::hints::{Contents, OpenHint, damaged, hint_of, unless_unreadable};
 use slotcask_format::hint::{
     HintChecksum, HintEntry, HintHeader, HintTables, ShortEntry, check_entries,
 };
@@ -60,17 +60,9 @@ enum Fault {
 impl<'a> HintStream<'a> {
     /// Opens the hint of a data file. Returns `None` if the hint is missing or its header is damaged.
     pub(crate) fn open(env: &Env, ident: &CaskIdent, data: &DataFileState) -> Result<Option<Self>> {
-        let Some((path, file, size)) = open_hint(env, ident, data, OpenMode::Pooled)? else {
-            return Ok(None);
-        };
-        let mut window = AlignedBuf::zeroed(BLOCK_SIZE);
-        if unless_unreadable(&path, file.read_at(0, &mut window))?.is_none() {
-            return Ok(None);
-        }
-        let ident = hint_of(ident, data);
-        let header = HintHeader::decode(&ident, &window).map_err(Fault::Damage);
-        let Some(header) = unless_damaged(&path, header)? else { return Ok(None) };
-        let mut checksum = HintChecksum::new(&ident, &header);
+        let Some(hint) = OpenHint::of(env, ident, data, OpenMode::Pooled)? else { return Ok(None) };
+        let OpenHint { path, file, header, first: window, size, .. } = hint;
+        let mut checksum = HintChecksum::new(&hint_of(ident, data), &header);
         checksum.add(&window[HintHeader::SIZE..]);
         let (data_end, at) = (data.end, HintHeader::SIZE);
         let (entry_size, widened) = (header.entry_size(), None);
@@ -265,7 +257,7 @@ fn unless_damaged<T>(
         Ok(value) => Ok(Some(value)),
         Err(Fault::Io(error)) => unless_unreadable(path, Err(error)),
         Err(Fault::Damage(reason)) => {
-            tracing::warn!(path = %path.display(), %reason, "rebuilding a damaged hint");
+            damaged(path, &reason);
             Ok(None)
         }
     }

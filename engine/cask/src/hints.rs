@@ -5,10 +5,12 @@ use crate::data::{Frames, name_of, path_of, walk};
 use crate::error::{CaskError, Result};
 use crate::hint_builder::HintBuilder;
 use slotcask_format::file_name::{ShardFile, TEMPORARY};
-use slotcask_format::hint::{HintBytes, HintEntry, HintIdent, HintTables, decode_hint};
+use slotcask_format::hint::{HintBytes, HintEntry, HintHeader, HintIdent, HintTables, decode_hint};
 use slotcask_format::manifest::DataFileState;
 use slotcask_format::record::Record;
+use slotcask_format::{BLOCK_SIZE, Reason, round_up};
 use slotcask_io::{AlignedBuf, Env, File, IoError, IoErrorKind, OpenMode, check_memory};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -61,46 +63,65 @@ pub fn hint_of(ident: &CaskIdent, file: &DataFileState) -> HintIdent {
 /// # Errors
 /// Fails if there are no file descriptors or too little memory left, or if permissions are missing.
 pub fn read_hint(env: &Env, ident: &CaskIdent, file: &DataFileState) -> Result<Option<HintTables>> {
-    let Some((path, hint, size)) = open_hint(env, ident, file, OpenMode::Read)? else {
-        return Ok(None);
-    };
-    check_memory(WHAT, 3 * size as u64)?;
-    let mut bytes = AlignedBuf::zeroed(size);
-    if unless_unreadable(&path, hint.read_at(0, &mut bytes))?.is_none() {
-        return Ok(None);
-    }
-    match decode_hint(&hint_of(ident, file), &bytes) {
-        Ok(tables) => Ok(Some(tables)),
-        Err(reason) => {
-            tracing::warn!(path = %path.display(), %reason, "rebuilding a damaged hint");
-            Ok(None)
-        }
-    }
+    let Some(hint) = OpenHint::of(env, ident, file, OpenMode::Read)? else { return Ok(None) };
+    check_memory(WHAT, 3 * hint.size as u64)?;
+    let Some(bytes) = hint.read(0..hint.size)? else { return Ok(None) };
+    Ok(decode_hint(&hint_of(ident, file), &bytes).inspect_err(|why| damaged(&hint.path, why)).ok())
 }
 
-/// The path of a hint, the open file, and its size.
-type OpenHint = (PathBuf, Arc<dyn File>, usize);
+pub(crate) fn damaged(path: &Path, reason: &Reason) {
+    tracing::warn!(path = %path.display(), %reason, "rebuilding a damaged hint");
+}
 
-/// Opens a hint. Returns `None` if it is missing or has an impossible size.
-pub(crate) fn open_hint(
-    env: &Env,
-    ident: &CaskIdent,
-    file: &DataFileState,
-    mode: OpenMode,
-) -> Result<Option<OpenHint>> {
-    let path = ident.dir.join(ShardFile::Hint(file.generation).name());
-    let opened = match env.disk.open(&path, mode) {
-        Err(error) if error.kind == IoErrorKind::NotFound => return Ok(None),
-        opened => opened.and_then(|hint| Ok((hint.size()?, hint))),
-    };
-    let Some((size, hint)) = unless_unreadable(&path, opened)? else { return Ok(None) };
-    // The size is bounded by the records of the file and the keys that its range deletes removed.
-    let size_max = (file.records + 64) * 2 * HintEntry::SIZE as u64 + file.end * 4 + (1 << 20);
-    if size == 0 || size > size_max || !size.is_multiple_of(4096) {
-        tracing::warn!(path = %path.display(), size, "rebuilding a hint of an impossible size");
-        return Ok(None);
+/// An open hint with a valid header.
+pub(crate) struct OpenHint {
+    pub path: PathBuf,
+    pub file: Arc<dyn File>,
+    pub header: HintHeader,
+    /// The first block.
+    pub first: AlignedBuf,
+    pub size: usize,
+}
+
+impl OpenHint {
+    /// Returns `None` if the hint is missing, or has an impossible size or a damaged header.
+    pub(crate) fn of(
+        env: &Env,
+        ident: &CaskIdent,
+        data: &DataFileState,
+        mode: OpenMode,
+    ) -> Result<Option<Self>> {
+        let path = ident.dir.join(ShardFile::Hint(data.generation).name());
+        let opened = match env.disk.open(&path, mode) {
+            Err(error) if error.kind == IoErrorKind::NotFound => return Ok(None),
+            opened => opened.and_then(|hint| Ok((hint.size()?, hint))),
+        };
+        let Some((size, file)) = unless_unreadable(&path, opened)? else { return Ok(None) };
+        // The size is bounded by the records of the file and the keys that its range deletes removed.
+        let size_max = (data.records + 64) * 2 * HintEntry::SIZE as u64 + data.end * 4 + (1 << 20);
+        if size == 0 || size > size_max || !size.is_multiple_of(4096) {
+            tracing::warn!(path = %path.display(), size, "rebuilding a hint of an impossible size");
+            return Ok(None);
+        }
+        let mut first = AlignedBuf::zeroed(BLOCK_SIZE);
+        if unless_unreadable(&path, file.read_at(0, &mut first))?.is_none() {
+            return Ok(None);
+        }
+        let header = HintHeader::decode(&hint_of(ident, data), &first);
+        let header = header.inspect_err(|reason| damaged(&path, reason)).ok();
+        Ok(header.map(|header| Self { path, file, header, first, size: size as usize }))
     }
-    Ok(Some((path, hint, size as usize)))
+
+    /// Reads the blocks that have these bytes. Returns `None` if they are unreadable.
+    pub(crate) fn read(&self, bytes: Range<usize>) -> Result<Option<AlignedBuf>> {
+        if bytes.end <= BLOCK_SIZE {
+            return Ok(Some(AlignedBuf::copy_of(&self.first)));
+        }
+        let start = bytes.start / BLOCK_SIZE * BLOCK_SIZE;
+        let mut blocks = AlignedBuf::zeroed(round_up(bytes.end) - start);
+        let read = unless_unreadable(&self.path, self.file.read_at(start as u64, &mut blocks))?;
+        Ok(read.map(|()| blocks))
+    }
 }
 
 /// Logs a read error of the device, and returns `None` for it: the hint can be rebuilt from the data file.

@@ -16,6 +16,7 @@ mod eviction;
 mod group;
 mod hash;
 mod hint_builder;
+mod hint_excerpt;
 mod hint_stream;
 mod hints;
 mod key_place;

@@ -9,8 +9,9 @@ use crate::cache::Cache;
 use crate::data::{frames_of, small_walk_buffer, walk_buffer};
 use crate::error::Result;
 use crate::hash::{KeyHash, STRIPES};
+use crate::hint_excerpt::read_excerpt;
 use crate::hint_stream::HintStream;
-use crate::hints::{Contents, open_data, rebuild_hint};
+use crate::hints::{Contents, OpenHint, open_data, rebuild_hint};
 use crate::key_place::KeyPlace;
 use crate::keydir::Keydir;
 use crate::location::Location;
@@ -20,7 +21,7 @@ use slotcask_format::manifest::DataFileState;
 use slotcask_format::mutants;
 use slotcask_format::record::{Record, RecordKind};
 use slotcask_format::sorted::ROW_SIZE_MAX;
-use slotcask_io::{Env, File, FreeMemory, check_memory, side_by_side};
+use slotcask_io::{Env, File, FreeMemory, OpenMode, check_memory, side_by_side};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -139,7 +140,8 @@ impl FileFigures {
 
 /// Loads the given cask tables on `threads` threads. `history(epoch, sequence)` must return false
 /// for records that a later epoch has discarded. Files with such records are read in full instead
-/// of through their hints. Values in the pages of ordered tables count against `cache`.
+/// of through their hints. Values in the pages of ordered tables count against `cache`. If the opening
+/// `is_partial`, the statistics may lack the other tables.
 ///
 /// # Errors
 /// [`crate::CaskError::Corrupt`] when a data file is missing, or is damaged and has no valid hint, and
@@ -147,7 +149,7 @@ impl FileFigures {
 pub fn load(
     (env, ident): (&Env, &CaskIdent),
     data: &[DataFileState],
-    tables: &BTreeMap<u32, TableToLoad>,
+    (tables, is_partial): (&BTreeMap<u32, TableToLoad>, bool),
     (hash_seed, cache): (u64, &Cache),
     history: &(dyn Fn(u32, u64) -> bool + Sync),
     threads: usize,
@@ -169,6 +171,13 @@ pub fn load(
         };
         part.iter().map(hint).collect()
     };
+    let mut excerpts = BTreeMap::new();
+    for file in (0..data.len()).filter(|file| is_partial && is_whole(*file)) {
+        let Some(hint) = OpenHint::of(env, ident, &data[file], OpenMode::Read)? else { continue };
+        let is_wanted = |table| tables.contains_key(&table);
+        let excerpt = read_excerpt(ident, (&hint, &*files[file]), hash_seed, is_wanted);
+        excerpts.extend(excerpt.map(|excerpt| (file, excerpt)));
+    }
     let mut rebuilt: BTreeMap<usize, HintTables> = BTreeMap::new();
     let mut unusable: Vec<usize> = (0..data.len()).filter(|file| !is_whole(*file)).collect();
     let mut loaded = loop {
@@ -178,7 +187,7 @@ pub fn load(
         unusable.clear();
         let mut listed = Vec::with_capacity(data.len());
         for (file, state) in data.iter().enumerate() {
-            let hint = match rebuilt.get(&file) {
+            let hint = match rebuilt.get(&file).or(excerpts.get(&file)) {
                 Some(hint) => Some(HintStream::of(hint)),
                 None => HintStream::open(env, ident, state)?,
             };
@@ -313,7 +322,7 @@ pub(crate) fn parts_of<T>(items: &[T], threads: usize) -> Vec<&[T]> {
     items.chunks(items.len().div_ceil(threads.max(1)).max(1)).collect()
 }
 
-fn place(generation: u64, entry: &HintEntry) -> Option<Location> {
+pub(crate) fn place(generation: u64, entry: &HintEntry) -> Option<Location> {
     Location::with_code(generation, u64::from(entry.offset_8.get()) * 8, entry.size_code)
 }
 

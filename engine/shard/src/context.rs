@@ -2,6 +2,7 @@
 
 use crate::clock_mark::ClockMark;
 use crate::error::{Error, Result};
+use crate::recover::Selection;
 use crate::versions::Snapshots;
 use parking_lot::Mutex;
 use slotcask_cask::{Cache, CaskIdent};
@@ -15,7 +16,7 @@ use slotcask_io::{CacheClient, Env, FreeMemory};
 use slotcask_large::{Home, Settings, Sizes};
 use slotcask_log::recovery::ScanReport;
 use slotcask_log::{LogConfig, LogIdent};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -74,6 +75,10 @@ pub struct ShardContext {
     pub read_only: bool,
     /// Closed logs continue in their last segments.
     pub resumes: bool,
+    /// The tables to load. Only a read-only opening may omit any.
+    pub selection: Selection,
+    /// Further tables to load, because a rename in the log has given them a selected name.
+    pub renamed: Mutex<BTreeSet<u32>>,
     /// The owner of the store sets its time, and removes its expired records.
     pub is_time_driven: bool,
     /// Ignore the latest time recorded in the shards, and start from the wall clock.
@@ -97,6 +102,11 @@ pub struct ShardContext {
 pub struct Budgets(Mutex<HashMap<u32, SlotBudget>>);
 
 impl Budgets {
+    /// Forgets the slots of all tables, before the shards are read again.
+    pub(crate) fn clear(&self) {
+        self.0.lock().clear();
+    }
+
     /// Returns the slot budget of a table, which all shards share.
     pub fn of(&self, table: u32, schema: &TableSchema) -> SlotBudget {
         self.0.lock().entry(table).or_insert_with(|| SlotBudget::new(schema)).clone()
@@ -128,6 +138,8 @@ impl ShardContext {
             large_threads: false,
             read_only: true,
             resumes: false,
+            selection: Selection::default(),
+            renamed: Mutex::default(),
             reset_time: false,
             keeps_time: false,
             clock_mark: None,

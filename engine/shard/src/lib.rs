@@ -89,7 +89,7 @@ pub use opening::{
     LEAD_ADVICE, TIME_AHEAD_MS, latest, open_shards, serve_shard, settle_log, time_ahead, time_of,
 };
 pub use record_reader::RecordReader;
-pub use recover::{OpenedShard, Redo, open_log};
+pub use recover::{OpenedShard, Redo, Selection, open_log};
 pub use report::{RecoveryReport, ShardRecovery};
 pub use role::ShardRole;
 pub use scan_lengths::ScanLength;

@@ -17,7 +17,7 @@ use crate::large::LargeWork;
 use crate::log_memory::EvictToCache;
 use crate::merge::backlog::Backlog;
 use crate::recover::{
-    OpenedShard, complete_ddl_in_memory, open_log, read_shard, start_shard, sweep_tables,
+    OpenedShard, ReadShard, complete_ddl_in_memory, open_log, read_shard, start_shard, sweep_tables,
 };
 use crate::shard::{Shard, ShardOptions, Upkeep};
 use crate::timer::Timer;
@@ -38,16 +38,13 @@ pub fn open_shards(
     has_waves: bool,
     taken: impl FnOnce() -> Result<()>,
 ) -> Result<Vec<OpenedShard>> {
-    let numbers: Vec<u8> = (0..count as u8).collect();
-    let open = |number: &u8| open_log(context, *number);
-    let mut logs = numbers.iter().map(open).collect::<Result<Vec<_>>>()?;
-    agree(&mut Vec::from_iter(logs.iter_mut().map(Some)), &context.history, !has_waves)
-        .map_err(|error| Error::of_log(error, 0))?;
-    let mut read = on_each(context, numbers.into_iter().zip(logs).collect(), read_shard)?;
-    taken()?;
-    if context.read_only {
-        complete_ddl_in_memory(context, &mut read)?;
+    let mut read = read_shards(context, count, has_waves)?;
+    if context.note_renamed(&read) {
+        read.clear();
+        context.budgets.clear();
+        read = read_shards(context, count, has_waves)?;
     }
+    taken()?;
     let floors = || read.iter().map(|shard| shard.time_floor_ms);
     let now_ms = match context.keeps_time {
         true => latest(floors()),
@@ -56,6 +53,19 @@ pub fn open_shards(
     let mut opened = on_each(context, read, |context, shard| start_shard(context, shard, now_ms))?;
     opened.iter_mut().try_for_each(|shard| sweep_tables(context, shard))?;
     Ok(opened)
+}
+
+fn read_shards(context: &ShardContext, count: u32, has_waves: bool) -> Result<Vec<ReadShard>> {
+    let numbers: Vec<u8> = (0..count as u8).collect();
+    let open = |number: &u8| open_log(context, *number);
+    let mut logs = numbers.iter().map(open).collect::<Result<Vec<_>>>()?;
+    agree(&mut Vec::from_iter(logs.iter_mut().map(Some)), &context.history, !has_waves)
+        .map_err(|error| Error::of_log(error, 0))?;
+    let mut read = on_each(context, numbers.into_iter().zip(logs).collect(), read_shard)?;
+    if context.read_only {
+        complete_ddl_in_memory(context, &mut read)?;
+    }
+    Ok(read)
 }
 
 /// Returns the starting time of an opened store: the wall clock or the latest time recorded by a

@@ -17,9 +17,11 @@
 mod cask;
 mod complete;
 mod redo;
+mod selection;
 
 pub use complete::complete_ddl_in_memory;
 pub use redo::Redo;
+pub use selection::Selection;
 
 use crate::context::ShardContext;
 use crate::damage::Damage;

@@ -93,8 +93,16 @@ fn open(hint: &[u8], table: Option<u32>) -> Option<Loaded> {
     disk.put_file(&ident.dir.join(ShardFile::Hint(GENERATION).name()), hint);
     let tables = table.into_iter().map(|table| (table, TableToLoad::default())).collect();
     let (env, cache) = (env_of(1, &disk), Cache::new(0, false));
-    load((&env, &ident), &[file], &tables, (0, &cache), &|_, _| true, 1, &mut None::<Unwatched>)
-        .ok()
+    load(
+        (&env, &ident),
+        &[file],
+        (&tables, false),
+        (0, &cache),
+        &|_, _| true,
+        1,
+        &mut None::<Unwatched>,
+    )
+    .ok()
 }
 
 /// An opening counts all entries of a valid hint, and finds each key of the last table whose newest record is a put.

@@ -70,7 +70,7 @@ impl ExportArgs {
 /// Writes the rows.
 pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
     let format = format(args, output)?;
-    let store = opening::for_reading(&args.at.dir, output.wait())?;
+    let store = opening::for_table(&args.at, false, output.wait())?;
     let table = AnyTable::open(&store, &args.at.table)?;
     let heads = Heads::of(&store, &table)?;
     let format = RowFormat { marks: heads.marks(), ..format };

@@ -41,7 +41,7 @@ pub struct GetArgs {
 /// Prints the value.
 pub fn run(args: &GetArgs, output: &mut Output) -> Result<Exit, Failure> {
     let key = bytes(&args.key, output, "key")?;
-    let store = opening::for_reading(&args.at.dir, output.wait())?;
+    let store = opening::for_table(&args.at, false, output.wait())?;
     let table = AnyTable::open(&store, &args.at.table)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;
     let heads = Heads::of(&store, &table)?;

@@ -77,7 +77,7 @@ pub fn run(args: &ScanArgs, output: &mut Output) -> Result<Exit, Failure> {
         Some(prefix) => bytes(prefix, output, "prefix")?,
         None => Vec::new(),
     };
-    let store = opening::for_reading(&args.at.dir, output.wait())?;
+    let store = opening::for_table(&args.at, true, output.wait())?;
     let table = AnyTable::open(&store, &args.at.table)?;
     let heads = Heads::of(&store, &table)?;
     let layout = if output.is_json() { Layout::Array } else { Layout::Tsv };

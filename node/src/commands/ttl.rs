@@ -61,7 +61,7 @@ pub fn run(args: &TtlArgs, output: &mut Output) -> Result<Exit, Failure> {
     let change = args.change();
     let store = match change {
         Some(_) => opening::for_writing(&args.at.dir, output.wait())?,
-        None => opening::for_reading(&args.at.dir, output.wait())?,
+        None => opening::for_table(&args.at, false, output.wait())?,
     };
     let table = AnyTable::open(&store, &args.at.table)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;

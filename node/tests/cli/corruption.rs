@@ -68,3 +68,22 @@ fn in_both_copies_of_the_superblock() {
         slotcask(&[verb, &place.db()]).fails(3);
     }
 }
+
+#[test]
+fn in_another_table_than_the_one_that_is_read() {
+    let place = loaded();
+    let db = place.db();
+    slotcask(&["create", &db, "--table", "small", "--kind", "cask", "--ordered"]).exits(0);
+    for key in ["b", "a"] {
+        slotcask(&["put", &db, "small", key, "1"]).exits(0);
+    }
+    let (slots, at) = found(&place, ".slots", b"k0000007");
+    flip(&slots, at);
+    slotcask(&["get", &db, "small", "a"]).exits(0).prints("1");
+    slotcask(&["ttl", &db, "small", "a"]).exits(0).prints("never");
+    slotcask(&["scan", &db, "small"]).exits(0).prints("a\t1\nb\t1\n");
+    slotcask(&["export", &db, "small"]).exits(0).prints("a\t1\n").prints("b\t1\n");
+    slotcask(&["get", &db, "missing", "a"]).fails(2).says("no table");
+    slotcask(&["stat", &db]).fails(3);
+    slotcask(&["check", &db]).exits(1);
+}

@@ -26,6 +26,7 @@ mod many_threads;
 mod maps;
 mod metrics;
 mod moving_row;
+mod only_tables;
 mod open_or_create;
 mod put_options;
 mod ranges_over_shards;

@@ -34,3 +34,5 @@ mod ordered_removals;
 mod ordered_short_ranges;
 mod shared_cache;
 mod sorted_files;
+
+pub use sorted_files::counted::counting;

@@ -1,7 +1,7 @@
 //! Tests of sorted files, which merges and `CaskTable::load` write for ordered tables. Tables are compared with a
 //! `BTreeMap`. They have no value cache, so every value comes from a file.
 
-mod counted;
+pub mod counted;
 mod crashes;
 mod damage;
 mod loads;

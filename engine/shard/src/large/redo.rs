@@ -2,7 +2,6 @@
 //! rows of the memtables.
 
 use super::LargeState;
-use crate::catalogue::is_on_shard;
 use crate::context::ShardContext;
 use crate::error::{Error, Result};
 use slotcask_format::Reason;
@@ -95,7 +94,9 @@ impl LargeRedo {
         }
         let mut redo = Self { home, state: LargeState::default(), listed, waiting };
         for table in &manifest.tables {
-            if table.schema.kind == TableKind::Large && is_on_shard(&table.schema, shard) {
+            if table.schema.kind == TableKind::Large
+                && context.loads(shard, table.table, &table.schema)
+            {
                 redo.create(table.table, &table.schema);
             }
         }

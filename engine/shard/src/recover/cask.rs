@@ -1,7 +1,6 @@
 //! Recovers cask tables: loads the keydirs from hints, then applies the log.
 
 use crate::apply::{CHECK_BYTES, follow_range_delete, follow_record, growth_for};
-use crate::catalogue::is_on_shard;
 use crate::context::ShardContext;
 use crate::deadlines::exact::ExactDeadlines;
 use crate::deadlines::{RecordDeadlines, stale_from};
@@ -63,10 +62,12 @@ impl CaskRedo {
             .tables
             .iter()
             .filter(|table| {
-                table.schema.kind == TableKind::Cask && is_on_shard(&table.schema, shard)
+                table.schema.kind == TableKind::Cask
+                    && context.loads(shard, table.table, &table.schema)
             })
             .map(|table| {
-                let (void_until, ordered) = (table.clear_sequence, table.schema.ordered);
+                let (void_until, ordered) =
+                    (table.clear_sequence, context.selection.orders(&table.schema));
                 (table.table, TableToLoad { void_until, ordered, huge_pages })
             })
             .collect();
@@ -84,9 +85,9 @@ impl CaskRedo {
             deadlines.exact = Some(ExactDeadlines::default());
         }
         let (place, seed) = ((&context.env, &ident), (hash_seed, &cache));
-        let data = &manifest.data;
+        let (data, tables) = (&manifest.data, (&tables, context.selection.names.is_some()));
         let loaded =
-            slotcask_cask::load(place, data, &tables, seed, &history, threads, &mut deadlines)
+            slotcask_cask::load(place, data, tables, seed, &history, threads, &mut deadlines)
                 .map_err(|error| Error::of_cask(error, u32::from(shard)))?;
         deadlines.iter_mut().for_each(|deadlines| deadlines.kept = deadlines.len());
         slotcask_io::give_back(manifest.data.iter().map(|file| file.end).sum());

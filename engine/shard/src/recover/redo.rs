@@ -1,6 +1,6 @@
 //! Applies the log to the loaded tables.
 
-use crate::catalogue::{Catalogue, CatalogueEntry, Tables, is_on_shard};
+use crate::catalogue::{Catalogue, CatalogueEntry, Tables};
 use crate::context::{ShardContext, index_hash};
 use crate::error::{Error, Result};
 use crate::expiry::Unnamed;
@@ -70,7 +70,8 @@ impl<'a> Redo<'a> {
             .tables
             .iter()
             .filter(|table| {
-                table.schema.kind == TableKind::Fixed && is_on_shard(&table.schema, number)
+                table.schema.kind == TableKind::Fixed
+                    && context.loads(number, table.table, &table.schema)
             })
             .cloned()
             .collect();
@@ -168,7 +169,10 @@ impl<'a> Redo<'a> {
         };
         let seed = self.context.hash_seed;
         let history = &self.context.history;
-        for (id, loading) in self.loadings {
+        for (id, mut loading) in self.loadings {
+            if self.context.selection.omits_order {
+                loading.omit_order();
+            }
             let valid = |epoch: u32, sequence: u64| history.holds(shard, epoch, sequence);
             let (table, found) = loading
                 .finish_reading(scan.last_sequence, &valid, |key| index_hash(seed, key))
@@ -209,12 +213,19 @@ impl<'a> Redo<'a> {
 
 impl Tables for Redo<'_> {
     fn create(&mut self, table: u32, schema: &TableSchema) -> Result<()> {
+        if !self.context.loads(self.ident.shard, table, schema) {
+            return Ok(());
+        }
         if schema.kind == TableKind::Large {
             self.large.create(table, schema);
             return Ok(());
         }
         if schema.kind == TableKind::Cask {
-            let ordered = schema.ordered.then_some((self.context.hash_seed, &self.cask.cache));
+            let ordered = self
+                .context
+                .selection
+                .orders(schema)
+                .then_some((self.context.hash_seed, &self.cask.cache));
             let keydir = Keydir::new(ordered, self.context.huge_pages);
             self.cask.keydirs.insert(table, Arc::new(keydir));
             return Ok(());
@@ -305,9 +316,10 @@ impl LogVisitor for Redo<'_> {
                         loading.apply(record).map_err(|error| Error::of_fixed(error, shard, ""))
                     }
                     None if self.large.apply(record)? => Ok(()),
-                    // The table was dropped later, according to the manifest, or has no keys on this shard.
+                    // The table was dropped later, according to the manifest, or the opening omits it.
                     None if record.table <= self.catalogue.table_last
-                        && !self.catalogue.tables.contains_key(&record.table) =>
+                        && (self.context.selection.names.is_some()
+                            || !self.catalogue.tables.contains_key(&record.table)) =>
                     {
                         Ok(())
                     }

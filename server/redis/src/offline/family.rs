@@ -43,23 +43,18 @@ impl Family {
     /// # Errors
     /// Errors of the store.
     pub fn all(store: &Store) -> Result<Vec<Self>, Error> {
-        let (mut families, suffix) = (Vec::new(), Slot::PARTS.name(""));
-        if store.open_cask(REDIS_TYPES_TABLE).is_err() {
-            return Ok(families);
-        }
-        for table in store.tables()? {
-            let (Some(first), Ok(parts)) =
-                (table.name.strip_suffix(&suffix), store.open_cask(&table.name))
-            else {
-                continue;
-            };
-            // A program's own table may have such a name too.
-            let sample = parts.iter().next_key().unwrap_or_default();
-            if sample.is_none_or(|key| key.len() == part_key(0, 0).len()) {
-                families.push(Self { store: store.clone(), first: first.to_owned() });
-            }
-        }
-        Ok(families)
+        let (tables, suffix) = (store.tables()?, Slot::PARTS.name(""));
+        let firsts = tables.iter().filter_map(|table| table.name.strip_suffix(&suffix));
+        Ok(firsts.filter_map(|first| Self::with_first(store, first)).collect())
+    }
+
+    fn with_first(store: &Store, first: &str) -> Option<Self> {
+        store.open_cask(REDIS_TYPES_TABLE).ok()?;
+        let parts = store.open_cask(&Slot::PARTS.name(first)).ok()?;
+        // A program's own table may have such a name too.
+        let sample = parts.iter().next_key().unwrap_or_default();
+        let is_family = sample.is_none_or(|key| key.len() == part_key(0, 0).len());
+        is_family.then(|| Self { store: store.clone(), first: first.to_owned() })
     }
 
     /// The family that has a table of this name, or would create it.
@@ -67,7 +62,12 @@ impl Family {
     /// # Errors
     /// Errors of the store.
     pub fn of(store: &Store, table: &str) -> Result<Option<Self>, Error> {
-        Ok(Self::all(store)?.into_iter().find(|family| family.slot_of(table).is_some()))
+        // The store may have loaded only this table and its parts, so it cannot list all.
+        let mut firsts =
+            Vec::from_iter(table.rsplit_once('.').map(|it| it.0).into_iter().chain([table]));
+        firsts.sort_by_key(|first| Slot::PARTS.name(first));
+        let mut families = firsts.into_iter().filter_map(|first| Self::with_first(store, first));
+        Ok(families.find(|family| family.slot_of(table).is_some()))
     }
 
     fn slots() -> impl Iterator<Item = Slot> {

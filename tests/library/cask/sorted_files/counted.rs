@@ -7,15 +7,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A disk or a file, and the number of bytes that were read from data files.
+/// A disk or a file, and the number of bytes that were read from files with these endings.
 #[derive(Debug)]
-struct Counted<T>(T, Arc<AtomicU64>);
+struct Counted<T>(T, Arc<AtomicU64>, &'static [&'static str]);
+
+/// Counts the bytes that are read from files with these endings.
+pub fn counting(env: Env, endings: &'static [&'static str]) -> (Env, Arc<AtomicU64>) {
+    let read = Arc::new(AtomicU64::new(0));
+    (Env { disk: Arc::new(Counted(env.disk.clone(), read.clone(), endings)), ..env }, read)
+}
 
 impl Disk for Counted<Arc<dyn Disk>> {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let file = self.0.open(path, mode)?;
-        let is_data = path.extension().is_some_and(|ending| ending == "cask");
-        Ok(if is_data { Arc::new(Counted(file, self.1.clone())) } else { file })
+        let is_data = path.extension().is_some_and(|ending| self.2.iter().any(|it| ending == *it));
+        Ok(if is_data { Arc::new(Counted(file, self.1.clone(), self.2)) } else { file })
     }
 
     fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
@@ -109,8 +115,7 @@ fn an_opening_reads_only_key_lists_and_a_scan_reads_each_byte_about_once() {
         let size = world.sorted_bytes();
         assert!(size > COUNT * 200, "{size} bytes in sorted files");
 
-        let (env, read) = (world.env(), Arc::new(AtomicU64::new(0)));
-        let env = Env { disk: Arc::new(Counted(env.disk.clone(), read.clone())), ..env };
+        let (env, read) = counting(world.env(), &["cask"]);
         let store = world.options.clone().open_in(env, ROOT).unwrap();
         let table = store.open_cask("c").unwrap();
         let opening = read.swap(0, Relaxed);
