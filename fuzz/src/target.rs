@@ -2,8 +2,8 @@
 
 use crate::targets::{
     archive, bolt, compressed, double_write, etcd, extension, file_name, flush, frame, groups,
-    hint, history, inspected, key, layer, layer_file, log_scan, lua, manifest, page_map, raft,
-    range_delete, rdb, reader, record, schema, segment, slot, slot_file, slot_load, sorted,
+    hint, hint_keys, history, inspected, key, layer, layer_file, log_scan, lua, manifest, page_map,
+    raft, range_delete, rdb, reader, record, schema, segment, slot, slot_file, slot_load, sorted,
     sorted_file, superblock, typed_key,
 };
 use slotcask_format::layout::Layout;
@@ -201,6 +201,13 @@ pub const TARGETS: &[Target] = &[
         seeds: golden!("hint", "sorted_hint", "short_hint"),
         reseal: Some(hint::reseal),
         layout: Some(slotcask_format::hint::HintHeader::LAYOUT),
+    },
+    Target {
+        name: "hint_keys",
+        run: hint_keys::target,
+        seeds: golden!("hint_keys"),
+        reseal: Some(hint_keys::reseal),
+        layout: Some(slotcask_format::hint_keys::HintKeysHeader::LAYOUT),
     },
     Target {
         name: "sorted_header",

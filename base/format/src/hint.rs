@@ -9,7 +9,8 @@
 //!    a range delete once for each removed key.
 //!  - Tables are sorted by id, and each table's entries by (stripe, stored, sequence).
 //!
-//! A hint is written with [short entries](ShortEntry) if they can express all of its entries.
+//! A hint is written with [short entries](ShortEntry) if they can express all of its entries. In its file, a
+//! [key list](crate::hint_keys) may follow it.
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::bytes::Reader;
@@ -139,7 +140,7 @@ pub struct HintIdent {
 /// Entries by table.
 pub type HintTables = Vec<(u32, Vec<HintEntry>)>;
 
-fn seed(ident: &HintIdent) -> Seed {
+pub(crate) fn seed(ident: &HintIdent) -> Seed {
     Seed::store(ident.store)
         .narrow(HINT_MAGIC, u64::from(ident.shard))
         .narrow(HINT_MAGIC, ident.generation)
@@ -364,6 +365,14 @@ impl HintHeader {
             return ShortEntry::widen(bytes).collect();
         }
         bytes.as_chunks().0.iter().map(|it: &[u8; 32]| zerocopy::transmute!(*it)).collect()
+    }
+
+    /// Size of the hint in bytes, as the header claims. Further bytes of its file are a key list.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        let entries = self.entries.get().saturating_mul(self.entry_size() as u64);
+        let len = entries.saturating_add((Self::SIZE + self.directory_size()) as u64);
+        len.checked_next_multiple_of(BLOCK_SIZE as u64).unwrap_or(u64::MAX)
     }
 
     /// Size of the directory of tables in bytes, as the header claims.

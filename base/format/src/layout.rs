@@ -100,6 +100,8 @@ pub fn tables() -> Vec<Layout> {
         crate::hint::HintTable::LAYOUT,
         crate::hint::HintEntry::LAYOUT,
         crate::hint::ShortEntry::LAYOUT,
+        crate::hint_keys::HintKeysHeader::LAYOUT,
+        crate::hint_keys::HintKey::LAYOUT,
         crate::layer::LayerBlockHeader::LAYOUT,
         crate::key_header::KeyHeader::LAYOUT,
     ]

@@ -21,6 +21,7 @@ pub mod file_name;
 pub mod flush;
 pub mod guards;
 pub mod hint;
+pub mod hint_keys;
 pub mod history;
 pub mod kept;
 pub mod key_header;

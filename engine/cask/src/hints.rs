@@ -3,10 +3,11 @@
 use crate::CaskIdent;
 use crate::data::{Frames, name_of, path_of, walk};
 use crate::error::{CaskError, Result};
-use crate::hint_builder::HintBuilder;
+use crate::hint_builder::{Hint, HintBuilder};
 use slotcask_format::file_name::{ShardFile, TEMPORARY};
 use slotcask_format::hint::{HintBytes, HintEntry, HintHeader, HintIdent, HintTables, decode_hint};
-use slotcask_format::manifest::DataFileState;
+use slotcask_format::hint_keys::{decode_keys, encode_keys, keys_size};
+use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::record::Record;
 use slotcask_format::{BLOCK_SIZE, Reason, round_up};
 use slotcask_io::{AlignedBuf, Env, File, IoError, IoErrorKind, OpenMode, check_memory};
@@ -80,7 +81,9 @@ pub(crate) struct OpenHint {
     pub header: HintHeader,
     /// The first block.
     pub first: AlignedBuf,
+    /// Bytes of the hint, and of its file with the key list.
     pub size: usize,
+    end: usize,
 }
 
 impl OpenHint {
@@ -109,7 +112,9 @@ impl OpenHint {
         }
         let header = HintHeader::decode(&hint_of(ident, data), &first);
         let header = header.inspect_err(|reason| damaged(&path, reason)).ok();
-        Ok(header.map(|header| Self { path, file, header, first, size: size as usize }))
+        // The directory of a hint that is cut off does not fit its size.
+        let (end, size) = (size as usize, |header: &HintHeader| header.size().min(size) as usize);
+        Ok(header.map(|header| Self { path, file, size: size(&header), header, first, end }))
     }
 
     /// Reads the blocks that have these bytes. Returns `None` if they are unreadable.
@@ -122,6 +127,33 @@ impl OpenHint {
         let read = unless_unreadable(&self.path, self.file.read_at(start as u64, &mut blocks))?;
         Ok(read.map(|()| blocks))
     }
+}
+
+/// Reads the key list behind the hint of a data file, unverified. Returns `None` if there is none, or no valid hint.
+/// An unreadable list comes as zeros, which never decode.
+pub(crate) fn read_keys(
+    env: &Env,
+    ident: &CaskIdent,
+    data: &DataFileState,
+) -> Result<Option<AlignedBuf>> {
+    let hint = OpenHint::of(env, ident, data, OpenMode::Read)?;
+    let Some(hint) = hint.filter(|hint| hint.size < hint.end) else { return Ok(None) };
+    check_memory("the keys of a data file", (hint.end - hint.size) as u64)?;
+    let keys = hint.read(hint.size..hint.end)?;
+    Ok(Some(keys.unwrap_or_else(|| AlignedBuf::zeroed(BLOCK_SIZE))))
+}
+
+/// Returns why the key list behind the hint of a data file is invalid, if it is.
+///
+/// # Errors
+/// Same as [`read_hint`].
+pub fn check_hint_keys(
+    env: &Env,
+    ident: &CaskIdent,
+    data: &DataFileState,
+) -> Result<Option<Reason>> {
+    let keys = read_keys(env, ident, data)?;
+    Ok(keys.and_then(|keys| decode_keys(&hint_of(ident, data), &keys).err()))
 }
 
 /// Logs a read error of the device, and returns `None` for it: the hint can be rebuilt from the data file.
@@ -147,24 +179,35 @@ pub fn write_hint(
     env: &Env,
     ident: &CaskIdent,
     file: &DataFileState,
-    tables: &HintTables,
+    Hint { tables, keys }: &Hint,
 ) -> Result<()> {
     let of_file = hint_of(ident, file);
     let hint = HintBytes::of(&of_file, tables);
     let mut piece = AlignedBuf::zeroed(hint.size().min(PIECE_SIZE));
     let name = ShardFile::Hint(file.generation).name();
     let temporary = ident.dir.join(format!("{name}{TEMPORARY}"));
-    let mut written = || -> Result<()> {
+    let mut written = |keys: &[u8]| -> Result<()> {
         if env.disk.stat(&temporary)?.is_some() {
             env.disk.remove(&temporary)?;
         }
         let out = env.disk.open(&temporary, OpenMode::Create)?;
-        out.allocate(hint.size() as u64)?;
+        let keys_size = if keys.is_empty() { 0 } else { keys_size(keys.len()) };
+        out.allocate((hint.size() + keys_size) as u64)?;
         hint.write_in(&mut piece, |offset, bytes| out.write_at(offset, bytes))?;
+        if keys_size > 0 {
+            let mut list = AlignedBuf::zeroed(keys_size);
+            encode_keys(&of_file, keys, &mut list);
+            out.write_at(hint.size() as u64, &list)?;
+        }
         out.sync()?;
         Ok(())
     };
-    if let Err(error) = written() {
+    let result = match written(keys) {
+        // A nearly full disk may have room for the entries alone.
+        Err(error) if error.is_out_of_resources() && !keys.is_empty() => written(&[]),
+        result => result,
+    };
+    if let Err(error) = result {
         let _ = env.disk.remove(&temporary);
         return Err(error);
     }
@@ -183,9 +226,12 @@ pub fn rebuild_hint(
     buf: &mut AlignedBuf,
     hash_seed: u64,
     mut holds: impl FnMut(&Record<'_>) -> bool,
-) -> Result<(DataFileState, HintTables)> {
+    is_ordered: impl Fn(u32) -> bool,
+) -> Result<(DataFileState, Hint)> {
     let mut listing = HintBuilder::new(frames.generation, frames.origin);
-    let mut checked = 0;
+    // A sorted file has a key list of its own. The answer for the last table saves most lookups.
+    let lists_keys = |table| (table, frames.origin != DataOrigin::Sorted && is_ordered(table));
+    let (mut checked, mut last) = (0, lists_keys(0));
     let walked = walk(ident, frames, buf, |record, offset, _| {
         if listing.size() > checked + CHECK_SIZE {
             checked = listing.size();
@@ -193,7 +239,8 @@ pub fn rebuild_hint(
             check_memory(WHAT, (checked + checked / 8 + CHECK_SIZE) as u64)?;
         }
         if holds(record) {
-            listing.add(record, offset, record.size(), hash_seed)?;
+            last = if last.0 == record.table { last } else { lists_keys(record.table) };
+            listing.add(record, offset, record.size(), hash_seed, last.1)?;
         }
         Ok(())
     })?;
@@ -246,7 +293,6 @@ pub fn open_data(env: &Env, ident: &CaskIdent, file: &DataFileState) -> Result<A
 mod tests {
     use super::*;
     use slotcask_format::StoreId;
-    use slotcask_format::manifest::DataOrigin;
     use slotcask_io::SimDisk;
     use slotcask_io::sim::{SimOptions, env_of};
 
@@ -278,7 +324,7 @@ mod tests {
             epoch_max: 1,
         };
         assert!(HintBytes::of(&hint_of(&ident, &file), &tables).size() > 3 * PIECE_SIZE);
-        write_hint(&env, &ident, &file, &tables).unwrap();
+        write_hint(&env, &ident, &file, &Hint { tables: tables.clone(), keys: vec![] }).unwrap();
         assert!(read_hint(&env, &ident, &file).unwrap() == Some(tables));
     }
 }

@@ -48,14 +48,15 @@ pub use error::{CaskError, Result};
 pub use eviction::{CacheLimits, Eviction};
 pub use group::{CacheGroup, GroupMembers};
 pub use hash::{ByHash, Hashed, KeyHash};
-pub use hint_builder::{HintBuilder, Listed};
+pub use hint_builder::{Hint, HintBuilder, Listed};
 pub use hints::{
-    Contents, hint_of, open_data, read_hint, rebuild_hint, remove_data, remove_hint, write_hint,
+    Contents, check_hint_keys, hint_of, open_data, read_hint, rebuild_hint, remove_data,
+    remove_hint, write_hint,
 };
 pub use key_place::KeyPlace;
 pub use keydir::Keydir;
 pub use load::{Expiring, FileFigures, Loaded, TableToLoad, load};
-pub use load_pages::{LiveFile, load_pages};
+pub use load_pages::{LiveFile, load_pages, walk_long_keys};
 pub use location::{GENERATION_MAX, Location};
 pub use merge::{
     ENTRIES_PER_TOMBSTONE, Input, LARGE_FROM, Limits, Merge, Merged, Other, SortedLimits, Vanished,

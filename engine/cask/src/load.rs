@@ -9,6 +9,7 @@ use crate::cache::Cache;
 use crate::data::{frames_of, small_walk_buffer, walk_buffer};
 use crate::error::Result;
 use crate::hash::{KeyHash, STRIPES};
+use crate::hint_builder::Hint;
 use crate::hint_excerpt::read_excerpt;
 use crate::hint_stream::HintStream;
 use crate::hints::{Contents, OpenHint, open_data, rebuild_hint};
@@ -62,7 +63,7 @@ pub struct Loaded {
     /// Generations of the files with records of ordered tables.
     pub ordered: BTreeSet<u64>,
     /// Hints that were rebuilt and are not yet written to disk.
-    pub rebuilt: Vec<(DataFileState, HintTables)>,
+    pub rebuilt: Vec<(DataFileState, Hint)>,
 }
 
 /// Receives the live records with an expiry time.
@@ -163,11 +164,12 @@ pub fn load(
     let holds = |record: &Record<'_>| {
         tables.contains_key(&record.table) && history(record.epoch, record.sequence)
     };
-    let rebuild = |part: &[usize]| -> Result<Vec<(usize, HintTables)>> {
+    let is_ordered = |table| tables.get(&table).is_some_and(|table| table.ordered);
+    let rebuild = |part: &[usize]| -> Result<Vec<(usize, Hint)>> {
         let mut buf = if FreeMemory::now().is_some() { small_walk_buffer() } else { walk_buffer() };
         let hint = |file: &usize| {
             let frames = frames_of(&data[*file], &*files[*file]);
-            Ok((*file, rebuild_hint(ident, frames, &mut buf, hash_seed, holds)?.1))
+            Ok((*file, rebuild_hint(ident, frames, &mut buf, hash_seed, holds, is_ordered)?.1))
         };
         part.iter().map(hint).collect()
     };
@@ -178,7 +180,7 @@ pub fn load(
         let excerpt = read_excerpt(ident, (&hint, &*files[file]), hash_seed, is_wanted);
         excerpts.extend(excerpt.map(|excerpt| (file, excerpt)));
     }
-    let mut rebuilt: BTreeMap<usize, HintTables> = BTreeMap::new();
+    let mut rebuilt: BTreeMap<usize, Hint> = BTreeMap::new();
     let mut unusable: Vec<usize> = (0..data.len()).filter(|file| !is_whole(*file)).collect();
     let mut loaded = loop {
         for part in side_by_side(parts_of(&unusable, threads), rebuild) {
@@ -187,7 +189,7 @@ pub fn load(
         unusable.clear();
         let mut listed = Vec::with_capacity(data.len());
         for (file, state) in data.iter().enumerate() {
-            let hint = match rebuilt.get(&file).or(excerpts.get(&file)) {
+            let hint = match rebuilt.get(&file).map(|hint| &hint.tables).or(excerpts.get(&file)) {
                 Some(hint) => Some(HintStream::of(hint)),
                 None => HintStream::open(env, ident, state)?,
             };

@@ -1,10 +1,10 @@
 //! Fills the pages of ordered tables when a store is opened.
 //!
-//! Hints contain no keys, so every file with live records of an ordered table is read, newest first. The log has been
-//! replayed by then, so rows that it removes are never loaded. A file of small records is read in full. Its values are
-//! cached while the cache has room, so that the first scan of a small table needs no disk reads. Of a file of large or
-//! mostly dead records, only the [keys](crate::record_heads) are read. Of a sorted file, only the key list is read,
-//! unless it has none or the cache has room for its values.
+//! The entries of hints have no keys, so every file with live records of an ordered table is visited, newest first. The
+//! log has been replayed by then, so rows that it removes are never loaded. A file of short records is read in full. Its
+//! values are cached while the cache has room, so that the first scan of a small table needs no disk reads. Of a file of
+//! long records, only the key list is read: a sorted file has it at its end, and any other behind its hint. Without such a
+//! list, only the [keys](crate::record_heads) are read from a file of very long or mostly dead records.
 
 use crate::CaskIdent;
 use crate::cache::Cache;
@@ -12,12 +12,15 @@ use crate::compression::row_of;
 use crate::data::{Frames, frames_of, walk_prepared};
 use crate::error::{CaskError, Result};
 use crate::hash::KeyHash;
+use crate::hint_builder::LONG_FROM;
+use crate::hints::{hint_of, read_keys};
 use crate::keydir::Keydir;
 use crate::load::{ENTRIES_MIN, parts_of};
 use crate::location::Location;
 use crate::ordered::Ordered;
 use crate::record_heads::{is_sparse, read_heads};
 use crate::sorted::KeyList;
+use slotcask_format::hint_keys::{ListedKey, decode_keys};
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::record::{Record, RecordKind, deadline_of};
 use slotcask_io::{AlignedBuf, Env, File, FreeMemory, check_memory, side_by_side};
@@ -74,12 +77,10 @@ pub fn load_pages(
     };
     let states: BTreeMap<u64, (&DataFileState, u64)> =
         files.iter().map(|(state, _, live)| (state.generation, (*state, *live))).collect();
-    // The values of a sorted file are read if pages can hold them, and the cache has room for a quarter of them.
+    // The values of a sorted file are read if they are short, and the cache has room for a quarter of them.
     let caches = |(state, live): (&DataFileState, u64)| {
         let size = (state.end / state.records.max(1)) as usize;
-        !is_sparse(state, live)
-            && Row::fits(0, size)
-            && room.load(Relaxed) >= size * live as usize / 4
+        !is_sparse(state, live) && !is_long(state) && room.load(Relaxed) >= size * live as usize / 4
     };
     let files: &[Frames<'_>] =
         &files.iter().map(|(state, file, _)| frames_of(state, *file)).collect::<Vec<_>>();
@@ -119,6 +120,21 @@ pub fn load_pages(
                 && let Some(keys) = key_list(ident, *frames)?
             {
                 add_keys(&keys, 0, prepare, &mut add)?;
+                continue;
+            }
+            if !is_sorted
+                && let Some(bytes) = read_keys(env, ident, state)?
+                && let Ok(keys) = decode_keys(&hint_of(ident, state), &bytes).inspect_err(damaged)
+            {
+                for ListedKey { table, offset, expires_ms, key } in keys {
+                    let at = keydirs.get(&table).filter(|it| it.ordered().is_some());
+                    let at = at.and_then(|keydir| keydir.get(KeyHash::of(hash_seed, key)));
+                    if at.is_some_and(|at| {
+                        (at.generation(), at.offset()) == (state.generation, offset)
+                    }) {
+                        add(table, &Row { key, expires_ms, value: None })?;
+                    }
+                }
                 continue;
             }
             if !is_sorted
@@ -184,13 +200,35 @@ fn add_keys<'a>(
     })
 }
 
+fn is_long(state: &DataFileState) -> bool {
+    state.end / LONG_FROM >= state.records
+}
+
+fn damaged(error: &impl std::fmt::Display) {
+    tracing::warn!(%error, "a key list cannot be read; the opening reads the rows of its file");
+}
+
+/// Visits the rows of a sorted file of long values without those values, with their locations. Returns false, and visits
+/// none, if the values are short or the file has no intact key list.
+///
+/// # Errors
+/// Errors of `visit`, and a lack of memory or descriptors.
+pub fn walk_long_keys(
+    ident: &CaskIdent,
+    (state, file): (&DataFileState, &dyn File),
+    mut visit: impl FnMut(&Record<'_>, Option<Location>) -> Result<()>,
+) -> Result<bool> {
+    let keys = if is_long(state) { key_list(ident, frames_of(state, file))? } else { None };
+    keys.map_or(Ok(false), |keys| keys.walk(|_| (), |row, at, ()| visit(row, at)).map(|()| true))
+}
+
 /// Returns the key list of a sorted file, or `None` if the rows must be read instead.
 fn key_list(ident: &CaskIdent, frames: Frames<'_>) -> Result<Option<KeyList>> {
     match KeyList::read(ident, frames) {
         Err(error @ (CaskError::Corrupt { .. } | CaskError::Io(_)))
             if !error.is_out_of_resources() =>
         {
-            tracing::warn!(%error, "a key list cannot be read; the opening reads the rows of its file");
+            damaged(&error);
             Ok(None)
         }
         read => read,

@@ -631,7 +631,8 @@ impl Merge {
             self.run.push(record, (bytes, self.seed), live);
             return Ok(());
         }
-        let to = self.append(view, record, bytes)?;
+        let is_ordered = bytes.len() > GATHERED_MAX && view.is_ordered(table);
+        let to = self.append(view, record, bytes, is_ordered)?;
         self.note_moved(table, live, to);
         Ok(())
     }
@@ -655,7 +656,7 @@ impl Merge {
             let stays = live.is_in_memory && !Row::fits(record.key.len(), record.value.len());
             let to = match sorted.filter(|_| !stays) {
                 Some(limits) => self.append_sorted(view, &record, limits)?,
-                None => self.append(view, &record, bytes)?,
+                None => self.append(view, &record, bytes, true)?,
             };
             self.note_moved(record.table, live, to);
             written += bytes.len();
@@ -663,7 +664,13 @@ impl Merge {
         Ok(())
     }
 
-    fn append(&mut self, view: &dyn View, record: &Record<'_>, bytes: &[u8]) -> Result<Location> {
+    fn append(
+        &mut self,
+        view: &dyn View,
+        record: &Record<'_>,
+        bytes: &[u8],
+        is_ordered: bool,
+    ) -> Result<Location> {
         if let Some(limits) = self.sorted_limits.filter(|_| self.limits.in_reserve) {
             return self.append_sorted(view, record, limits);
         }
@@ -687,7 +694,7 @@ impl Merge {
             }
         };
         writer.keeps_frames = self.keeps_frames;
-        writer.append(record, bytes)
+        writer.append(record, bytes, is_ordered)
     }
 
     fn append_sorted(
@@ -721,7 +728,7 @@ impl Merge {
         let corrupt = |reason| CaskError::corrupt(&self.ident.dir, 0, reason);
         let (record, _) = slotcask_format::record::decode(seed, bytes).map_err(corrupt)?;
         if record.kind != RecordKind::RangeDelete {
-            self.append(view, &record, bytes)?;
+            self.append(view, &record, bytes, false)?;
             return Ok(());
         }
         let marks: Vec<KeyMark> = keys.iter().map(|hash| hash.mark()).collect();
@@ -730,7 +737,7 @@ impl Merge {
         let record = Record { flags: 0, value: &value, ..record };
         let mut bytes = vec![0; record.size()];
         record.encode(seed, &mut bytes);
-        self.append(view, &record, &bytes)?;
+        self.append(view, &record, &bytes, false)?;
         Ok(())
     }
 
@@ -743,8 +750,8 @@ impl Merge {
         let frames = frames_of(other, &*file);
         let seed = view.hash_seed();
         let (_, hint) =
-            rebuild_hint(&self.ident, frames, &mut small_walk_buffer(), seed, |_| true)?;
-        Ok(hint)
+            rebuild_hint(&self.ident, frames, &mut small_walk_buffer(), seed, |_| true, |_| false)?;
+        Ok(hint.tables)
     }
 }
 

@@ -99,8 +99,14 @@ impl OutputFile {
             tracing::warn!(%error, "could not reopen a data file; reads use the descriptor of its writer");
             self.file.clone()
         });
-        let figures = FileFigures::of(state.generation, &hint);
-        Ok(Output { frames: Vec::new(), state, figures, contents: Contents::of(&hint), file })
+        let figures = FileFigures::of(state.generation, &hint.tables);
+        Ok(Output {
+            frames: Vec::new(),
+            state,
+            figures,
+            contents: Contents::of(&hint.tables),
+            file,
+        })
     }
 }
 

@@ -86,12 +86,17 @@ impl DataWriter {
     }
 
     /// Size of the hint so far in bytes.
-    pub(crate) const fn hint_size(&self) -> usize {
-        self.listing.size()
+    pub(crate) fn hint_size(&self) -> usize {
+        self.listing.memory()
     }
 
-    /// Appends an encoded record and returns its location.
-    pub(crate) fn append(&mut self, record: &Record<'_>, bytes: &[u8]) -> Result<Location> {
+    /// Appends an encoded record and returns its location. `is_ordered` applies to the table of a put.
+    pub(crate) fn append(
+        &mut self,
+        record: &Record<'_>,
+        bytes: &[u8],
+        is_ordered: bool,
+    ) -> Result<Location> {
         if self.count > 0 && self.used + bytes.len() > FRAME_SIZE {
             self.end_frame()?;
         }
@@ -110,7 +115,7 @@ impl DataWriter {
         self.count += 1;
         self.sequence_min = self.sequence_min.min(record.sequence);
         self.epoch_max = self.epoch_max.max(record.epoch);
-        self.listing.add(record, offset, bytes.len(), self.hash_seed)
+        self.listing.add(record, offset, bytes.len(), self.hash_seed, is_ordered)
     }
 
     /// Writes the complete frames. The open frame must be empty.
@@ -209,7 +214,7 @@ mod tests {
             let mut bytes = vec![0; record.size()];
             record.encode(record_seed(ident.store, 0), &mut bytes);
             writer.keeps_frames = sequence % 60 < 30;
-            writer.append(&record, &bytes).unwrap();
+            writer.append(&record, &bytes, false).unwrap();
         }
         let output = writer.finish().unwrap();
         let file = disk.read_all(&crate::data::path_of(&ident, 1, DataOrigin::Merged)).unwrap();

@@ -34,11 +34,10 @@ use crate::state::ShardState;
 use crate::stats::ShardStats;
 use crate::witness::ManifestWitness;
 use redo::is_of_keys;
-use slotcask_cask::{Cache, Keydir};
+use slotcask_cask::{Cache, Hint, Keydir};
 use slotcask_fixed::{ShardIdent, SlotReader};
 use slotcask_format::file_name::LARGE_RESERVE;
 use slotcask_format::file_name::ShardFile;
-use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, TableState};
 use slotcask_format::mutants;
 use slotcask_format::record::Record;
@@ -126,7 +125,7 @@ pub struct ReadShard {
     /// Latest time that the shard has recorded, milliseconds since 1970.
     pub time_floor_ms: u64,
     data: Vec<(DataFileState, Arc<dyn File>)>,
-    rebuilt: Vec<(DataFileState, HintTables)>,
+    rebuilt: Vec<(DataFileState, Hint)>,
     /// The value cache, whose limit also covers the values in the pages of ordered cask tables.
     cache: Cache,
     /// Sequence of the last load record in the log, or 0.

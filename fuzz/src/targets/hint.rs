@@ -19,7 +19,7 @@ use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 
 /// Identity of the data file to which the golden hint belongs.
-const IDENT: HintIdent = HintIdent {
+pub const IDENT: HintIdent = HintIdent {
     store: STORE,
     shard: SHARD,
     generation: GENERATION,
@@ -29,12 +29,15 @@ const IDENT: HintIdent = HintIdent {
 
 /// An accepted hint is sorted, points into its data file, fits no other file, and is the same after it is encoded
 /// again. An opening, which reads hints as streams, accepts the same hints.
-pub fn target(data: &[u8]) -> Outcome {
+pub fn target(file: &[u8]) -> Outcome {
+    // Whole blocks behind the hint are its key list, which has its own target.
+    let header = HintHeader::decode(&IDENT, file).ok().filter(|_| file.len().is_multiple_of(4096));
+    let data = header.and_then(|it| file.get(..it.size() as usize)).unwrap_or(file);
     let Ok(tables) = decode_hint(&IDENT, data) else {
-        assert!(open(data, None).is_none(), "an opening accepted a damaged hint");
+        assert!(open(file, None).is_none(), "an opening accepted a damaged hint");
         return Outcome::Rejected;
     };
-    check_opening(data, &tables);
+    check_opening(file, &tables);
     assert!(tables.is_sorted_by(|a, b| a.0 < b.0));
     for (_, entries) in &tables {
         assert!(entries.is_sorted_by_key(HintEntry::rank));

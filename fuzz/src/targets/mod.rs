@@ -11,6 +11,7 @@ pub mod flush;
 pub mod frame;
 pub mod groups;
 pub mod hint;
+pub mod hint_keys;
 pub mod history;
 pub mod inspected;
 pub mod key;

@@ -21,6 +21,7 @@ mod cask_removals;
 mod cask_space;
 mod cask_unreadable;
 mod compression;
+mod key_lists;
 mod key_plans;
 mod long_files;
 mod long_values;

@@ -305,6 +305,14 @@ fn an_opening_reads_only_the_keys_of_large_values() {
         disk.flip_bit(&path, 8 * at as u64);
         disk
     };
+    // With key lists, the opening reads no record at all. Hints of earlier releases have none.
+    let (_, table) = open(&damaged(&[7; 1000])).unwrap();
+    assert!(table.scan().unwrap().keys().map(Result::unwrap).eq((0..90).map(key)));
+    for hint in crate::common::files_named(&disk, 0, "hint") {
+        let bytes = disk.read_all(&hint).unwrap();
+        let list = bytes.chunks(4096).position(|block| block[8..12] == *b"SCHK");
+        disk.put_file(&hint, &bytes[..list.map_or(bytes.len(), |block| block * 4096)]);
+    }
     let (_, table) = open(&damaged(&[7; 1000])).unwrap();
     assert!(matches!(table.get(key(7)), Err(slotcask::Error::Corrupt { .. })));
     assert_eq!(table.get(key(8)).unwrap(), Some(vec![8; 50_000]));

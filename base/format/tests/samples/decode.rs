@@ -8,6 +8,7 @@ use slotcask_format::checksum::{Seed, StoreId};
 use slotcask_format::double_write::{self, DoubleWriteHeader, double_write_seed};
 use slotcask_format::flush::{FlushHeader, flush_seed};
 use slotcask_format::hint::{HINT_MAGIC, HintHeader, decode_hint};
+use slotcask_format::hint_keys::{decode_keys, keys_seed};
 use slotcask_format::history::{HISTORY_MAGIC, History};
 use slotcask_format::key_header::{KEY_MAGIC, KeyHeader};
 use slotcask_format::layer::filter::Filter;
@@ -58,6 +59,7 @@ pub fn decode(name: &str, bytes: &[u8]) -> Result<String, Reason> {
             show(ManifestState::decode(bytes))
         }
         "hint" | "sorted_hint" | "short_hint" => show(decode_hint(&HINT, bytes)),
+        "hint_keys" => show(decode_keys(&HINT, bytes).map(Vec::from_iter)),
         "sorted_header" => {
             show(SortedHeader::decode(bytes, (STORE, SHARD, GENERATION), sorted::END))
         }
@@ -213,6 +215,7 @@ pub fn seal(name: &str, bytes: &mut [u8]) {
         "sorted_header" => header(kind(SORTED_MAGIC), bytes),
         "row_block" => header(sorted::seed().at(sorted::ROWS_AT), bytes),
         "compressed_row_block" => header(sorted::seed().at(sorted::COMPRESSED_AT), bytes),
+        "hint_keys" => header(keys_seed(&HINT), bytes),
         "key_block" => header(sorted::seed().at(sorted::KEYS_AT), bytes),
         "hint" | "sorted_hint" | "short_hint" => {
             let seed = Seed::store(STORE).narrow(HINT_MAGIC, u64::from(SHARD));

@@ -19,6 +19,7 @@ use slotcask_format::compressed::CompressedHeader;
 use slotcask_format::double_write::{self, DoubleWriteHeader};
 use slotcask_format::flush::{FLUSH_MAGIC, FLUSH_RESTART, FlushHeader, flush_seed};
 use slotcask_format::hint::{HintEntry, HintHeader, HintIdent, HintTable, encode_hint};
+use slotcask_format::hint_keys::{HintKey, HintKeysHeader, ListedKey, encode_keys, keys_size};
 use slotcask_format::history::{Epoch, EpochKind, History, HistoryHeader};
 use slotcask_format::kept::KeptSegment;
 use slotcask_format::key_header::KeyHeader;
@@ -243,6 +244,12 @@ pub fn all() -> Vec<Golden> {
                 (HintHeader::SIZE + 2 * HintTable::SIZE, HintEntry::LAYOUT),
             ],
         ),
+        golden(
+            "hint_keys",
+            "the key list behind a hint, with a key that expires and one that does not",
+            hint_keys(),
+            &[(0, HintKeysHeader::LAYOUT), (HintKeysHeader::SIZE, HintKey::LAYOUT)],
+        ),
     ];
     all.extend(sorted::all());
     all.extend(layer::all());
@@ -352,6 +359,16 @@ pub const HINT: HintIdent = HintIdent {
     data_end: 16_384,
     data_checksum: 0x1234_5678_9abc_def0,
 };
+
+pub fn hint_keys() -> Vec<u8> {
+    let mut body = Vec::new();
+    ListedKey { table: TABLE, offset: 4192, expires_ms: Some(TIME_MS), key: b"user:2" }
+        .push_to(&mut body);
+    ListedKey { table: TABLE + 2, offset: 8288, expires_ms: None, key: b"ada" }.push_to(&mut body);
+    let mut list = vec![0; keys_size(body.len())];
+    encode_keys(&HINT, &body, &mut list);
+    list
+}
 
 pub fn hint() -> Vec<u8> {
     let entry = |stripe: u16, stored: u64, sequence: u64, kind| HintEntry {

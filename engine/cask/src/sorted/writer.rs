@@ -133,7 +133,7 @@ impl SortedWriter {
         }
         self.compresses = compresses;
         let position = position_of(self.out.end, self.rows.block(BlockKind::Rows).count);
-        let at = self.listing.add(record, position, record.size(), self.hash_seed)?;
+        let at = self.listing.add(record, position, record.size(), self.hash_seed, false)?;
         self.rows.push(record);
         self.list_key(record, position);
         Ok(at)

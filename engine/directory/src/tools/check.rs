@@ -421,8 +421,16 @@ fn check_data(
     }
     for state in &manifest.data {
         let path = ident.dir.join(ShardFile::Hint(state.generation).name());
-        match slotcask_cask::read_hint(&context.env, &ident, state) {
-            Ok(Some(_)) => {}
+        let keys = |_| slotcask_cask::check_hint_keys(&context.env, &ident, state);
+        let hint = slotcask_cask::read_hint(&context.env, &ident, state);
+        match hint.and_then(|hint| hint.map(keys).transpose()) {
+            Ok(Some(None)) => {}
+            Ok(Some(Some(reason))) => {
+                let reason = format!(
+                    "the key list of the hint is damaged ({reason}); openings read the rows instead. Delete the hint to have it rebuilt"
+                );
+                report.add(Severity::Notice, &path, 0, reason);
+            }
             Ok(None) => {
                 let reason =
                     "the hint is missing, damaged or unreadable; the next opening rebuilds it";

@@ -330,7 +330,17 @@ impl ShardGuard<'_> {
         }
         self.written = self.written.max(if is_put { Written::CaskPut } else { Written::Removal });
         let state = self.state();
-        state.usage.add(&Listed { table, kind, sequence, epoch, hashes: &[hash], deadline_ms, at });
+        let (hashes, listed) = (&[hash], (is_put && keydir.ordered().is_some()).then_some(key));
+        state.usage.add(&Listed {
+            table,
+            kind,
+            sequence,
+            epoch,
+            hashes,
+            key: listed,
+            deadline_ms,
+            at,
+        });
         if let Some(deadline_ms) = deadline_ms {
             state.expiry.add(table, deadline_ms, KeyPlace::new(hash, at));
         }

@@ -335,7 +335,16 @@ impl ShardGuard<'_> {
             state.due.stale.insert(table);
         }
         let (kind, deadline_ms) = (RecordKind::RangeDelete, None);
-        state.usage.list(&Listed { table, kind, sequence, epoch, hashes, deadline_ms, at });
+        state.usage.list(&Listed {
+            table,
+            kind,
+            sequence,
+            epoch,
+            hashes,
+            key: None,
+            deadline_ms,
+            at,
+        });
         Ok(sequence)
     }
 

@@ -110,14 +110,21 @@ impl Shard {
             None => {
                 let (mut buf, seed) = (slotcask_cask::small_walk_buffer(), self.hash_seed);
                 let holds = |record: &Record<'_>| view.holds(record);
-                slotcask_cask::rebuild_hint(&ident, input.frames(), &mut buf, seed, holds)
-                    .map_err(|error| Error::of_cask(error, self.id()))?
+                slotcask_cask::rebuild_hint(
+                    &ident,
+                    input.frames(),
+                    &mut buf,
+                    seed,
+                    holds,
+                    |table| view.is_ordered(table),
+                )
+                .map_err(|error| Error::of_cask(error, self.id()))?
             }
         };
-        let ordered = hint.iter().filter(|(table, _)| view.is_ordered(*table));
+        let ordered = hint.tables.iter().filter(|(table, _)| view.is_ordered(*table));
         let sortable = ordered.map(|(_, entries)| FileFigures::sortable(entries)).sum();
         self.lock().state().usage.set_sortable(input.generation, sortable);
-        let contents = Contents::of(&hint);
+        let contents = Contents::of(&hint.tables);
         self.lock().state().usage.set_contents(input.generation, contents);
         if let Err(error) = slotcask_cask::write_hint(&self.env, &ident, &state, &hint) {
             // The next opening rebuilds the hint.

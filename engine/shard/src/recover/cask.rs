@@ -7,11 +7,10 @@ use crate::deadlines::{RecordDeadlines, stale_from};
 use crate::error::{Error, Result};
 use crate::file_usage::{FileUsage, FileUse};
 use slotcask_cask::{
-    Cache, CaskError, Expiring, FrameReader, KeyHash, KeyPlace, Keydir, Location, TableToLoad,
-    row_of,
+    Cache, CaskError, Expiring, FrameReader, Hint, KeyHash, KeyPlace, Keydir, Location,
+    TableToLoad, row_of, walk_long_keys,
 };
 use slotcask_format::file_name::ShardFile;
-use slotcask_format::hint::HintTables;
 use slotcask_format::manifest::{DataFileState, ManifestState};
 use slotcask_format::range_delete::{RangeDelete, Removed};
 use slotcask_format::record::{Record, RecordKind, deadline_of};
@@ -19,6 +18,7 @@ use slotcask_format::schema::TableKind;
 use slotcask_format::sorted::decode_load;
 use slotcask_format::{Reason, mutants};
 use slotcask_io::{File, FreeMemory};
+use slotcask_ordered::Row;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub struct CaskRedo {
     pub deadlines: Option<RecordDeadlines>,
     pub files: Vec<(DataFileState, Arc<dyn File>)>,
     /// Rebuilt hints, which are written when the shard is started.
-    pub rebuilt: Vec<(DataFileState, HintTables)>,
+    pub rebuilt: Vec<(DataFileState, Hint)>,
     /// The files of the load records in the log, with their sequences, and the sequence of the last such record.
     pub loaded: Vec<(u64, DataFileState)>,
     pub last_load: u64,
@@ -162,27 +162,34 @@ impl CaskRedo {
             Error::corrupt(&ident.dir, 0, format!("load record {}: {reason}", record.sequence))
         })?;
         let file = slotcask_cask::open_data(&context.env, &ident, &state).map_err(of_cask)?;
+        let mut value = Vec::new();
+        let mut put = |redo: &mut Self, row: &Record<'_>, at: Option<Location>, has_value: bool| {
+            let at = at.filter(|_| (row.table, row.kind) == (record.table, RecordKind::Put));
+            let Some(at) = at else {
+                let path = ident.dir.join(ShardFile::Data(state.generation).name());
+                return Err(CaskError::corrupt(&path, 0, "its rows are not those of a load"));
+            };
+            let place = (row.kind, KeyHash::of(redo.hash_seed, row.key), at);
+            follow_record((&keydir, &redo.cache), &mut redo.usage, place, || {
+                let row = row_of(row, &mut value);
+                Row { value: row.value.filter(|_| has_value), ..row }
+            });
+            Ok(())
+        };
+        // A key list takes at most an eighth of its file.
+        self.expect_flush(state.end as usize / 8)?;
+        let put_key = |row: &Record<'_>, at| put(self, row, at, false);
+        let is_done = walk_long_keys(&ident, (&state, &*file), put_key).map_err(of_cask)?;
         let mut reader = FrameReader::new(&ident, &state, file.clone()).map_err(of_cask)?;
-        let (mut value, mut size) = (Vec::new(), LOAD_WINDOW);
+        let mut size = if is_done { 0 } else { LOAD_WINDOW };
         while size > 0 {
             self.expect_flush(size.max(LOAD_WINDOW))?;
             size = 0;
-            let put = |row: &Record<'_>, position: u64, _: &[u8]| {
-                let at = Location::in_block(state.generation, position, row.size());
-                let at = at.filter(|_| (row.table, row.kind) == (record.table, RecordKind::Put));
-                let Some(at) = at else {
-                    let path = ident.dir.join(ShardFile::Data(state.generation).name());
-                    return Err(CaskError::corrupt(&path, 0, "its rows are not those of a load"));
-                };
-                let place = (row.kind, KeyHash::of(self.hash_seed, row.key), at);
-                follow_record((&keydir, &self.cache), &mut self.usage, place, || {
-                    row_of(row, &mut value)
-                });
+            let has_more = reader.next(|row, position, _| {
                 size += row.size();
-                Ok(())
-            };
-            let has_more = reader.next(put).map_err(of_cask)?;
-            size = if has_more { size.max(1) } else { 0 };
+                put(self, row, Location::in_block(state.generation, position, row.size()), true)
+            });
+            size = if has_more.map_err(of_cask)? { size.max(1) } else { 0 };
         }
         let rows = std::iter::once((record.table, state.records as usize));
         self.usage.set_contents(state.generation, slotcask_cask::Contents::of_counts(rows));
