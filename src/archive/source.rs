@@ -219,6 +219,7 @@ impl Source for StoreSource {
     fn hold(&self, after: &[u64]) {
         let keep = |(at, shard): (usize, &Arc<Shard>)| {
             let after = after.get(at).copied().unwrap_or(0);
+            shard.role.note_reader();
             (after, shard.log.keep_from(after + 1))
         };
         // The new guards exist before the old ones end.

@@ -17,6 +17,8 @@ const STEP_MIN_MAX: u64 = 128 << 10;
 /// 1/`STEP_MAX_PART` of a full segment.
 const STEP_PART_OF_LOG: u64 = 16;
 const STEP_MAX_PART: u64 = 4;
+/// A segment is short up to this part of its full size.
+const SHORT_PART: u64 = 128;
 /// A flush of a stream has up to this many times the usual size.
 const STREAM_TIMES: usize = 8;
 
@@ -114,6 +116,12 @@ impl LogConfig {
     pub fn step_min(&self) -> u64 {
         let least = STEP_LEAST.min(self.segment_size);
         whole_blocks(self.segment_size / STEP_PART).clamp(least, STEP_MIN_MAX)
+    }
+
+    /// Bytes of a short segment, which openings read in less time than a checkpoint takes.
+    #[must_use]
+    pub fn short_size(&self) -> u64 {
+        (self.segment_size / SHORT_PART).max(self.step_min())
     }
 
     /// Size of a prepared segment while the log holds `used` bytes.

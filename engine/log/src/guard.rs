@@ -195,6 +195,12 @@ impl<S> Guard<'_, S> {
         }
     }
 
+    /// True until a resumed log has been woken for its first record.
+    #[must_use]
+    pub fn is_dormant(&self) -> bool {
+        self.locked.writer.is_dormant
+    }
+
     /// Returns whether writers will be refused once the open flush is full.
     #[must_use]
     pub fn is_queue_full(&self) -> bool {

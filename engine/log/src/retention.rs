@@ -93,6 +93,13 @@ impl<S> ShardLog<S> {
         self.retained.now.lock().has_led
     }
 
+    /// True if the history keeps the records that followers lack.
+    #[must_use]
+    pub fn keeps_for_followers(&self) -> bool {
+        let now = self.retained.now.lock();
+        now.has_led && now.limit != Some(0)
+    }
+
     /// True if a known follower lacks durable records.
     #[must_use]
     pub fn is_lacked(&self) -> bool {

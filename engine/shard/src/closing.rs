@@ -3,10 +3,10 @@
 //! | state of the shard | work before the log is closed |
 //! | --- | --- |
 //! | it has no new records | none, unless the opening has recovered a long log |
-//! | the log is small, and little space is unneeded | none: a replay costs less than the syncs of a checkpoint |
-//! | the log is longer | the active segment ends, and a checkpoint empties the log |
+//! | the log is short, and little space is unneeded | none: a replay costs less than the syncs of a checkpoint |
+//! | the log is longer | a long active segment ends, and a checkpoint empties the log |
 //! | much space is unneeded, and the shard is [small](Shard::is_small) | also merges, as in an idle shard |
-//! | watchers or unknown followers may resume from it | the same, but the active segment stays |
+//! | watchers, an archiver or unknown followers may resume from it | the same, but the active segment stays |
 //! | the shard waits for its leader | none, so that it can still roll back records that the leader lacks |
 
 use crate::error::{Error, Result};
@@ -17,8 +17,6 @@ use crate::state::ShardState;
 use parking_lot::MutexGuard;
 use std::sync::atomic::Ordering;
 
-/// A log is small up to this part of a segment, or up to the size of a new segment.
-const SMALL_LOG_PART: u64 = 128;
 /// A closing begins no merge after it has read this many segments' worth of data files.
 const READ_SEGMENTS_MAX: u64 = 32;
 
@@ -60,29 +58,29 @@ impl Shard {
     }
 
     fn empty_log(&self, upkeep: &mut Upkeep) -> Result<()> {
-        let config = self.log.config();
-        let small = (config.segment_size / SMALL_LOG_PART).max(config.step_min());
+        let short = self.log.config().short_size();
         let (has_written, has_changes, has_unlisted) = {
             let guard = self.lock();
-            let ShardState { tables, large, .. } = guard.state_ref();
+            let ShardState { tables, large, epoch_open, .. } = guard.state_ref();
             let has_dirty = tables.iter().flatten().any(|table| table.has_dirty());
             (
-                guard.position() > 0,
+                *epoch_open && guard.position() > 0,
                 has_dirty || large.unspilled_bytes() > 0,
                 large.unlisted.is_some(),
             )
         };
         let frees = has_written && self.has_space_to_free();
-        let is_long = (has_written || has_changes) && self.log.status().used_bytes > small;
+        let is_long = (has_written || has_changes) && self.log.status().used_bytes > short;
         if !(frees || is_long || has_unlisted) {
             return Ok(());
         }
         // The history keeps what known followers lack. Other readers have only the log, and so have the siblings of a
         // follower after its promotion.
         let role = &self.role;
-        let is_read =
-            role.was_watched() || role.follows() || (role.is_followed() && !self.log.has_led());
-        if !is_read && (frees || self.lock().end_place().1 > small) {
+        let is_read = role.was_read()
+            || role.follows()
+            || (role.is_followed() && !self.log.keeps_for_followers());
+        if !is_read && self.lock().end_place().1 > short {
             self.between();
             self.lock().rotate();
         }

@@ -11,7 +11,7 @@ pub struct ShardRole {
     awaits_leader: AtomicBool,
     has_heard: AtomicBool,
     is_followed: AtomicBool,
-    was_watched: AtomicBool,
+    was_read: AtomicBool,
 }
 
 impl ShardRole {
@@ -42,13 +42,14 @@ impl ShardRole {
         self.is_followed.store(true, Relaxed);
     }
 
-    pub(crate) fn note_watcher(&self) {
-        self.was_watched.store(true, Relaxed);
+    /// Records that a watcher or an archiver reads the log, and may resume after the next opening.
+    pub fn note_reader(&self) {
+        self.was_read.store(true, Relaxed);
     }
 
-    /// True if the shard has had a watcher since the opening.
-    pub(crate) fn was_watched(&self) -> bool {
-        self.was_watched.load(Relaxed)
+    /// True if the shard has had such a reader since the opening.
+    pub(crate) fn was_read(&self) -> bool {
+        self.was_read.load(Relaxed)
     }
 
     #[inline]

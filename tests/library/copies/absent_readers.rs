@@ -151,3 +151,50 @@ fn a_former_leader_resumes_from_its_successor() {
     until("the history has left", || history_bytes(&promoted) == 0);
     former.close().unwrap();
 }
+
+#[test]
+fn without_a_history_a_follower_resumes_from_the_last_segment_of_a_closed_leader() {
+    let (store, dir) = led(options(), 0);
+    store.close().unwrap();
+    let store = options().history_limit(0).open(store.path()).unwrap();
+    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let table = store.cask("hot").unwrap();
+    (0..40).for_each(|_| table.put("key", [2; 1000]).unwrap());
+    leader.stop();
+    assert!(!copies(&reopen(store), &dir));
+}
+
+#[test]
+fn a_watcher_of_a_lone_store_resumes_after_a_closing_and_another_short_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Options::new().durability(Durability::Buffered).open(dir.path()).unwrap();
+    let posts = store.map::<u32, Vec<u8>>("posts").unwrap();
+    let position = posts.watch().start().unwrap().position();
+    (0..3000).for_each(|_| posts.put(&0, &[1; 1000]).unwrap());
+    let store = reopen(store);
+    let posts = store.map::<u32, Vec<u8>>("posts").unwrap();
+    let mut watcher = posts.watch().from(position).start().unwrap();
+    assert_eq!(watcher.by_ref().take(3000).flatten().count(), 3000);
+    (0..3000).for_each(|_| posts.put(&0, &[2; 1000]).unwrap());
+    store.sync().unwrap();
+    assert_eq!(watcher.by_ref().take(3000).flatten().count(), 3000);
+    let (position, store) = (watcher.position(), reopen(store));
+    store.map::<u32, Vec<u8>>("posts").unwrap().put(&1, &[3]).unwrap();
+    let posts = reopen(store).map::<u32, Vec<u8>>("posts").unwrap();
+    assert!(posts.watch().from(position).start().unwrap().next().unwrap().is_ok());
+}
+
+#[cfg(feature = "archive")]
+#[test]
+fn a_closing_keeps_the_records_that_a_stopped_archiver_lacks() {
+    use slotcask::archive::{ArchiveOptions, Archiver};
+    let dir = tempfile::tempdir().unwrap();
+    let store =
+        Options::new().durability(Durability::Buffered).open(dir.path().join("db")).unwrap();
+    let table = store.cask("hot").unwrap();
+    let archiver = Archiver::start(&store, &ArchiveOptions::new(dir.path().join("archive")));
+    let archiver = archiver.unwrap();
+    archiver.flush(PATIENCE).and_then(|_| archiver.stop(PATIENCE)).unwrap();
+    (0..1000).for_each(|_| table.put("key", [2; 1000]).unwrap());
+    assert!(reopen(store).recovery().shards[0].records_read >= 1000);
+}

@@ -3,7 +3,7 @@
 //! [`Opening::read`] lists the directory and reads the manifest. [`Opening::scan`] walks the chain of flushes, passes
 //! each record to a visitor, and decides by the table in [`rows`] whether the end of the log is valid.
 //! [`Opening::start`] writes a new manifest and a new segment. The segment begins with the records that were accepted
-//! but are not proven to be durable. Existing files are never appended to.
+//! but are not proven to be durable. Only a closed log can [continue](Opening::allow_resume) in its files instead.
 
 mod opening;
 mod resume;

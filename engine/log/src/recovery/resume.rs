@@ -10,6 +10,7 @@ use crate::recovery::opening::{Opening, manifest_size};
 use crate::recovery::scan::ScanEnd;
 use crate::segments::Prepared;
 use crate::shard::ShardLog;
+use slotcask_format::BLOCK_SIZE;
 use slotcask_format::manifest::ManifestState;
 use slotcask_format::segment::SEGMENT_DATA_OFFSET;
 use slotcask_io::OpenMode;
@@ -45,7 +46,9 @@ impl Opening {
         let ends_there = used == end.placed.len()
             && end.pending.is_empty()
             && end.ends.last_key_value() == Some((&clean.generation, &clean.offset));
-        if !is_tidy || !ends_there {
+        // A long segment has stayed for the log's readers. It may leave without the records of this run.
+        let is_short = clean.offset <= self.config.short_size() + BLOCK_SIZE as u64;
+        if !is_tidy || !ends_there || !is_short {
             return Ok(None);
         }
         let size = manifest_size(&self.config);

@@ -69,7 +69,7 @@ impl Shard {
     /// Returns the tables to list in the manifest that drops these expired rows of cask tables.
     pub(crate) fn unnamed_with(&self, vanished: &[Vanished]) -> BTreeSet<u32> {
         let mut guard = self.lock();
-        if !guard.state_ref().epoch_open || self.role.follows() {
+        if !guard.state_ref().epoch_open || guard.is_dormant() || self.role.follows() {
             vanished.iter().for_each(|gone| guard.owe(gone.table));
         }
         guard.state().unnamed.list()

@@ -174,7 +174,7 @@ impl Source for Shards {
         }
         for shard in &self.shards {
             if now.0 != before.0 {
-                shard.role.note_watcher();
+                shard.role.note_reader();
                 let mut watched = shard.watched.write();
                 if now.0 {
                     watched.insert(table)
