@@ -330,10 +330,20 @@ impl sealed::Sealed for TableView<CaskTable> {
     }
 
     fn is_there(&self, scan: &Cursor) -> Result<bool> {
-        match self.sees_copy(scan) {
-            Some(is_live) => Ok(is_live),
-            None => self.copy_to(self.table.route_of(scan.hit()), scan.key(), &mut Vec::new()),
+        if let Some(is_live) = self.sees_copy(scan) {
+            return Ok(is_live);
         }
+        // A row whose value is not cached has no sequence. It is unchanged if its whole shard or file is.
+        let route = self.table.route_of(scan.hit());
+        let at = self.table.keydir(route.shard).get(route.hash);
+        let is_old = |at: slotcask_cask::Location| {
+            let last = self.table.store.shelves[route.shard].files.last_sequence(at.generation());
+            last.is_some_and(|last| self.snapshot.sees(route.shard, last))
+        };
+        if at.is_some_and(|at| self.snapshot.changed_shard(route.shard).is_none() || is_old(at)) {
+            return Ok(self.snapshot.is_live(scan.copied().row.expires_ms.unwrap_or(0)));
+        }
+        self.copy_to(route, scan.key(), &mut Vec::new())
     }
 }
 

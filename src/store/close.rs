@@ -25,8 +25,10 @@ impl StoreInner {
         if self.using.end() {
             return if *closed_well { Ok(()) } else { Err(Error::Closed) };
         }
-        self.watches.close();
         stop_merges(&self.shards);
+        // Watched tables log the keys of their expired rows, so this comes first.
+        self.shards.iter().for_each(|shard| shard.expire_before_closing());
+        self.watches.close();
         self.leases.stop();
         // Wait until any catalogue change or new epoch in progress is complete. Writers that have already passed the
         // `using` check are refused under the shard lock.

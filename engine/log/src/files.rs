@@ -65,6 +65,12 @@ impl Files {
         files.get(&generation).map(|entry| (entry.file.clone(), *entry.sequences.start()))
     }
 
+    /// Returns the highest sequence that the file with this generation can contain.
+    #[must_use]
+    pub fn last_sequence(&self, generation: u64) -> Option<u64> {
+        self.by_generation.read().get(&generation).map(|entry| *entry.sequences.end())
+    }
+
     /// True when the file can hold a record with this sequence. A recycled file may still contain old records, which
     /// all have lower sequences.
     #[must_use]

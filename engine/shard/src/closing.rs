@@ -3,7 +3,7 @@
 //! | state of the shard | work before the log is closed |
 //! | --- | --- |
 //! | it has no new records | none, unless the opening has recovered a long log |
-//! | the log is short, and little space is unneeded | none: a replay costs less than the syncs of a checkpoint |
+//! | the log is short, changes no catalogue, and little space is unneeded | none: a replay costs less than the syncs of a checkpoint |
 //! | the log is longer | a long active segment ends, and a checkpoint empties the log |
 //! | much space is unneeded, and the shard is [small](Shard::is_small) | also merges, as in an idle shard |
 //! | watchers, an archiver or unknown followers may resume from it | the same, but the active segment stays |
@@ -16,11 +16,28 @@ use crate::shard::{Shard, Upkeep};
 use crate::state::ShardState;
 use parking_lot::MutexGuard;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+/// A closing removes expired rows in at most this many rounds.
+const EXPIRY_ROUNDS_MAX: usize = 64;
 /// A closing begins no merge after it has read this many segments' worth of data files.
 const READ_SEGMENTS_MAX: u64 = 32;
 
 impl Shard {
+    /// Removes expired rows before writers are refused. A short run ends before the shard's thread would get to them.
+    pub fn expire_before_closing(&self) {
+        if !self.options.background || !self.expires_within(Duration::ZERO) {
+            return;
+        }
+        let upkeep = &mut self.upkeep.lock();
+        // After a failure the rows stay hidden, and the next run removes them.
+        for _ in 0..EXPIRY_ROUNDS_MAX {
+            if !matches!(self.expire_due(upkeep), Ok(true)) {
+                break;
+            }
+        }
+    }
+
     /// Flushes, frees space, and marks the end of the log.
     pub fn close(&self) -> Result<()> {
         if self.closed.swap(true, Ordering::AcqRel) {
@@ -71,16 +88,13 @@ impl Shard {
         };
         let frees = has_written && self.has_space_to_free();
         let is_long = (has_written || has_changes) && self.log.status().used_bytes > short;
-        if !(frees || is_long || has_unlisted) {
+        // Tools look for tables in the manifest.
+        let listed = || self.log.manifest_state().ddl.map_or(0, |ddl| ddl.number);
+        let has_new_tables = has_written && listed() < self.lock().state_ref().catalogue.number();
+        if !(frees || is_long || has_unlisted || has_new_tables) {
             return Ok(());
         }
-        // The history keeps what known followers lack. Other readers have only the log, and so have the siblings of a
-        // follower after its promotion.
-        let role = &self.role;
-        let is_read = role.was_read()
-            || role.follows()
-            || (role.is_followed() && !self.log.keeps_for_followers());
-        if !is_read && self.lock().end_place().1 > short {
+        if !self.has_unknown_readers() && self.lock().end_place().1 > short {
             self.between();
             self.lock().rotate();
         }

@@ -26,7 +26,9 @@ fn found(place: &Place, ending: &str, bytes: &[u8]) -> (PathBuf, usize) {
 
 #[test]
 fn in_a_log_segment() {
-    let place = loaded();
+    // A closing keeps only a short log.
+    let place = Place::with_table(8, 16);
+    slotcask_with_input(&["load", &place.db(), "t"], tsv(1000).as_bytes()).exits(0);
     let (segment, at) = found(&place, ".segment", b"k0000007");
     flip(&segment, at);
     let name = segment.file_name().unwrap().to_str().unwrap();

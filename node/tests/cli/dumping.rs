@@ -10,8 +10,10 @@ fn log_manifest_and_slots_have_lines() {
         let dump = slotcask(&[&["dump"], what, &[&place.db(), "--shard", "0"]].concat()).exits(0);
         assert!(!dump.stdout.is_empty(), "{what:?}");
     }
-    let slots = slotcask(&["dump", "slots", &place.db(), "t"]).exits(0);
-    assert!(!slots.stdout.is_empty());
+    let row = "key 61626364 value 65666768";
+    slotcask(&["dump", "slots", &place.db(), "t"]).exits(0).prints(row).prints(" record ");
+    slotcask(&["merge", &place.db()]).exits(0);
+    slotcask(&["dump", "slots", &place.db(), "t"]).exits(0).prints(row).prints(" Live ");
 }
 
 #[test]
@@ -37,6 +39,7 @@ fn changes_are_what_the_log_says_from_a_sequence_on() {
     assert_eq!(puts(&later).last(), all.last());
     let beyond = (last.parse::<u64>().unwrap() + 1).to_string();
     assert_eq!(lines(&["--from", &beyond]), Vec::<String>::new());
+    slotcask(&["merge", &place.db()]).exits(0);
     slotcask(&["dump", "changes", &place.db(), "--from", "1"]).fails(2).says("can be read from");
     slotcask(&["dump", "changes", &place.db(), "--shard", "99"]).fails(2).says("there is no shard");
 }

@@ -6,8 +6,10 @@ use std::path::Path;
 #[test]
 fn all_rows_but_the_damaged_one_are_in_the_new_store() {
     let place = Place::with_table(8, 16);
-    slotcask_with_input(&["load", &place.db(), "t"], tsv(2000).as_bytes()).exits(0);
+    slotcask_with_input(&["load", &place.db(), "t"], tsv(1000).as_bytes()).exits(0);
     let db = place.db();
+    // A closing keeps this short log, and takes a checkpoint for the new table.
+    slotcask(&["create", &db, "--table", "other", "--kind", "cask"]).exits(0);
     let damage = |ending: &str| {
         for path in files_ending(Path::new(&db), ending) {
             let held = std::fs::read(&path).unwrap();
@@ -24,9 +26,9 @@ fn all_rows_but_the_damaged_one_are_in_the_new_store() {
     damage(".slots");
     slotcask(&["get", &db, "t", "k0000001"]).fails(3);
     let (first, second) = (format!("{db}-first"), format!("{db}-second"));
-    assert_eq!(salvage(&first, 0), Some(2000), "the log has the row as well");
+    assert_eq!(salvage(&first, 0), Some(1000), "the log has the row as well");
     damage(".segment");
-    assert_eq!(salvage(&second, 1), Some(1999));
+    assert_eq!(salvage(&second, 1), Some(999));
     slotcask(&["check", &second]).exits(0);
     slotcask(&["get", &second, "t", "k0000001"]).exits(0);
     slotcask(&["get", &second, "t", "k0000007"]).exits(1);

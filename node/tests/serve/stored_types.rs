@@ -4,7 +4,8 @@ use crate::common::{Client, Place, Server, json, run, slotcask};
 use slotcask::Store;
 
 fn with_server(db: &str, f: impl FnOnce(&mut Client)) {
-    let mut server = Server::start(db, &[]);
+    // `watch` reads the changes after the server has closed its store.
+    let mut server = Server::start(db, &["--history-size", "256M"]);
     f(&mut server.client());
     server.signal("TERM");
     assert!(server.ended().success());

@@ -114,3 +114,18 @@ fn a_segment_of_deletes_is_read_while_a_data_file_has_their_rows() {
     let map = store.map::<u32, Vec<u8>>("rows").unwrap();
     assert_eq!((map.get(&7).unwrap(), map.len()), (None, 199));
 }
+
+#[test]
+fn an_idle_store_keeps_overwritten_rows_for_a_slow_watcher_and_one_that_has_left() {
+    let world = World::new(16 * MIB);
+    let store = world.open();
+    let map = store.map::<u32, Vec<u8>>("rows").unwrap();
+    let watcher = map.watch().start().unwrap();
+    let position = watcher.position();
+    (0..2000).for_each(|_| map.put(&0, &[1; 4000]).unwrap());
+    world.wait(&store, 200);
+    drop(watcher);
+    world.wait(&store, 200);
+    map.watch().from(position).start().unwrap();
+    assert!(store.stats().unwrap().shards[0].checkpoints <= 1, "and does not try again and again");
+}

@@ -122,3 +122,35 @@ fn a_value_that_a_reading_run_saw_expire_stays_expired_if_the_clock_goes_back() 
     assert_eq!(read(&open(clock)).0, None);
     assert_eq!(read(&open(Arc::new(SimClock::new()))).0, None);
 }
+
+#[test]
+fn a_short_run_that_writes_removes_the_rows_that_have_expired() {
+    let (disk, clock) = (closed_store(1), Arc::new(SimClock::new()));
+    let minute = Duration::from_secs(60);
+    for run in 0..5_u32 {
+        let env = Env { clock: clock.clone(), ..env_of(run.into(), &disk) };
+        let store = options(1).background(true).flush_interval(minute).open_in(env, ROOT).unwrap();
+        let cache = store.map::<u32, String>("cache").unwrap();
+        assert_eq!(cache.len(), u64::from(run > 0), "only the last run's row is left");
+        cache.put_with(&run, "page", &WriteOptions::new().ttl(Duration::from_secs(5))).unwrap();
+        store.close().unwrap();
+        clock.advance(minute);
+    }
+}
+
+#[test]
+fn the_keys_of_long_values_need_no_reads_after_an_opening() {
+    let disk = closed_store(1);
+    let store = open(&disk, 1);
+    let rows = Vec::from_iter((0..1000_u32).map(|key| (key, vec![1_u8; 1000])));
+    store.map::<u32, Vec<u8>>("long").unwrap().put_many(&rows).unwrap();
+    store.close().unwrap();
+    let map = open(&disk, 1).map::<u32, Vec<u8>>("long").unwrap();
+    let reads = count(&disk, &[OpKind::Read]);
+    let mut keys = map.keys().map(Result::unwrap);
+    assert!(keys.by_ref().take(10).eq(0..10));
+    // The loop shows the rows of its beginning.
+    map.put(&5000, &[2]).and_then(|()| map.delete(&900)).unwrap();
+    assert!(keys.eq(10..1000));
+    assert!(count(&disk, &[OpKind::Read]) < reads + 5);
+}

@@ -226,7 +226,8 @@ pub fn dump_layers(
 }
 
 /// Passes the slots of a fixed table to `out`, one per line, as they were at the last checkpoint. Skips slots that were
-/// never used. Changes since the last checkpoint are only in the log.
+/// never used. Changes since the last checkpoint are only in the log. If the store was closed, the table's records among
+/// them follow, as in [`dump_log`].
 ///
 /// # Errors
 /// [`Error::TableKind`] for another kind. Returns [`Error::Locked`] in the same cases as [`dump_log`]. Other errors if
@@ -237,7 +238,7 @@ pub fn dump_slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)
 
 fn slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)) -> Result<()> {
     let (context, count) = context(env, root)?;
-    let mut found = false;
+    let (mut found, mut newer) = (false, Vec::new());
     for number in 0..count {
         let of_log = |error| Error::of_log(error, u32::from(number));
         let ident = context.ident(number);
@@ -254,6 +255,7 @@ fn slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)) -> Resu
         if !is_on_shard(&state.schema, number) {
             continue;
         }
+        newer.extend(opening.state().clean.map(|_| (number, state.table)));
         let layout = SlotLayout::of(&state.schema);
         let seed = slot_seed(context.store, number, state.table);
         let mut print = |slot: u32, bytes: &[u8]| {
@@ -285,5 +287,27 @@ fn slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)) -> Resu
             slots.zip(first..).for_each(|(bytes, slot)| print(slot, bytes));
         }
     }
+    // A closing leaves a short log without a checkpoint.
+    for (shard, table) in newer {
+        let mut opening = slotcask_shard::open_log(&context, shard)?;
+        let from = opening.state().redo_sequence;
+        opening.scan(from, &mut Newer { table, from, printer: Printer { shard, out } })?;
+    }
     if found { Ok(()) } else { Err(Error::NoSuchTable { table: table.to_owned() }) }
+}
+
+/// Prints the records of a table from a sequence on.
+struct Newer<'a> {
+    table: u32,
+    from: u64,
+    printer: Printer<'a>,
+}
+
+impl LogVisitor for Newer<'_> {
+    type Error = Error;
+
+    fn record(&mut self, record: &Record<'_>) -> Result<()> {
+        let is_newer = record.table == self.table && record.sequence >= self.from;
+        if is_newer { self.printer.record(record) } else { Ok(()) }
+    }
 }

@@ -153,24 +153,29 @@ impl Shard {
         }
         let estimate = freeing.estimate.filter(|it| self.still_holds(it));
         let estimate = *freeing.estimate.insert(estimate.unwrap_or_else(|| self.estimate()));
-        freeing.left = freeing.left.min(estimate.unneeded);
+        let has_removals = removed.is_beyond(freeing.freed) || has_slots;
+        let unneeded = estimate.unneeded.saturating_sub(self.kept_for_readers());
+        freeing.left = freeing.left.min(unneeded);
+        let unneeded = if has_removals { estimate.unneeded } else { unneeded };
         let least = estimate.worth(UNNEEDED_MIN).max(written / seconds * QUIET_PART);
-        let is_worth = estimate.unneeded >= least + 2 * freeing.left;
+        let is_worth = unneeded >= least + 2 * freeing.left;
         freeing.due_since = freeing.due_since.or(Some(now)).filter(|_| is_worth);
         let delay = if self.has_log_readers() { READERS_DELAY } else { Duration::ZERO };
-        let is_settled = self.is_replicated();
+        // A watcher may be slow, and overwrites alone are no reason to cut it off.
+        let is_settled = self.is_replicated() && self.watched.read().is_empty();
         let is_due = freeing.due_since.is_some_and(|since| {
             let has_waited = now + delay >= since + QUIET_DELAY;
-            removed.is_beyond(freeing.freed) || has_slots || (has_waited && is_settled)
+            has_removals || (has_waited && is_settled)
         });
         if freeing.closed.is_none() && is_due {
             // A further segment for each attempt would use up the log.
             if upkeep.checkpoint_failed.is_some() {
                 return self.checkpoint_or_wait(upkeep, &mut || self.between());
             }
-            // Before the first write, the active segment is small.
+            let keeps_segment = !has_removals && self.has_unknown_readers();
+            // Before the first write, the active segment is short.
             let mut guard = self.lock();
-            let is_closed = guard.rotate() || !guard.state_ref().epoch_open;
+            let is_closed = keeps_segment || guard.rotate() || !guard.state_ref().epoch_open;
             freeing.closed = is_closed.then_some((now, removed));
         }
         let closed = freeing.closed.take_if(|(since, _)| is_due && now >= *since + delay);
@@ -226,9 +231,12 @@ impl Shard {
         self.shrink();
         let (position, removed) = self.position_and_removed();
         // The records from the time of the readers are still in the log, and the next turn frees them.
-        let has_more = self.has_log_readers()
-            && (removed.is_beyond(upkeep.freeing.freed) || self.lock().end_place().1 > REMOVED_MIN);
-        upkeep.freeing.left = if has_more { 0 } else { self.estimate().unneeded };
+        let kept = self.kept_for_readers();
+        let has_logged = self.lock().end_place().1 > kept + REMOVED_MIN;
+        let has_more =
+            self.has_log_readers() && (removed.is_beyond(upkeep.freeing.freed) || has_logged);
+        let left = self.estimate().unneeded.saturating_sub(kept);
+        upkeep.freeing.left = if has_more { 0 } else { left };
         (upkeep.freeing.position, upkeep.freeing.estimate) = (position, None);
         true
     }
@@ -269,6 +277,17 @@ impl Shard {
     /// True if watchers or followers may read the log.
     pub(crate) fn has_log_readers(&self) -> bool {
         self.role.is_followed() || !self.watched.read().is_empty()
+    }
+
+    /// True if readers that the history does not know may resume from the log: watchers, an archiver, followers of a store
+    /// without a history, and the siblings of a follower after its promotion. Only removals end the active segment then.
+    pub(crate) fn has_unknown_readers(&self) -> bool {
+        let role = &self.role;
+        role.was_read() || role.follows() || (role.is_followed() && !self.log.keeps_for_followers())
+    }
+
+    fn kept_for_readers(&self) -> u64 {
+        if self.has_unknown_readers() { self.lock().end_place().1 } else { 0 }
     }
 
     /// Drops the free slots at the end of each fixed table, when a checkpoint begins. Snapshots and copies need them.

@@ -260,7 +260,9 @@ impl Shard {
         table: u32,
         now: impl Fn() -> u64,
     ) -> Result<u64> {
-        if let Some(len) = Some(now()).filter(|_| !self.has_left(snapshot)) {
+        // The check covers only the reads before it.
+        let len = now();
+        if !self.has_left(snapshot) {
             return Ok(len);
         }
         let guard = self.lock();
@@ -278,9 +280,12 @@ impl Shard {
         snapshot: &OpenSnapshot,
         (table, part): (u32, &Part),
     ) -> Result<slotcask_large::View> {
-        if let Some(view) = Some(part.view()).filter(|_| !self.has_left(snapshot)) {
+        // The check covers only the reads before it.
+        let view = part.view();
+        if !self.has_left(snapshot) {
             return Ok(view);
         }
+        drop(view);
         let guard = self.lock();
         let views = guard.state_ref().views_since(snapshot, table)?;
         let kept = views.iter().find_map(|view| view.large.get(&table).cloned());
