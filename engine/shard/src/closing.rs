@@ -105,7 +105,10 @@ impl Shard {
         if merges && let Err(error) = self.merge_at_closing(upkeep) {
             tracing::warn!(shard = self.number, %error, "could not free the space of dead records at the closing");
         }
-        self.end_freeing(upkeep);
+        if self.end_freeing(upkeep) {
+            // Otherwise a power failure could bring back the deleted files.
+            self.env.disk.sync_dir(&self.log.ident().dir)?;
+        }
         Ok(())
     }
 

@@ -229,6 +229,9 @@ impl Shard {
             tracing::warn!(shard = self.number, %error, "could not release unused space of a slot file");
         }
         self.shrink();
+        // A long active segment grows again at once, and that must not look like new unneeded space.
+        let _ = self.prepare();
+        upkeep.freeing.due_since = None;
         let (position, removed) = self.position_and_removed();
         // The records from the time of the readers are still in the log, and the next turn frees them.
         let kept = self.kept_for_readers();
