@@ -96,7 +96,12 @@ impl Shard {
         }
         if !self.has_unknown_readers() && self.lock().end_place().1 > short {
             self.between();
-            self.lock().rotate();
+            // A log at its limit has no new segment before a checkpoint has freed one.
+            if !self.lock().rotate() && self.log.is_at_limit() {
+                self.checkpoint(upkeep, &mut || {})?;
+                self.between();
+                self.lock().rotate();
+            }
         }
         let merges = frees && self.is_small() && self.options.merge_rate.is_none();
         self.stopping.store(!merges, Ordering::Relaxed);

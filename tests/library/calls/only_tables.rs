@@ -83,8 +83,8 @@ fn tables_without_their_order_serve_gets_and_loops() {
         let (fixed, cask) = (store.open_table("fixed").unwrap(), store.open_cask("cask").unwrap());
         assert_eq!(fixed.iter().map(Result::unwrap).count(), 190);
         assert_eq!(cask.iter().map(Result::unwrap).count(), 190);
-        assert_eq!(cask.get(77_u64.to_be_bytes()).unwrap().unwrap(), b"77");
-        assert_eq!(fixed.get(7_u64.to_be_bytes()).unwrap(), None);
+        assert_eq!(cask.get(77_u64.swap_bytes().to_le_bytes()).unwrap().unwrap(), b"77");
+        assert_eq!(fixed.get(7_u64.swap_bytes().to_le_bytes()).unwrap(), None);
         let map = store.map::<u64, String>("cask").map(drop);
         for refused in [fixed.scan().map(drop), cask.scan().map(drop), map] {
             assert_says(&refused.unwrap_err(), &["option omit_order"]);

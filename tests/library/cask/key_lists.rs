@@ -33,7 +33,7 @@ fn fill(store: &Store, len: usize) -> Rows {
     for (key, value) in pairs(len).chain(pairs(len + 1).step_by(10)) {
         map.put(&key, &value).unwrap();
         if key % 100 == 0 {
-            other.put(key.to_be_bytes(), "other").unwrap();
+            other.put(key.swap_bytes().to_le_bytes(), "other").unwrap();
         }
         rows.insert(key, value);
     }
@@ -182,5 +182,6 @@ fn a_power_loss_at_any_call_of_a_checkpoint_or_merge_loses_no_key() {
     disk.unwatch();
     let [hint] = &files_named(&disk, 0, "hint")[..] else { panic!("{:?}", disk.files()) };
     assert_eq!(disk.read_all(hint).unwrap()[4096 + 8..][..4], *b"SCHK");
-    assert!(moments.try_iter().map(|moment| opening(&crash(&moment), &rows)).count() > 10);
+    let opened = Vec::from_iter(moments.try_iter().map(|moment| opening(&crash(&moment), &rows)));
+    assert!(opened.len() > 10);
 }
