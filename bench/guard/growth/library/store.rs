@@ -165,6 +165,8 @@ pub fn measure(meter: &mut Meter<'_>, run: &Run<'_>) -> Outcome<()> {
     clock.minute(store)?;
     meter.once("store: expiry", &mut || clock.minute(store))?;
     meter.once("store: backup", &mut || done(store.backup(run.dir.join("backup"))))?;
+    // A closing that ends a long segment would write enough records to replace the manifest.
+    store.rotate()?;
     renew_manifest(store, path)?;
     meter.once("store: closing", &mut || done(store.close()))
 }

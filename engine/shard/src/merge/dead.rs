@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// Files of at most this part of a segment in all are merged, if they make a checkpoint read dead segments.
 const HINDERING_PART: u64 = 8;
+/// Debug builds compare the statistics with the keydirs up to this number of keys.
+const CHECKED_KEYS_MAX: u64 = 1000;
 
 impl Shard {
     /// Removes the unneeded files from `inputs`. `others` must contain all other data files. Returns those of them whose
@@ -48,8 +50,12 @@ impl Shard {
     }
 }
 
-/// True if the statistics of all files agree with the keydirs.
+/// True if the statistics of all files agree with the keydirs. Checks only small shards, such as those of simulations,
+/// because it visits every key.
 fn counts_live_records(state: &ShardState) -> bool {
+    if state.casks.values().map(|keydir| keydir.len()).sum::<u64>() > CHECKED_KEYS_MAX {
+        return true;
+    }
     let (mut live, mut places) = (BTreeMap::new(), Vec::new());
     for keydir in state.casks.values().filter(|keydir| !keydir.is_empty()) {
         keydir.stripes().for_each(|stripe| keydir.places_of(stripe, &mut places));
