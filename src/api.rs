@@ -10,7 +10,7 @@ use crate::store::{Entry, NamedTable, Passage, StoreHandle, other_kind, writable
 use crate::table::Table;
 use crate::ticket::Ticket;
 use crate::watch::{Pairs, Watch, Watcher};
-use crate::write::{self, WriteTable};
+use crate::write::{self, Wait, WriteTable};
 use slotcask_shard::Error;
 use slotcask_shard::TableHandle;
 use slotcask_shard::{CaskShared, LargeShared, Result, TableInfo, TableShared, WaitPolicy};
@@ -212,11 +212,8 @@ macro_rules! table {
                 options: &WriteOptions,
             ) -> Result<()> {
                 writable!(self, table => table.put_with(key, value, options));
-                let deadline = self.store.deadline(options);
-                let policy = WaitPolicy::Until(deadline);
-                let (shard, sequence) =
-                    write::put(self, key.as_ref(), value.as_ref(), options, policy)?;
-                self.store.finish(shard, sequence, options, deadline)
+                let wait = Wait::Durability(self.store.deadline(options));
+                write::put(self, key.as_ref(), value.as_ref(), options, wait).map(drop)
             }
 
             /// Stores many pairs. Each pair is atomic by itself. With `Sync` durability, all pairs are durable when
@@ -275,8 +272,8 @@ macro_rules! table {
                 options: &WriteOptions,
             ) -> Result<Ticket> {
                 writable!(self, table => table.write_with(key, value, options));
-                let policy = WaitPolicy::Until(self.store.deadline(options));
-                let accepted = write::put(self, key.as_ref(), value.as_ref(), options, policy)?;
+                let wait = Wait::Room(self.store.deadline(options));
+                let accepted = write::put(self, key.as_ref(), value.as_ref(), options, wait)?;
                 Ok(self.store.ticket(accepted))
             }
 
@@ -312,7 +309,7 @@ macro_rules! table {
             ) -> Result<Ticket> {
                 writable!(self, table => table.try_write_with(key, value, options));
                 let (key, value) = (key.as_ref(), value.as_ref());
-                Ok(self.store.ticket(write::put(self, key, value, options, WaitPolicy::None)?))
+                Ok(self.store.ticket(write::put(self, key, value, options, Wait::Nothing)?))
             }
 
             /// Deletes `key`. Returns whether it existed.

@@ -5,7 +5,7 @@
 use crate::cask::CaskTable;
 use crate::options::{Durability, WriteOptions};
 use crate::store::writable;
-use crate::write::{self, WriteTable};
+use crate::write::{self, Wait, WriteTable};
 use slotcask_cask::KeyHash;
 use slotcask_format::record::record_size;
 use slotcask_format::sorted::ROW_SIZE_MAX;
@@ -227,7 +227,8 @@ impl<'a> Loader<'a> {
         let shard = self.table.route(key).shard;
         if record_size(0, key.len(), value.len()) > ROW_SIZE_MAX {
             self.commit_pending()?;
-            write::put(self.table, key, value, &self.options, self.policy())?;
+            let wait = Wait::Room(self.table.store.deadline(&self.options));
+            write::put(self.table, key, value, &self.options, wait)?;
             if !self.chunks[shard].entries.is_empty() {
                 self.chunks[shard].push(key, None);
             }

@@ -2,15 +2,11 @@
 
 use crate::options::{Durability, WriteOptions};
 use crate::store::StoreInner;
-use slotcask_format::schema::TableKind;
-use slotcask_shard::{
-    Blocked, Change, HashedKey, Result, Shard, ShardGuard, Turn, WaitPolicy, WriteBlocked,
-};
+use slotcask_shard::{Blocked, Result, ShardGuard, WaitPolicy, WriteBlocked};
 use std::time::Duration;
 
 impl StoreInner {
-    /// Calls `write` under the lock of a shard, and retries while the write is blocked. Begins the epoch of this
-    /// opening if no write has done so.
+    /// Calls `write` under the lock of a shard, and retries while the write is blocked.
     #[inline]
     pub(crate) fn accept<T>(
         &self,
@@ -18,82 +14,50 @@ impl StoreInner {
         policy: WaitPolicy,
         write: impl FnMut(&mut ShardGuard<'_>) -> std::result::Result<T, WriteBlocked>,
     ) -> Result<T> {
-        let shard = &self.shards[shard];
-        self.accept_locked((shard, shard.lock()), policy, write)
+        self.accept_locked(self.shards[shard].lock(), policy, write)
     }
 
-    /// Applies a put, and the puts that other writers have posted meanwhile. If another writer has the lock, that
-    /// writer may apply this put. See [`Shard::lock_or_post`] for `touch`. Returns the sequence.
+    /// As [`StoreInner::accept`], for a caller that has the lock. Begins the epoch of this opening if no write has done so.
+    /// Returns without the lock, after any pause or eviction that the write has made due.
     #[inline(always)]
-    pub(crate) fn accept_put(
+    pub(crate) fn accept_locked<T>(
         &self,
-        kind: TableKind,
-        (shard, key, change): (usize, HashedKey<'_>, &Change<'_>),
-        policy: WaitPolicy,
-        touch: impl FnOnce(),
-    ) -> Result<u64> {
-        let shard = &self.shards[shard];
-        match shard.lock_or_post(key, (change, policy), touch) {
-            Turn::Locked(guard) => self.accept_locked((shard, guard), policy, move |guard| {
-                let sequence = guard.write_inline((kind, key), change)?;
-                guard.serve_posts();
-                Ok(sequence)
-            }),
-            Turn::Served(sequence) => {
-                if policy != WaitPolicy::None && shard.log.take_pace() {
-                    shard.wait(
-                        WriteBlocked::Behind(matches!(key, HashedKey::Cask(..))),
-                        0,
-                        policy,
-                    )?;
-                }
-                Ok(sequence)
-            }
-        }
-    }
-
-    #[inline(always)]
-    fn accept_locked<'a, T>(
-        &self,
-        (shard, mut guard): (&'a Shard, ShardGuard<'a>),
+        mut guard: ShardGuard<'_>,
         policy: WaitPolicy,
         mut write: impl FnMut(&mut ShardGuard<'_>) -> std::result::Result<T, WriteBlocked>,
     ) -> Result<T> {
-        loop {
-            let state = guard.state_ref();
-            if !state.accepts_records() {
+        let shard = guard.shard();
+        let done = loop {
+            if guard.state_ref().accepts_records() {
+                let blocked = match write(&mut guard) {
+                    Ok(done) => break done,
+                    Err(blocked) => blocked,
+                };
+                let made = guard.made();
+                drop(guard);
+                shard.wait(blocked, made, policy)?;
+            } else {
                 drop(guard);
                 // Returns an error if the store was closed.
                 self.begin_epoch()?;
-                guard = shard.lock();
-                continue;
             }
-            match write(&mut guard) {
-                Ok(done) => {
-                    let over = guard.over();
-                    let behind = match policy {
-                        WaitPolicy::None => {
-                            drop(guard);
-                            None
-                        }
-                        WaitPolicy::Until(_) => guard.finish(),
-                    };
-                    if let Some(table) = over {
-                        shard.make_room(table, policy);
-                    }
-                    if let Some(behind) = behind {
-                        shard.wait(behind, 0, policy)?;
-                    }
-                    return Ok(done);
-                }
-                Err(blocked) => {
-                    let made = guard.made();
-                    drop(guard);
-                    shard.wait(blocked, made, policy)?;
-                    guard = shard.lock();
-                }
+            guard = shard.lock();
+        };
+        let over = guard.over();
+        let behind = match policy {
+            WaitPolicy::None => {
+                drop(guard);
+                None
             }
+            WaitPolicy::Until(_) => guard.finish(),
+        };
+        if let Some(table) = over {
+            shard.make_room(table, policy);
         }
+        if let Some(behind) = behind {
+            shard.wait(behind, 0, policy)?;
+        }
+        Ok(done)
     }
 
     /// As [`StoreInner::accept`], under the locks of several shards, which ascend.

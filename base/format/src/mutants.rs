@@ -466,18 +466,11 @@ pub const PAGES: &[(&str, &str)] = &[
     ("merge_loses_last_run", "a merge forgets the records that it has gathered for sorting"),
 ];
 
-/// Planted bugs of streams, of the threads that help a shard, and of puts that another writer applies.
-/// `tests/library/faults/streams.rs` and `tests/library/calls/crowded_shard.rs` catch them.
+/// Planted bugs of streams, and of the threads that help a shard. `tests/library/faults/streams.rs` catches them.
 pub const LOAD: &[(&str, &str)] = &[
     ("stream_outgrows_spare", "a flush is larger than the spare in which an opening rewrites it"),
     ("stream_keeps_its_end", "the last flush of a stream is not written within the flush interval"),
     ("merge_outlives_its_end", "the copying thread keeps a merge that was cancelled"),
-    ("post_loses_expiry", "a put that another writer applies never expires"),
-    (
-        "post_is_applied_twice",
-        "a writer repeats a put that was applied while it waited for the lock",
-    ),
-    ("post_ignores_clear", "a posted put is applied to a table whose clear was interrupted"),
     (
         "stream_leaves_empty_flush",
         "a flush without records is left to the flusher, which waits for records",

@@ -177,7 +177,16 @@ fn maps(counts: &mut Counts, dir: &Path) -> Result<()> {
         })
     };
     counts.measure("map: transaction", 4000, || synced(store, 4000, transaction))?;
-    store.close()
+    store.close()?;
+
+    // The handles of a follower take the same path.
+    let reader = options(64 << 20).read_only(true).open_in(meter::env(), dir)?;
+    let (numbers, texts) =
+        (reader.map::<u64, u64>("numbers")?, reader.map::<u64, String>("texts")?);
+    each(4000, |n| texts.get(&mix(n)))?;
+    counts.measure("reader: get of a number", 4000, || each(4000, |n| numbers.get(&mix(n))))?;
+    counts.measure("reader: get of a text", 4000, || each(4000, |n| texts.get(&mix(n))))?;
+    reader.close()
 }
 
 /// An indexed map, and a queue.

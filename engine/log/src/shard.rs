@@ -225,15 +225,11 @@ impl<S> ShardLog<S> {
     /// Spins before sleeping: most holders release the lock sooner than a sleeping thread could wake.
     #[cold]
     fn lock_patiently(&self) -> MutexGuard<'_, Locked<S>> {
-        self.spin_for_lock(LOCK_SPINS).map_or_else(|| self.locked.lock(), |guard| guard.locked)
-    }
-
-    /// Takes the shard lock if it becomes free within `spins` spins.
-    pub fn spin_for_lock(&self, spins: u32) -> Option<Guard<'_, S>> {
-        (0..spins).find_map(|_| {
+        let spin = |_| {
             std::hint::spin_loop();
-            if self.locked.is_locked() { None } else { self.try_lock() }
-        })
+            if self.locked.is_locked() { None } else { self.locked.try_lock() }
+        };
+        (0..LOCK_SPINS).find_map(spin).unwrap_or_else(|| self.locked.lock())
     }
 
     /// The changes of the state, for readers without the lock.

@@ -61,8 +61,7 @@ impl TableHead {
         }
     }
 
-    /// Changes the bar. It holds for each write that takes the shard lock later. Call
-    /// [`Shard::recall_posts`](crate::Shard::recall_posts) afterwards.
+    /// Changes the bar. It holds for each write that takes the shard lock later.
     pub fn set_bar(&self, bar: Bar) {
         let number = match bar {
             Bar::None => 0,

@@ -68,8 +68,8 @@ mod worker;
 
 pub use apply::{
     Absent, Blocked, Change, Hashed, HashedKey, KeyRange, LoadFile, LoadPlan, Paged, RangeRemoval,
-    Row, ShardGuard, Step, TableRef, Turn, WaitPolicy, WriteBlocked, prefix_end,
-    try_lock_with_room, without_disk_waits, write_spanning,
+    Row, ShardGuard, Step, TableRef, WaitPolicy, WriteBlocked, prefix_end, try_lock_with_room,
+    without_disk_waits, write_spanning,
 };
 pub use bar::{Bar, is_unguarded, unguarded};
 pub use between_writes::between_writes;

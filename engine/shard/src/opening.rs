@@ -177,7 +177,6 @@ pub fn serve_shard(
         copier: Default::default(),
         desk: Arc::default(),
         large,
-        posts: Default::default(),
         flush_asked: AtomicBool::new(false),
         served_us: AtomicU64::new(0),
         merge_at_us: AtomicU64::new(0),

@@ -1,6 +1,6 @@
 //! A running shard: its log, its tables and its upkeep.
 
-use crate::apply::{Brake, Posts};
+use crate::apply::Brake;
 use crate::batch_mark::BatchMark;
 use crate::error::{Error, Result};
 use crate::expiry::{Freeing, Passes};
@@ -84,8 +84,6 @@ pub struct Shard {
     pub(crate) desk: Arc<Desk>,
     /// The spills and merges of large tables.
     pub large: LargeWork,
-    /// The puts that wait for the holder of the shard lock.
-    pub(crate) posts: CachePadded<Posts>,
     /// Changes with each batch of several records.
     pub batch_mark: BatchMark,
     /// Remaining pause time that writers owe for the last flush-sized amount of a nearly full log, in

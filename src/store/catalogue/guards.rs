@@ -99,7 +99,6 @@ impl StoreInner {
     pub(super) fn set_bar(&self, table: &TableHead, bar: Bar) {
         if ![bar, Bar::Gone].contains(&table.bar()) {
             table.set_bar(bar);
-            self.shards.iter().for_each(|shard| shard.recall_posts());
         }
     }
 }

@@ -1,7 +1,6 @@
-//! Several threads write to one shard, so that the holder of the lock applies the puts of the others.
+//! Several threads write to one shard, and meet at its lock.
 
 use crate::common::{ROOT, b, tiny, world};
-use crate::planted;
 use slotcask::{CaskOptions, Durability, Error, Expiry, Store, TableOptions, WriteOptions};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind};
 use std::sync::Barrier;
@@ -36,7 +35,6 @@ fn crowd(store: &Store, rounds: u64, put: impl Fn(u64) + Sync) {
         });
         let threads: Vec<_> = threads.collect();
         for round in 0..rounds {
-            planted::begin_case();
             let mut is_first = true;
             let hold = |_: Option<&[u8]>| {
                 if std::mem::take(&mut is_first) {
@@ -64,7 +62,6 @@ fn each_put_is_applied_once_and_visible_when_it_returns() {
         let expires = n % 2 == 0;
         let options = WriteOptions::new();
         let options = if expires { options.ttl(Duration::from_secs(60)) } else { options };
-        // Some values are too long for a post.
         let value = b(n).repeat(if n % 3 == 0 { 1 } else { 1 + n as usize % 7 * 12 });
         let cask = if n % 3 == 1 { &plain } else { &ordered };
         let (found, expiry) = if n % 3 == 0 {
@@ -82,7 +79,7 @@ fn each_put_is_applied_once_and_visible_when_it_returns() {
 }
 
 #[test]
-fn a_put_that_another_writer_cannot_apply_gets_its_own_result() {
+fn each_put_gets_its_own_result() {
     let store = store();
     let few = store.create_table("few", TableOptions::fixed(8, 8).slot_count_max(1)).unwrap();
     (0..).find(|n| few.put(b(u64::MAX - n), b(0)).is_err()).unwrap();
@@ -141,14 +138,4 @@ fn writers_at_full_speed_read_their_own_puts() {
         }
     });
     assert_eq!(store.stats().unwrap().shards[0].puts, 60_000);
-}
-
-planted::searches! {
-    each_put_is_applied_once_and_visible_when_it_returns {
-        "post_loses_expiry" => "Expiry::Never",
-        "post_is_applied_twice" => ".puts",
-    }
-    no_writer_applies_a_put_to_a_table_whose_clear_was_interrupted {
-        "post_ignores_clear" => "cleared.put(",
-    }
 }

@@ -81,11 +81,6 @@ impl<'a> Change<'a> {
         lines.into_iter().flatten().for_each(slotcask_io::prefetch);
     }
 
-    /// True if the log stores another form of the value.
-    pub(super) fn is_packed(&self) -> bool {
-        !std::ptr::eq(self.stored, self.value)
-    }
-
     /// The row of a put with this sequence, for the page of an ordered table.
     #[inline]
     pub(super) const fn row(&self, sequence: u64) -> Row<'a> {

@@ -51,11 +51,6 @@ impl Shard {
         self.log.try_lock().map(|log| self.guard_of(log))
     }
 
-    /// See [`slotcask_log::ShardLog::spin_for_lock`].
-    pub(super) fn spin_for_lock(&self, spins: u32) -> Option<ShardGuard<'_>> {
-        self.log.spin_for_lock(spins).map(|log| self.guard_of(log))
-    }
-
     #[inline]
     fn guard_of<'a>(&'a self, mut log: Guard<'a, ShardState>) -> ShardGuard<'a> {
         log.changes().begin();

@@ -11,7 +11,6 @@ use slotcask_cask::{KeyHash, KeyPlace, Keydir, Listed, Location};
 use slotcask_fixed::{FixedError, SlotMeta};
 use slotcask_format::mutants;
 use slotcask_format::record::{EVICTED, RecordKind, SLOT_NONE, deadline_extension};
-use slotcask_format::schema::TableKind;
 use slotcask_format::slot::SlotKind;
 use slotcask_large::Part;
 use slotcask_log::Append;
@@ -20,16 +19,6 @@ use slotcask_log::Append;
 const INSERTS_PER_CHECK: u32 = 256;
 /// A stream of records of this size does not stay in memory, where new pages would take most of its processor time.
 const PASSING_FROM: usize = 1 << 20;
-
-/// Returns whether a caller that has stated the kind `only` may write to a table of this kind. With a
-/// constant, the compiler drops the code for the other kinds.
-#[inline(always)]
-const fn may_be(only: Option<TableKind>, kind: TableKind) -> bool {
-    match only {
-        Some(only) => only as u8 == kind as u8,
-        None => true,
-    }
-}
 
 /// A table, and the hash of a key in it.
 #[derive(Debug, Clone, Copy)]
@@ -82,38 +71,27 @@ impl ShardGuard<'_> {
     /// [`WriteBlocked`] if the table was dropped, or has a [bar](crate::Bar).
     #[inline(always)]
     pub fn find<'t>(&self, key: HashedKey<'t>) -> Result<Row<'t>, WriteBlocked> {
-        self.find_in(None, key)
-    }
-
-    #[inline(always)]
-    fn find_in<'t>(
-        &self,
-        only: Option<TableKind>,
-        key: HashedKey<'t>,
-    ) -> Result<Row<'t>, WriteBlocked> {
         let (number, state) = (usize::from(self.shard.number), self.state_ref());
         match key {
-            HashedKey::Fixed(table, hash, key) if may_be(only, TableKind::Fixed) => {
+            HashedKey::Fixed(table, hash, key) => {
                 if table.is_barred() {
                     table.check_bar()?;
                 }
-                self.find_slot(table.id, hash, key).ok_or_else(|| WriteBlocked::Error(table.gone()))
+                let found = state.table_ref(table.id).ok_or_else(|| table.gone())?.find(hash, key);
+                let at =
+                    SlotPlace { table: table.id, slot: found.map_or(SLOT_NONE, |(slot, _)| slot) };
+                Ok(Row::Fixed(at, hash, found.map(|(_, meta)| meta)))
             }
-            HashedKey::Cask(table, hash) if may_be(only, TableKind::Cask) => {
-                match &table.keydirs[number] {
-                    Some(keydir) if state.casks.contains_key(&table.id) => {
-                        if table.is_barred() {
-                            table.check_bar()?;
-                        }
-                        Ok(Row::Cask(table.id, keydir, hash))
+            HashedKey::Cask(table, hash) => match &table.keydirs[number] {
+                Some(keydir) if state.casks.contains_key(&table.id) => {
+                    if table.is_barred() {
+                        table.check_bar()?;
                     }
-                    _ => Err(WriteBlocked::Error(table.gone())),
+                    Ok(Row::Cask(table.id, keydir, hash))
                 }
-            }
-            HashedKey::Large(table) if may_be(only, TableKind::Large) => {
-                Ok(Row::Large(table.id, self.find_large(table)?))
-            }
-            _ => unreachable!("the caller has stated the kind of the table"),
+                _ => Err(WriteBlocked::Error(table.gone())),
+            },
+            HashedKey::Large(table) => Ok(Row::Large(table.id, self.find_large(table)?)),
         }
     }
 
@@ -127,14 +105,6 @@ impl ShardGuard<'_> {
         }
     }
 
-    /// Finds a key of a fixed table. Returns `None` if the table was dropped.
-    #[inline(always)]
-    pub(super) fn find_slot(&self, table: u32, hash: u64, key: &[u8]) -> Option<Row<'static>> {
-        let found = self.state_ref().table_ref(table)?.find(hash, key);
-        let slot = found.map_or(SLOT_NONE, |(slot, _)| slot);
-        Some(Row::Fixed(SlotPlace { table, slot }, hash, found.map(|(_, meta)| meta)))
-    }
-
     /// Changes a key that was found under the same lock. Returns the sequence of the record.
     ///
     /// # Errors
@@ -142,43 +112,27 @@ impl ShardGuard<'_> {
     /// case.
     #[inline]
     pub fn write(&mut self, row: Row<'_>, change: &Change<'_>) -> Result<u64, WriteBlocked> {
-        self.write_in(None, row, change)
+        self.write_inline(row, change)
     }
 
-    /// Finds and changes a key in a table of this kind, without a call. A plain put takes 3 % more instructions if the compiler makes one.
+    /// As [`ShardGuard::write`], without a call. The compiler then drops the code for the other kinds of tables.
     ///
     /// # Errors
     /// As [`ShardGuard::write`].
     #[inline(always)]
     pub fn write_inline(
         &mut self,
-        (kind, key): (TableKind, HashedKey<'_>),
-        change: &Change<'_>,
-    ) -> Result<u64, WriteBlocked> {
-        self.write_in(Some(kind), self.find_in(Some(kind), key)?, change)
-    }
-
-    #[inline(always)]
-    fn write_in(
-        &mut self,
-        only: Option<TableKind>,
         mut row: Row<'_>,
         change: &Change<'_>,
     ) -> Result<u64, WriteBlocked> {
         self.admit(change.size, change.urgency(), move |_| row.is_absent().into())?;
         match &mut row {
-            Row::Fixed(at, _, None) if may_be(only, TableKind::Fixed) => {
-                at.slot = self.reserve_slot(at.table)?
-            }
-            Row::Cask(..) if may_be(only, TableKind::Cask) => {
-                _ = self.next_location(change.size)?
-            }
-            Row::Large(..) if may_be(only, TableKind::Large) => {
-                self.admit_large(change.kind == RecordKind::Put)?
-            }
-            _ => {}
+            Row::Fixed(at, _, None) => at.slot = self.reserve_slot(at.table)?,
+            Row::Cask(..) => _ = self.next_location(change.size)?,
+            Row::Large(..) => self.admit_large(change.kind == RecordKind::Put)?,
+            Row::Fixed(..) | Row::Nowhere => {}
         }
-        Ok(self.apply_in(only, row, change, 0))
+        Ok(self.apply(row, change, 0))
     }
 
     /// Reserves a free slot.
@@ -218,27 +172,16 @@ impl ShardGuard<'_> {
     /// same lock. `flags` are further flags of the record.
     #[inline(always)]
     pub(super) fn apply(&mut self, row: Row<'_>, change: &Change<'_>, flags: u8) -> u64 {
-        self.apply_in(None, row, change, flags)
-    }
-
-    #[inline(always)]
-    fn apply_in(
-        &mut self,
-        only: Option<TableKind>,
-        row: Row<'_>,
-        change: &Change<'_>,
-        flags: u8,
-    ) -> u64 {
         let sequence = self.next_sequence();
         if self.state_ref().past.is_some() {
             self.keep_previous(row, change.kind, change.key, sequence);
         }
         match row {
-            Row::Fixed(at, hash, before) if may_be(only, TableKind::Fixed) => {
+            Row::Fixed(at, hash, before) => {
                 self.log_change((at.table, at.slot), change, flags);
                 self.change_slot(at, hash, before, change, sequence);
             }
-            Row::Cask(table, keydir, hash) if may_be(only, TableKind::Cask) => {
+            Row::Cask(table, keydir, hash) => {
                 let at = self.log_cask((table, keydir, hash), change, flags);
                 let (cache, usage) = (&self.shard.shelf.cache, &mut self.state().usage);
                 follow_key((keydir, cache), usage, (change.kind, hash, at), || {
@@ -249,11 +192,8 @@ impl ShardGuard<'_> {
                     self.state().due.note_over(table);
                 }
             }
-            Row::Large(table, part) if may_be(only, TableKind::Large) => {
-                self.apply_large((table, part), change, flags)
-            }
-            Row::Nowhere if only.is_none() => return self.skip(flags),
-            _ => unreachable!("the caller has stated the kind of the table"),
+            Row::Large(table, part) => self.apply_large((table, part), change, flags),
+            Row::Nowhere => return self.skip(flags),
         }
         sequence
     }

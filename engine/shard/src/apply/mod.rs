@@ -9,8 +9,8 @@
 //!
 //! Puts, deletes, conditional writes and expiry use [`ShardGuard::find`] and [`ShardGuard::write`]; batches,
 //! transactions and replicated records use [`ShardGuard::write_batch`]; range deletes have a record that names all keys
-//! they remove. Neighbouring changes of an ordered cask table form [runs](run), and the holder of the lock also applies
-//! the puts that other writers have [posted](posted). A writer that is refused waits without the lock, in [`Shard::wait`](crate::Shard::wait).
+//! they remove. Neighbouring changes of an ordered cask table form [runs](run). A writer that is refused waits without the
+//! lock, in [`Shard::wait`](crate::Shard::wait).
 
 mod batch;
 mod brake;
@@ -21,7 +21,6 @@ mod keydir;
 mod large;
 mod load;
 mod memory;
-mod posted;
 mod previous;
 mod range;
 mod run;
@@ -34,7 +33,6 @@ pub use change::Change;
 pub use guard::ShardGuard;
 pub use key::{HashedKey, Row};
 pub use load::{LoadFile, LoadPlan};
-pub use posted::Turn;
 pub use range::{KeyRange, RangeRemoval, TableRef, prefix_end};
 pub use run::{Hashed, Paged};
 pub use spanning::{Blocked, try_lock_with_room, write_spanning};
@@ -43,6 +41,5 @@ pub use wait::{WaitPolicy, WriteBlocked, without_disk_waits};
 pub(crate) use brake::Brake;
 pub(crate) use keydir::{follow_key, follow_range_delete, follow_record};
 pub(crate) use memory::{CHECK_BYTES, growth_for};
-pub(crate) use posted::Posts;
 pub(crate) use range::EXPIRED;
 pub(crate) use spanning::in_one_wave;

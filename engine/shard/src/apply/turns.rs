@@ -3,7 +3,11 @@
 //! Each put moves the end of the log and the state of its table to its processor. On some machines that takes longer than
 //! the put. A writer that keeps meeting others therefore stands aside for some microseconds, and compares the shard's rate
 //! with and without it. If the shard is clearly faster without it, the writer sleeps for one turn.
+//!
+//! Most of the time of a put is spent waiting for memory. A writer that has met others therefore reads its row before it
+//! tries the lock, so that the waits of all writers overlap.
 
+use crate::apply::{ShardGuard, WaitPolicy};
 use crate::shard::Shard;
 use std::cell::Cell;
 use std::time::Duration;
@@ -19,6 +23,8 @@ const MEETINGS_IGNORED: u32 = 1024;
 const ASIDE: Duration = Duration::from_micros(20);
 const SPINS_MAX: u32 = 1000;
 const TURN: Duration = Duration::from_millis(1);
+/// After a writer has found the lock taken, this many of its puts read their row before they try the lock.
+const CROWDED_PUTS: u32 = 256;
 
 /// The last sequence of a shard at a time.
 type Mark = (u64, Duration);
@@ -35,6 +41,8 @@ struct Meetings {
 }
 
 thread_local! {
+    /// Number of further puts for which this thread expects to meet other writers.
+    static CROWDED: Cell<u32> = const { Cell::new(0) };
     static MET: Cell<Meetings> =
         const { Cell::new(Meetings { last: 0, in_a_row: 0, to_ignore: 0, since: (0, Duration::ZERO) }) };
 }
@@ -61,8 +69,25 @@ fn is_faster_alone(start: Mark, aside: Mark, end: Mark) -> bool {
 }
 
 impl Shard {
+    /// Takes the shard lock for a put. `touch` reads the memory that the put will change.
+    #[inline(always)]
+    pub fn lock_in_turn(&self, policy: WaitPolicy, touch: impl FnOnce()) -> ShardGuard<'_> {
+        if let Some(left) = CROWDED.get().checked_sub(1) {
+            CROWDED.set(left);
+            touch();
+        }
+        self.try_lock().unwrap_or_else(|| {
+            CROWDED.set(CROWDED_PUTS);
+            if policy != WaitPolicy::None {
+                self.give_way();
+            }
+            self.lock()
+        })
+    }
+
     /// Called by a writer that has found the lock taken. Sleeps for a turn if the shard is faster without this thread.
-    pub(super) fn give_way(&self) {
+    #[inline(never)]
+    fn give_way(&self) {
         let (changes, clock, mut met) = (self.log.changes(), &self.env.clock, MET.get());
         if let Some(start) = met.count(changes.sequence(), || clock.monotonic()) {
             let aside = (met.last, clock.monotonic());
