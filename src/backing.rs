@@ -1,7 +1,6 @@
 //! What indexes, queues and migrations need from a table. They use nothing else, so a store and a cluster share their
 //! code. For `slotcask-raft`.
 
-mod large;
 mod placed;
 mod rows;
 mod steps;

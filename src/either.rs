@@ -96,6 +96,13 @@ impl MapTable {
     }
 }
 
+impl LargeTable {
+    /// As [`MapTable::inner`], for the code that both types share.
+    pub(crate) const fn inner(&self) -> &StoreHandle {
+        &self.store
+    }
+}
+
 /// A table of any kind.
 #[derive(Debug, Clone)]
 pub(crate) enum AnyTable {

@@ -14,6 +14,7 @@ mod of_bytes;
 mod scan;
 mod view;
 mod whole;
+mod writes;
 
 use byte_table::range;
 pub use changes::{Changes, MapWatcher};
@@ -73,7 +74,7 @@ fn key_by_id(table: u32) -> String {
 fn recorded(types: &Map<String, Types>, table: &AnyTable) -> Result<Option<Types>> {
     // An earlier table of this name had another id.
     match types.get(table.name())?.filter(|known| known.0 == table.id()) {
-        None if types.table().store().has_guards() => types.get(&key_by_id(table.id())),
+        None if types.table().inner().to_store().has_guards() => types.get(&key_by_id(table.id())),
         known => Ok(known),
     }
 }

@@ -2,13 +2,15 @@
 
 use super::{Backing, Failure, Living, Placed, Running};
 use crate::cask::CaskTable;
-use crate::either::{MapTable, either};
+use crate::either::{AnyTable, MapTable, either};
+use crate::large::{LargeTable, LargeView};
 use crate::map::MapTableView;
 use crate::options::WriteOptions;
 use crate::pool::Pool;
 use crate::snapshot::Snapshot;
 use crate::store::{Store, StoreHandle, writable};
 use crate::transact::{Transaction, TransactionBackend};
+use crate::write::WriteTable;
 use slotcask_format::guards::GuardKind;
 use slotcask_format::schema::{Placement, TABLE_NAME_LEN_MAX};
 use slotcask_shard::TableHead;
@@ -30,25 +32,9 @@ impl Failure for Error {
     }
 }
 
-impl MapTable {
-    pub(crate) fn store(&self) -> Store {
-        Store { inner: self.inner().clone() }
-    }
-
-    pub(crate) fn check_readable(&self) -> Result<()> {
-        self.inner().check_exists(self.head())
-    }
-
-    fn indexes<'a>(&self, known: Option<&'a Self>) -> Result<Option<Cow<'a, Self>>> {
-        let known = known.filter(|known| known.check_readable().is_ok());
-        self.inner()
-            .indexes_of(self.head(), known, |store, name| store.open_cask(name).map(Self::Cask))
-    }
-}
-
 impl StoreHandle {
     /// Returns the guard with the indexes of a table, if it has one. `known` is that guard, if it is still there.
-    pub(crate) fn indexes_of<'a, T: Clone>(
+    fn indexes_of<'a, T: Clone>(
         &self,
         table: &TableHead,
         known: Option<&'a T>,
@@ -61,10 +47,7 @@ impl StoreHandle {
         if table.bar() == Bar::None && !self.role.follows() {
             return Ok(None);
         }
-        let guard = match open(
-            &Store { inner: self.clone() },
-            &GuardKind::Indexes.name_for(&table.schema.name),
-        ) {
+        let guard = match open(&self.to_store(), &GuardKind::Indexes.name_for(&table.schema.name)) {
             Err(Error::NoSuchTable { .. }) => None,
             guard => Some(Cow::Owned(guard?)),
         };
@@ -94,70 +77,126 @@ impl StoreHandle {
     }
 }
 
-impl Store {
-    /// See [`Backing::drop_guard`].
-    pub(crate) fn drop_guard(&self, guard: &TableHead) -> Result<()> {
-        match self.drop_if(&guard.schema.name, Some(guard.id)) {
-            Err(Error::TableDropped { .. }) => Ok(()),
-            dropped => dropped,
+/// The methods that all tables of a store share. `$into` converts a guard to this type, and `$open` opens one by its name.
+macro_rules! of_a_store {
+    ($into:ident, $open:expr) => {
+        type Backend = TransactionBackend;
+        type Snapshot = Snapshot;
+
+        fn name(&self) -> &str {
+            self.name()
         }
-    }
+
+        fn placed(&self) -> Option<Placed> {
+            Some(Placed(self.clone().into()))
+        }
+
+        fn pool(&self) -> &Pool {
+            &self.inner().pool
+        }
+
+        fn has_atomic_range_deletes(&self) -> bool {
+            self.inner().options.atomic_range_deletes
+        }
+
+        fn has_strict_migrations(&self) -> bool {
+            self.inner().options.strict_migrations
+        }
+
+        fn random(&self) -> u64 {
+            self.inner().random()
+        }
+
+        fn transact<T>(
+            &self,
+            options: &WriteOptions,
+            f: impl FnMut(&Transaction) -> Result<T>,
+        ) -> Result<T> {
+            self.inner().to_store().transact_with(options, f)
+        }
+
+        fn snapshot(&self) -> Result<Snapshot> {
+            Snapshot::open(self.inner(), Reads::All)
+        }
+
+        fn own_snapshot(&self, guard: Option<&Self>) -> Result<Snapshot> {
+            Snapshot::open(
+                self.inner(),
+                Reads::Tables(self.current_id(), guard.unwrap_or(self).current_id()),
+            )
+        }
+
+        fn view(&self, snapshot: &Snapshot) -> Self::View {
+            self.at(snapshot)
+        }
+
+        fn add_guard(&self, kind: GuardKind, _: Option<&str>) -> Result<Self> {
+            writable!(self, table => table.add_guard(kind, None));
+            let store = self.inner();
+            store.check_writable("guard a table")?;
+            self.check_guardable(kind)?;
+            let guard = store.add_guard(self.head(), kind).map_err(|it| it.refusing("a new table"))?;
+            AnyTable::new(store, guard).$into()
+        }
+
+        fn drop_guard(&self) -> Result<()> {
+            writable!(self, table => Backing::drop_guard(table));
+            match self.inner().to_store().drop_if(self.name(), Some(self.head().id)) {
+                Err(Error::TableDropped { .. }) => Ok(()),
+                dropped => dropped,
+            }
+        }
+
+        fn indexes_at<'a>(
+            &self,
+            _: &Snapshot,
+            known: Option<&'a Self>,
+        ) -> Result<Option<Cow<'a, Self>>> {
+            let known = known.filter(|known| known.inner().check_exists(known.head()).is_ok());
+            self.inner().indexes_of(self.head(), known, $open)
+        }
+
+        fn indexes_in<'a>(
+            &self,
+            _: &mut TransactionBackend,
+            known: Option<&'a Self>,
+        ) -> Result<Option<Cow<'a, Self>>> {
+            let known = known.filter(|known| known.inner().check_exists(known.head()).is_ok());
+            self.inner().indexes_of(self.head(), known, $open)
+        }
+
+        fn pass(&self, backend: &mut TransactionBackend, guard: Option<&Self>) -> Result<()> {
+            writable!(self, table => table.pass(backend, guard));
+            backend.pass(
+                (self, self.head()),
+                guard.map_or(Bar::None, |guard| Bar::Indexed(guard.current_id())),
+            )
+        }
+
+        fn pass_as_guard(&self, backend: &mut TransactionBackend) -> Result<()> {
+            writable!(self, table => table.pass_as_guard(backend));
+            backend.pass((self, self.head()), Bar::Guard)
+        }
+
+        fn stage_passing(
+            &self,
+            backend: &mut TransactionBackend,
+            key: &[u8],
+            value: Option<&[u8]>,
+            options: Option<&WriteOptions>,
+        ) -> Result<()> {
+            backend.passing(|backend| BackendTable::stage(self, backend, key, value, options))
+        }
+    };
 }
 
 impl Backing for MapTable {
-    type Backend = TransactionBackend;
-    type Snapshot = Snapshot;
     type View = MapTableView;
 
-    fn name(&self) -> &str {
-        self.name()
-    }
+    of_a_store!(into_map, |store, name| store.open_cask(name).map(Self::Cask));
 
     fn as_cask(&self) -> Option<&CaskTable> {
         if let Self::Cask(table) = self { Some(table) } else { None }
-    }
-
-    fn placed(&self) -> Option<Placed> {
-        Some(Placed(self.clone().into()))
-    }
-
-    fn pool(&self) -> &Pool {
-        &self.inner().pool
-    }
-
-    fn has_atomic_range_deletes(&self) -> bool {
-        self.inner().options.atomic_range_deletes
-    }
-
-    fn has_strict_migrations(&self) -> bool {
-        self.inner().options.strict_migrations
-    }
-
-    fn random(&self) -> u64 {
-        self.inner().random()
-    }
-
-    fn transact<T>(
-        &self,
-        options: &WriteOptions,
-        f: impl FnMut(&Transaction) -> Result<T>,
-    ) -> Result<T> {
-        self.store().transact_with(options, f)
-    }
-
-    fn snapshot(&self) -> Result<Snapshot> {
-        Snapshot::open(self.inner(), Reads::All)
-    }
-
-    fn own_snapshot(&self, guard: Option<&Self>) -> Result<Snapshot> {
-        Snapshot::open(
-            self.inner(),
-            Reads::Tables(self.current_id(), guard.unwrap_or(self).current_id()),
-        )
-    }
-
-    fn view(&self, snapshot: &Snapshot) -> MapTableView {
-        self.at(snapshot)
     }
 
     fn life_at(&self, snapshot: &Snapshot, key: &[u8]) -> Result<Option<WriteOptions>> {
@@ -181,57 +220,29 @@ impl Backing for MapTable {
         let is_cache = self.as_cask().is_some_and(CaskTable::is_cache);
         self.inner().check_guardable(self.head(), kind, is_cache)
     }
+}
 
-    fn add_guard(&self, kind: GuardKind, _: Option<&str>) -> Result<Self> {
-        writable!(self, table => table.add_guard(kind, None));
-        let store = self.inner();
-        store.check_writable("guard a table")?;
-        self.check_guardable(kind)?;
-        let guard = store.add_guard(self.head(), kind).map_err(|it| it.refusing("a new table"))?;
-        Ok(Self::Cask(CaskTable::new(store.clone(), guard.into_cask()?)))
+/// The indexes of a large table are large too.
+impl Backing for LargeTable {
+    type View = LargeView;
+
+    const IS_LARGE: bool = true;
+
+    of_a_store!(into_large, Store::open_large);
+
+    fn life_at(&self, snapshot: &Snapshot, key: &[u8]) -> Result<Option<WriteOptions>> {
+        self.at(snapshot).look(key, |_, expires_ms| WriteOptions::ending(expires_ms))
     }
 
-    fn drop_guard(&self) -> Result<()> {
-        writable!(self, table => Backing::drop_guard(table));
-        self.store().drop_guard(self.head())
-    }
-
-    fn indexes_at<'a>(
+    fn living(
         &self,
-        _: &Snapshot,
-        known: Option<&'a Self>,
-    ) -> Result<Option<Cow<'a, Self>>> {
-        self.indexes(known)
-    }
-
-    fn indexes_in<'a>(
-        &self,
-        _: &mut TransactionBackend,
-        known: Option<&'a Self>,
-    ) -> Result<Option<Cow<'a, Self>>> {
-        self.indexes(known)
-    }
-
-    fn pass(&self, backend: &mut TransactionBackend, guard: Option<&Self>) -> Result<()> {
-        writable!(self, table => table.pass(backend, guard));
-        backend.pass(
-            (self, self.head()),
-            guard.map_or(Bar::None, |guard| Bar::Indexed(guard.current_id())),
-        )
-    }
-
-    fn pass_as_guard(&self, backend: &mut TransactionBackend) -> Result<()> {
-        writable!(self, table => table.pass_as_guard(backend));
-        backend.pass((self, self.head()), Bar::Guard)
-    }
-
-    fn stage_passing(
-        &self,
-        backend: &mut TransactionBackend,
+        running: Running<'_, TransactionBackend>,
         key: &[u8],
-        value: Option<&[u8]>,
-        options: Option<&WriteOptions>,
-    ) -> Result<()> {
-        backend.passing(|backend| BackendTable::stage(self, backend, key, value, options))
+    ) -> Result<Option<Living>> {
+        Self::living(self, running, key)
+    }
+
+    fn check_guardable(&self, kind: GuardKind) -> Result<()> {
+        self.store.check_guardable(&self.shared, kind, false)
     }
 }

@@ -1,26 +1,19 @@
-//! Implements the byte-level access that typed maps need from their tables.
+//! The reads and bulk changes of typed maps on fixed and cask tables.
 
 use super::FIXED_ROW_MAX;
 use super::scan::Scan;
 use super::whole::whole;
-use crate::batch::{Batch, BatchTable};
-use crate::conditional;
 use crate::either::{MapTable, either};
-use crate::expiry::Expiry;
 use crate::options::{Durability, WriteOptions};
-use crate::ordered::{OrderedTable, Range, pop};
-use crate::reentry::refuse_in_update;
+use crate::ordered::{OrderedTable, Range};
 use crate::snapshot::Snapshot;
 use crate::store::writable;
 use crate::table::Table;
-use crate::ticket::Ticket;
-use slotcask_ordered::Direction;
 use slotcask_shard::{Error, Reads, Result};
 use slotcask_typed::{
-    AsyncRows, BulkRows, ClearRows, ExpireRows, Keep, LoadRows, Malformed, ReadRows, Rows, RowsAt,
-    Span, Update, Work, put_in_groups,
+    AsyncRows, BulkRows, ClearRows, Keep, LoadRows, Malformed, ReadRows, Rows, RowsAt, Span, Work,
+    put_in_groups,
 };
-use std::time::Duration;
 
 /// If `$table` is a proxy, returns the result of `$call` on its current table.
 macro_rules! proxied {
@@ -30,6 +23,7 @@ macro_rules! proxied {
         }
     };
 }
+pub(super) use proxied;
 
 impl MapTable {
     /// As [`ReadRows::get_with`], for a table of the kind that this handle began with.
@@ -144,8 +138,8 @@ impl ReadRows for MapTable {
 impl BulkRows for MapTable {
     fn clear(&self) -> Result<()> {
         writable!(self, table => BulkRows::clear(table));
-        self.check_readable()?;
-        self.store().clear_if(self.name(), Some(self.id()))
+        self.inner().check_exists(self.head())?;
+        self.inner().to_store().clear_if(self.name(), Some(self.id()))
     }
 
     fn retain(&self, keep: Keep<'_, Error>) -> Result<u64> {
@@ -160,13 +154,6 @@ impl BulkRows for MapTable {
 }
 
 impl ClearRows for MapTable {}
-
-impl ExpireRows for MapTable {
-    fn expire_at(&self, key: &[u8], deadline_ms: u64) -> Result<Option<Expiry>> {
-        writable!(self, table => ExpireRows::expire_at(table, key, deadline_ms));
-        either!(self, table => table.expire_at(key, deadline_ms))
-    }
-}
 
 impl LoadRows for MapTable {
     fn load(&self, rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<u64> {
@@ -195,103 +182,6 @@ impl AsyncRows for MapTable {
 
     fn spawn(&self, work: Work) -> Result<()> {
         self.inner().spawn(work)
-    }
-}
-
-impl Rows for MapTable {
-    type Options = WriteOptions;
-    type Batch = Batch;
-    type Expiry = Expiry;
-    type Ticket = Ticket;
-    type Empty = bool;
-
-    fn is_empty(&self) -> bool {
-        either!(self, table => table.is_empty())
-    }
-
-    fn unstorable(&self, error: Malformed) -> Error {
-        crate::transact::backend::unstorable(self.name(), error)
-    }
-
-    fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {
-        writable!(self, table => Rows::put(table, key, value, options));
-        either!(self, table => table.put_with(key, value, options))
-    }
-
-    fn write(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<Ticket> {
-        writable!(self, table => Rows::write(table, key, value, options));
-        either!(self, table => table.write_with(key, value, options))
-    }
-
-    fn put_many(&self, rows: &[(Vec<u8>, Vec<u8>)], options: &WriteOptions) -> Result<()> {
-        writable!(self, table => Rows::put_many(table, rows, options));
-        either!(self, table => table.put_many_with(rows, options))
-    }
-
-    fn put_if_absent(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<bool> {
-        writable!(self, table => Rows::put_if_absent(table, key, value, options));
-        either!(self, table => table.put_if_absent_with(key, value, options))
-    }
-
-    fn take<T>(
-        &self,
-        key: &[u8],
-        options: &WriteOptions,
-        read: impl FnMut(&[u8]) -> Result<T>,
-    ) -> Result<Option<T>> {
-        writable!(self, table => Rows::take(table, key, options, read));
-        either!(self, table => {
-            let deadline = table.store.deadline(options);
-            conditional::take(table, key, deadline, read)?.finish(&table.store, options, deadline)
-        })
-    }
-
-    fn pop<T>(&self, last: bool, read: impl FnMut(&[u8], &[u8]) -> Result<T>) -> Result<Option<T>> {
-        writable!(self, table => Rows::pop(table, last, read));
-        refuse_in_update()?;
-        let direction = if last { Direction::Descending } else { Direction::Ascending };
-        either!(self, table => pop(table, direction, &WriteOptions::default(), read))
-    }
-
-    fn update(
-        &self,
-        key: &[u8],
-        options: Option<&WriteOptions>,
-        f: Update<'_, Error>,
-    ) -> Result<()> {
-        writable!(self, table => Rows::update(table, key, options, f));
-        let keeping = WriteOptions::new().keep_ttl();
-        let options = options.unwrap_or(&keeping);
-        either!(self, table => conditional::update(table, key, options, f).map(drop))
-    }
-
-    fn delete_range(&self, span: Span) -> Result<u64> {
-        writable!(self, table => Rows::delete_range(table, span));
-        either!(self, table => table.delete_range(span))
-    }
-
-    fn stage(
-        &self,
-        batch: &mut Batch,
-        key: &[u8],
-        value: Option<&[u8]>,
-        options: Option<&WriteOptions>,
-    ) -> Result<()> {
-        writable!(self, table => Rows::stage(table, batch, key, value, options));
-        either!(self, table => BatchTable::stage(table, batch, key, value, options))
-    }
-
-    fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>> {
-        proxied!(self, table => Rows::expiry(table, key));
-        either!(self, table => table.expiry(key))
-    }
-
-    fn expire(&self, key: &[u8], ttl: Option<Duration>) -> Result<Option<Expiry>> {
-        writable!(self, table => Rows::expire(table, key, ttl));
-        either!(self, table => match ttl {
-            Some(ttl) => table.expire_in(key, ttl),
-            None => table.persist(key),
-        })
     }
 }
 

@@ -1,24 +1,18 @@
 //! Typed maps on large tables.
 
-use crate::batch::{Batch, BatchTable};
-use crate::conditional;
-use crate::expiry::Expiry;
 use crate::large::{LargeOptions, LargeRange, LargeTable, LargeView, span_of};
 use crate::map::MapWatcher;
 use crate::options::{Durability, WriteOptions};
 use crate::snapshot::Snapshot;
 use crate::store::{Store, promoted, writable};
-use crate::ticket::Ticket;
 use crate::watch::Position;
 use crate::write::Decided;
 use slotcask_shard::{Error, Result};
 use slotcask_typed::{
-    AsyncRows, BulkRows, ClearRows, EstimateRows, ExpireRows, Keep, Key, LoadRows, Malformed,
-    ReadRows, Rows, RowsAt, Span, Started, Update, Value, WatchRequest, WatchRows, Work,
-    put_in_groups,
+    AsyncRows, BulkRows, ClearRows, EstimateRows, Keep, Key, LoadRows, Malformed, ReadRows, Rows,
+    RowsAt, Span, Started, Value, WatchRequest, WatchRows, Work, put_in_groups,
 };
 use std::borrow::Borrow;
-use std::time::Duration;
 
 /// An ordered map for more rows than memory could list; see [`Store::large_map`].
 ///
@@ -140,86 +134,6 @@ impl RowsAt<Snapshot> for LargeTable {
     }
 }
 
-impl Rows for LargeTable {
-    type Options = WriteOptions;
-    type Batch = Batch;
-    type Expiry = Expiry;
-    type Ticket = Ticket;
-    type Empty = Result<bool>;
-
-    fn is_empty(&self) -> Result<bool> {
-        Self::is_empty(self)
-    }
-
-    fn unstorable(&self, error: Malformed) -> Error {
-        crate::transact::backend::unstorable(self.name(), error)
-    }
-
-    fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<()> {
-        self.put_with(key, value, options)
-    }
-
-    fn write(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<Ticket> {
-        self.write_with(key, value, options)
-    }
-
-    fn put_many(&self, rows: &[(Vec<u8>, Vec<u8>)], options: &WriteOptions) -> Result<()> {
-        self.put_many_with(rows, options)
-    }
-
-    fn put_if_absent(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<bool> {
-        self.put_if_absent_with(key, value, options)
-    }
-
-    fn take<T>(
-        &self,
-        key: &[u8],
-        options: &WriteOptions,
-        read: impl FnMut(&[u8]) -> Result<T>,
-    ) -> Result<Option<T>> {
-        writable!(self, table => Rows::take(table, key, options, read));
-        let deadline = self.store.deadline(options);
-        conditional::take(self, key, deadline, read)?.finish(&self.store, options, deadline)
-    }
-
-    fn pop<T>(&self, last: bool, read: impl FnMut(&[u8], &[u8]) -> Result<T>) -> Result<Option<T>> {
-        self.pop_with(last, read)
-    }
-
-    fn update(
-        &self,
-        key: &[u8],
-        options: Option<&WriteOptions>,
-        f: Update<'_, Error>,
-    ) -> Result<()> {
-        writable!(self, table => Rows::update(table, key, options, f));
-        conditional::update(self, key, options.unwrap_or(&WriteOptions::new().keep_ttl()), f)
-            .map(drop)
-    }
-
-    fn delete_range(&self, span: Span) -> Result<u64> {
-        Self::delete_range(self, span)
-    }
-
-    fn stage(
-        &self,
-        batch: &mut Batch,
-        key: &[u8],
-        value: Option<&[u8]>,
-        options: Option<&WriteOptions>,
-    ) -> Result<()> {
-        BatchTable::stage(self, batch, key, value, options)
-    }
-
-    fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>> {
-        Self::expiry(self, key)
-    }
-
-    fn expire(&self, key: &[u8], ttl: Option<Duration>) -> Result<Option<Expiry>> {
-        ttl.map_or_else(|| self.persist(key), |ttl| self.expire_in(key, ttl))
-    }
-}
-
 impl EstimateRows for LargeTable {
     fn estimated_len(&self) -> u64 {
         Self::estimated_len(self)
@@ -236,7 +150,7 @@ impl BulkRows for LargeTable {
     fn clear(&self) -> Result<()> {
         writable!(self, table => BulkRows::clear(table));
         self.check_readable()?;
-        Store { inner: self.store.clone() }.clear_if(self.name(), Some(self.shared.id))
+        self.store.to_store().clear_if(self.name(), Some(self.shared.id))
     }
 
     fn retain(&self, keep: Keep<'_, Error>) -> Result<u64> {
@@ -261,12 +175,6 @@ impl BulkRows for LargeTable {
         }
         store.finish_all(&last, &WriteOptions::default(), None)?;
         store.finish_unwritten(&WriteOptions::default()).map(|()| removed)
-    }
-}
-
-impl ExpireRows for LargeTable {
-    fn expire_at(&self, key: &[u8], deadline_ms: u64) -> Result<Option<Expiry>> {
-        Self::expire_at(self, key, deadline_ms)
     }
 }
 

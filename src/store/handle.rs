@@ -1,6 +1,6 @@
 //! The counted reference by which tables, batches and iterators keep their store open.
 
-use super::StoreInner;
+use super::{Store, StoreInner};
 use slotcask_io::Handle;
 use std::ops::Deref;
 
@@ -13,6 +13,11 @@ impl StoreHandle {
     #[inline]
     pub(crate) fn local(&self) -> Self {
         Self(self.0.local())
+    }
+
+    /// The public handle of the same store.
+    pub(crate) fn to_store(&self) -> Store {
+        Store { inner: self.clone() }
     }
 
     /// Returns whether both refer to the same opening of a store.

@@ -16,7 +16,6 @@ use crate::state::ShardState;
 use crate::timer::Timer;
 use crate::versions::Snapshots;
 use crate::wakeup::Wakeup;
-use crossbeam::utils::CachePadded;
 use parking_lot::{Mutex, RwLock};
 use slotcask_format::history::History;
 use slotcask_format::manifest::DataFileState;
