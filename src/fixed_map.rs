@@ -156,7 +156,7 @@ impl<K: FixedKey, V: FixedValue> FixedMap<K, V> {
     #[inline(never)]
     fn get_forwarded(&self, key: &K) -> Result<Option<V>> {
         let mut value = V::new_zeroed();
-        Ok(self.table.get_forwarded(key.as_bytes(), value.as_mut_bytes())?.then_some(value))
+        Ok(self.table.get_forwarded(key, &mut value)?.then_some(value))
     }
 
     #[inline(always)]

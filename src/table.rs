@@ -15,6 +15,7 @@ use slotcask_format::schema::TableKind;
 use slotcask_shard::TableHandle;
 use slotcask_shard::{Error, Result, TableShared, index_hash};
 use std::borrow::Borrow;
+use zerocopy::{FromBytes, Immutable, IntoBytes};
 
 /// A fixed table: keys of one length and values of one length, held in memory. Cheap to clone. Keeps its store open.
 ///
@@ -175,12 +176,18 @@ impl Table {
         found.is_some_and(|(_, meta)| !self.is_over(&meta))
     }
 
-    /// The get of a proxy. It reads inside the gate, because handles would cost more than the read.
+    /// The get of a proxy. It reads inside the gate, because handles would cost more than the read. It is generic,
+    /// so that lengths that are known at compile time shorten the hash, the comparison and the copy.
     #[cold]
     #[inline(never)]
-    pub(crate) fn get_forwarded(&self, key: &[u8], out: &mut [u8]) -> Result<bool> {
+    pub(crate) fn get_forwarded<K, V>(&self, key: &K, out: &mut V) -> Result<bool>
+    where
+        K: IntoBytes + Immutable + ?Sized,
+        V: IntoBytes + FromBytes + ?Sized,
+    {
         let gate = self.store.gate().ok_or_else(|| self.store.unreadable(&self.shared))?;
         gate.pass_to(Entry::Admitted, &self.shared, |copy| {
+            let (key, out) = (key.as_bytes(), out.as_mut_bytes());
             let table = match copy.table(&self.shared)? {
                 NamedTable::Fixed(table) => table,
                 other => return Err(other_kind(other, TableKind::Fixed)),

@@ -19,6 +19,7 @@ mod counts;
 mod lines;
 mod meter;
 mod operations;
+mod reader;
 mod snapshots;
 
 use counts::{Counts, INSTRUCTIONS};

@@ -46,6 +46,7 @@ pub fn run(dir: &Path, is_planted: bool) -> Result<Counts> {
     maps(&mut counts, &dir.join("maps"))?;
     layers(&mut counts, &dir.join("layers"))?;
     crate::snapshots::run(&mut counts, dir)?;
+    crate::reader::run(&mut counts, &dir.join("reader"))?;
     Ok(counts)
 }
 
@@ -177,16 +178,7 @@ fn maps(counts: &mut Counts, dir: &Path) -> Result<()> {
         })
     };
     counts.measure("map: transaction", 4000, || synced(store, 4000, transaction))?;
-    store.close()?;
-
-    // The handles of a follower take the same path.
-    let reader = options(64 << 20).read_only(true).open_in(meter::env(), dir)?;
-    let (numbers, texts) =
-        (reader.map::<u64, u64>("numbers")?, reader.map::<u64, String>("texts")?);
-    each(4000, |n| texts.get(&mix(n)))?;
-    counts.measure("reader: get of a number", 4000, || each(4000, |n| numbers.get(&mix(n))))?;
-    counts.measure("reader: get of a text", 4000, || each(4000, |n| texts.get(&mix(n))))?;
-    reader.close()
+    store.close()
 }
 
 /// An indexed map, and a queue.

@@ -33,6 +33,8 @@ pub enum HashedKey<'a> {
 
 /// The result of looking up a key under the shard lock.
 #[derive(Debug, Clone, Copy)]
+// With a tag of its own, the compiler knows the variant that `find` returns.
+#[repr(u8)]
 pub enum Row<'a> {
     /// A key of a fixed table: its slot, its hash, and the metadata of its value (which may have
     /// expired). A missing key has no metadata, and has no slot until a put reserves one.

@@ -76,17 +76,19 @@ impl Shard {
             CROWDED.set(left);
             touch();
         }
-        self.try_lock().unwrap_or_else(|| {
-            CROWDED.set(CROWDED_PUTS);
-            if policy != WaitPolicy::None {
-                self.give_way();
-            }
-            self.lock()
-        })
+        self.try_lock().unwrap_or_else(|| self.lock_behind_others(policy))
+    }
+
+    #[inline(never)]
+    fn lock_behind_others(&self, policy: WaitPolicy) -> ShardGuard<'_> {
+        CROWDED.set(CROWDED_PUTS);
+        if policy != WaitPolicy::None {
+            self.give_way();
+        }
+        self.lock()
     }
 
     /// Called by a writer that has found the lock taken. Sleeps for a turn if the shard is faster without this thread.
-    #[inline(never)]
     fn give_way(&self) {
         let (changes, clock, mut met) = (self.log.changes(), &self.env.clock, MET.get());
         if let Some(start) = met.count(changes.sequence(), || clock.monotonic()) {
