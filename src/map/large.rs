@@ -29,7 +29,8 @@ pub type LargeMap<K, V> = slotcask_typed::Map<K, V, LargeTable>;
 /// A [`LargeMap`] as it was at the moment of a snapshot: `map.at(&snapshot)`.
 pub type LargeMapView<K, V> = slotcask_typed::Map<K, V, LargeView>;
 
-/// The changes of a [`LargeMap`], from `map.watch().start()`. Rows expire without an event.
+/// The changes of a [`LargeMap`], from `map.watch().start()`. The event of an expired row may come late,
+/// or without its key; see `docs/library/COORDINATION.md`.
 pub type LargeChanges<K, V> = slotcask_typed::Changes<K, V, LargeTable>;
 
 impl Store {

@@ -1,9 +1,12 @@
-//! The manifest of a shard: an append-only list of records. Each record holds the shard's whole state, and the last
-//! valid record applies.
+//! The manifest of a shard: a list of records. Each record holds the shard's whole state, and the last valid record
+//! applies.
 //!
-//! One record commits a checkpoint. Records start at block boundaries, are never overwritten, and
-//! contain the checksum of the previous record. Flush headers carry the number of the newest
-//! durable record, so that recovery can distinguish lost records from a torn last record.
+//! One record commits a checkpoint. Records start at block boundaries, and contain the checksum of
+//! the previous record. Flush headers carry the number of the newest durable record, so that
+//! recovery can distinguish lost records from a torn last record.
+//!
+//! Records are appended. Only a *mark* is overwritten: a last record that says whether the log is
+//! closed, and whose number no flush header carries.
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::bytes::{Reader, Writer};

@@ -28,8 +28,8 @@ unchanged, even if they are not UTF-8. With --hex, the fields are hex digits.
 key_hex and value_hex; with --hex, all are. ttl_ms is the remaining time to live in milliseconds. The other \
 formats omit it, and the command reports this.
 
-`load` restores exactly the exported bytes, except after --raw. Rows are in no particular order. The store is locked \
-during the export; to load the rows into the same store, use `slotcask copy`. The file gets its name when it is \
+`load` restores exactly the exported bytes, except after --raw. Rows are in no particular order. The export also works \
+while a program or server writes to the store, and has the rows of one moment. The file gets its name when it is \
 complete and synced. Until then it is hidden, and Ctrl-C removes it. Damaged rows are left out; the exit code is then 3. \
 The export of a large table ends at damage instead.
 
