@@ -94,7 +94,9 @@ impl Store {
     /// From the start, `old` refuses all writes with [`Error::Migrated`]. It keeps its rows until you drop it. The rows are
     /// copied in steps, and `f` may get a row more than once, so it must convert it alike each time. After an error or a
     /// crash, the next call resumes. It converts the copied rows again, and starts over if they differ, or `new` has another
-    /// name. Change neither map until the migration is complete. For such changes, and a row whose new key is taken, see
+    /// name. It may also start over if `old` is unordered, and has expired rows or was copied.
+    ///
+    /// Change neither map until the migration is complete. For such changes, and a row whose new key is taken, see
     /// [`Options::strict_migrations`](crate::Options::strict_migrations).
     ///
     /// ```

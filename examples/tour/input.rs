@@ -1,4 +1,4 @@
-//! Reads a text file of rows.
+//! Reads a text file of rows. Quotes are as in CSV, but a row stays on one line.
 
 use super::Result;
 use super::rows::{Rows, show};

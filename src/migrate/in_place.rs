@@ -47,7 +47,8 @@ impl Store {
     /// # Errors
     /// As [`Store::migrate_rows`] and [`Store::rename_table`]; errors of the functions that open the maps;
     /// [`Error::Options`] if one of them uses another name. After an error of a row or of `f`, the next call starts over. After
-    /// a crash, it resumes if `f` converts the copied rows as before.
+    /// a crash, it resumes if `f` converts the copied rows as before. It starts over if the new map has another type or
+    /// kind, has a limit, or lies on several shards without waves.
     pub fn migrate_in_place<O: StoreMap, N: StoreMap>(
         &self,
         name: &str,

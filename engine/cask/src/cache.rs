@@ -6,6 +6,8 @@
 //!
 //! A record enters the cache when it is read from disk. It also enters when it is evicted from the log's memory and is
 //! likely to be read ([`Cache::write_evicted`]). Small values of ordered tables lie in their pages instead.
+//! Writes do not enter it at once: that took 43 % of the processor's time in a load of 100-byte values, 27 % to clear
+//! the cache's memory and 16 % to fill it.
 //!
 //! A reader that loads an old record from disk never overwrites a newer cached record of the same
 //! key. Merges update the locations of cached records.

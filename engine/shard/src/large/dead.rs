@@ -2,7 +2,8 @@
 //!
 //! Deletes are small, so they may never fill a memtable or the log, and merges know nothing of them
 //! before their spill. Once a second, the shard's thread therefore examines the tables with new
-//! deletes, range marks or expired rows. A busy shard leaves them to its checkpoints.
+//! deletes, range marks or expired rows. A busy shard leaves them to its checkpoints. A spill
+//! must also free four times the size of a manifest record.
 
 use super::LargeState;
 use super::agenda::Agenda;

@@ -11,7 +11,8 @@
 //!
 //! The backlog runs from 0 to 1000 over the other half of the slack and a narrow band beyond it. At 500, writers get the
 //! rate at which recent merges have freed space, so they settle there. The finished part of a running merge counts as
-//! freed, so that its commit changes nothing.
+//! freed, so that its commit causes no burst of writes. The cost is that the shard's thread rates the files during a
+//! merge.
 
 use crate::merge::choice::Worth;
 use crate::merge::job::{MergeJob, Stage};

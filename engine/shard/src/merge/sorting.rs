@@ -1,8 +1,8 @@
 //! Decides when merges write sorted files, and how large.
 //!
 //! A segment that leaves the log keeps its rows in the order of their writes. Sorting them at once would write each row
-//! twice while writers need the device. So a shard sorts them when it has been idle for a while, and only if its files
-//! exceed the value cache, which serves the scans of a smaller table.
+//! twice, which halves the device's rate for writers. So a shard sorts them when it has been idle for a while, and only
+//! if its files exceed the value cache, which serves the scans of a smaller table. Until then, scans of them are slow.
 
 use crate::merge::FILE_PART;
 use crate::shard::Shard;
