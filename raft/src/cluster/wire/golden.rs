@@ -208,6 +208,24 @@ fn embedded_requests_and_answers() {
 }
 
 #[test]
+fn requests_and_answers_about_whole_tables() {
+    let (a, b) = (|| "a".to_owned(), || "b".to_owned());
+    let requests: [(_, &[u8]); 5] = [
+        (own::Request::Guard { guard: a(), migration: b() }, b"\x0c\x01\0\0\0a\x01\0\0\0b"),
+        (own::Request::Clear(a()), b"\x0d\x01\0\0\0a"),
+        (own::Request::Drop(a()), b"\x0e\x01\0\0\0a"),
+        (own::Request::Rename { from: a(), to: b() }, b"\x0f\x01\0\0\0a\x01\0\0\0b"),
+        (own::Request::Unguard(a()), b"\x10\x01\0\0\0a"),
+    ];
+    for (request, bytes) in requests {
+        assert_eq!(request.encode(), bytes, "{request:?}");
+    }
+    assert_eq!([Place::Pass.encode(), Place::Types.encode()], [[4], [5]]);
+    assert_eq!(Refusal::Guarded(a()).encode(), b"\x09\x01\0\0\0a");
+    assert_eq!(Refusal::NoSuchTable(a()).encode(), b"\x0a\x01\0\0\0a");
+}
+
+#[test]
 fn files_of_a_member() {
     use crate::{cluster::identity::Identity, consensus::roster::Roster, machine::files};
     let (address, founded) = ("a:1".into(), vec![(3, "a:1".into()), (4, "b:2".into())]);

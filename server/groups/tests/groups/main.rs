@@ -7,6 +7,7 @@ mod planted;
 
 mod actors;
 mod members;
+mod messages;
 mod rules;
 mod simulation;
 mod world;

@@ -195,7 +195,7 @@ impl Application for Evaluator {
         if head.kind.watches()
             || matches!(
                 head.kind,
-                Kind::Sweep(_) | Kind::Verdicts(_) | Kind::Bookmark(_) | Kind::ExpireFields(..)
+                Kind::Sweep(_) | Kind::Verdicts(_) | Kind::Bookmark(_) | Kind::ExpireFields { .. }
             )
             || !commands.iter(request).all(reads)
         {
@@ -364,7 +364,7 @@ impl<'a> Batch<'a> {
             Kind::Bookmark(row) => {
                 done = self.call(&mut replies, |context| context.view.put_bookmark(row)).into();
             }
-            Kind::ExpireFields(timers, count) => {
+            Kind::ExpireFields { count, timers } => {
                 let expire =
                     |it: &mut Context<'_>| it.view.expire_fields(timers, *count as usize).map(drop);
                 done = self.call(&mut replies, expire).into();

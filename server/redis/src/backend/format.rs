@@ -77,8 +77,8 @@ pub enum Kind {
     Renew(Vec<Id>),
     /// Writes the sweeper's bookmark, or deletes it if the row is empty.
     Bookmark(Vec<u8>),
-    /// Removes up to this number of expired fields from each key. The answer is empty, or an error.
-    ExpireFields(Vec<Timer>, u32),
+    /// Removes up to `count` expired fields from each key. The answer is empty, or an error.
+    ExpireFields { count: u32, timers: Vec<Timer> },
 }
 
 /// Versions of watched keys, as reported by one leader process.
@@ -114,7 +114,7 @@ impl Kind {
     pub fn watches(&self) -> bool {
         match self {
             Self::Each | Self::Sweep(_) | Self::Attempt(_) | Self::Settle => false,
-            Self::Verdicts(_) | Self::Renew(_) | Self::Bookmark(_) | Self::ExpireFields(..) => {
+            Self::Verdicts(_) | Self::Renew(_) | Self::Bookmark(_) | Self::ExpireFields { .. } => {
                 false
             }
             Self::Exec(watched) => !watched.keys.is_empty(),
@@ -178,7 +178,7 @@ impl Head {
                 ids.iter().for_each(|id| _ = out.raw(&id.to_le_bytes()));
             }
             Kind::Bookmark(row) => drop(out.u8(11).bytes(row)),
-            Kind::ExpireFields(timers, count) => {
+            Kind::ExpireFields { count, timers } => {
                 out.u8(12).u32(*count).u32(timers.len() as u32);
                 timers.iter().for_each(|it| _ = out.u8(it.slot.number()).bytes(&it.key));
             }
@@ -276,7 +276,7 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
                     key: reader.bytes()?.to_vec(),
                 })
             };
-            Kind::ExpireFields((0..len).map(timer).collect::<Result<_, _>>()?, count)
+            Kind::ExpireFields { count, timers: (0..len).map(timer).collect::<Result<_, _>>()? }
         }
         8 => {
             let receipt = Some(Id::from_le_bytes(reader.array()?));

@@ -10,6 +10,8 @@ pub mod prefetch;
 pub mod prepared;
 pub mod reading;
 pub mod replicas;
+#[cfg(test)]
+mod tests;
 pub mod tls_ports;
 mod turns;
 pub mod users;

@@ -244,7 +244,7 @@ fn commit(
     count: usize,
 ) -> Result<bool, CommandError> {
     if let Some(cluster) = &server.cluster {
-        let kind = Kind::ExpireFields(timers.to_vec(), count as u32);
+        let kind = Kind::ExpireFields { count: count as u32, timers: timers.to_vec() };
         let answer =
             server.ask_leader(cluster, runtime, Head { kind, ..Head::default() }.encode())?;
         return match answer.replies.is_empty() {
