@@ -1,12 +1,13 @@
 //! Positions of an unfinished copy, from which it continues after a restart.
 
+use slotcask_directory::SmallFile;
 use slotcask_directory::swap::MARK;
 use slotcask_format::BLOCK_SIZE;
-use slotcask_format::file_name::{LOCK, TEMPORARY};
+use slotcask_format::file_name::LOCK;
 use slotcask_io::{AlignedBuf, Env, OpenMode};
 use slotcask_replication::wire::{Frame, ImageMark};
 use slotcask_shard::Result;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Offset of the nonce in a shard's file.
 const NONCE_AT: usize = BLOCK_SIZE - size_of::<u64>();
@@ -22,8 +23,8 @@ pub(super) struct Saved {
     pub nonce: Option<u64>,
 }
 
-fn path(root: &Path, shard: usize) -> PathBuf {
-    root.join(format!("{MARK}{shard}"))
+fn name(shard: usize) -> String {
+    format!("{MARK}{shard}")
 }
 
 fn lock_identity(env: &Env, root: &Path) -> Result<u64> {
@@ -32,26 +33,21 @@ fn lock_identity(env: &Env, root: &Path) -> Result<u64> {
 
 /// Durably saves the progress of a shard.
 pub(super) fn write(env: &Env, root: &Path, shard: usize, saved: &Saved) -> Result<()> {
-    let path = path(root, shard);
-    let temporary = path.with_extension(&TEMPORARY[1..]);
-    if env.disk.stat(&temporary)?.is_some() {
-        env.disk.remove(&temporary)?;
-    }
+    let name = name(shard);
+    let file = SmallFile::new(env, root, &name);
+    file.remove_leftover()?;
     let marks = std::iter::once(saved.mark).chain(saved.last_live);
     let mut bytes: Vec<u8> = marks.flat_map(|mark| Frame::Resume(mark).encode()).collect();
     bytes.resize(NONCE_AT, 0);
     let lock = lock_identity(env, root)?;
     bytes.extend(saved.nonce.map_or(0, |nonce| nonce ^ lock).to_le_bytes());
-    let file = env.disk.open(&temporary, OpenMode::Create)?;
-    file.write_at(0, &AlignedBuf::copy_of(&bytes))?;
-    file.sync()?;
-    env.disk.rename(&temporary, &path)?;
-    Ok(env.disk.sync_dir(root)?)
+    file.write(&AlignedBuf::copy_of(&bytes))?;
+    Ok(file.place()?)
 }
 
 /// Returns the saved progress of a shard, or `None` if there is none.
 pub(super) fn read(env: &Env, root: &Path, shard: usize) -> Result<Option<Saved>> {
-    let path = path(root, shard);
+    let path = root.join(name(shard));
     if env.disk.stat(&path)?.is_none_or(|stat| stat.len < BLOCK_SIZE as u64) {
         return Ok(None);
     }

@@ -1,10 +1,56 @@
-//! Reads small files with untrusted content.
+//! Replaces small files, and reads them without trust in their content.
 
-use slotcask_format::file_name::SUPERBLOCK;
+use slotcask_format::file_name::{SUPERBLOCK, TEMPORARY};
 use slotcask_format::{BLOCK_SIZE, Reason};
-use slotcask_io::{AlignedBuf, File};
+use slotcask_io::{AlignedBuf, Env, File, OpenMode};
 use slotcask_shard::{Error, Result};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The replacement of a small file. A crash leaves the old content or the new one. All errors are the disk's.
+#[derive(Debug)]
+pub struct SmallFile<'a> {
+    env: &'a Env,
+    dir: &'a Path,
+    name: &'a str,
+}
+
+impl<'a> SmallFile<'a> {
+    /// Names the file.
+    #[must_use]
+    pub const fn new(env: &'a Env, dir: &'a Path, name: &'a str) -> Self {
+        Self { env, dir, name }
+    }
+
+    /// Replaces the file durably with `blocks`, by the three steps below.
+    pub fn replace(&self, blocks: &AlignedBuf) -> slotcask_io::Result<()> {
+        self.remove_leftover()?;
+        self.write(blocks)?;
+        self.place()
+    }
+
+    /// Removes the temporary file of an interrupted replacement.
+    pub fn remove_leftover(&self) -> slotcask_io::Result<()> {
+        let (disk, temporary) = (&self.env.disk, self.temporary());
+        disk.stat(&temporary)?.map_or(Ok(()), |_| disk.remove(&temporary))
+    }
+
+    /// Writes and syncs the temporary file.
+    pub fn write(&self, blocks: &AlignedBuf) -> slotcask_io::Result<()> {
+        let file = self.env.disk.open(&self.temporary(), OpenMode::Create)?;
+        file.write_at(0, blocks)?;
+        file.sync()
+    }
+
+    /// Renames the temporary file over the file, durably.
+    pub fn place(&self) -> slotcask_io::Result<()> {
+        self.env.disk.rename(&self.temporary(), &self.dir.join(self.name))?;
+        self.env.disk.sync_dir(self.dir)
+    }
+
+    pub(crate) fn temporary(&self) -> PathBuf {
+        self.dir.join(format!("{}{TEMPORARY}", self.name))
+    }
+}
 
 /// Reads a whole small file. `path` is for the error text.
 ///

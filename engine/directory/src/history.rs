@@ -1,8 +1,8 @@
 //! The file that holds the history of epochs.
 
-use crate::files::{read_whole, refuse};
+use crate::files::{SmallFile, read_whole, refuse};
 use slotcask_format::StoreId;
-use slotcask_format::file_name::{HISTORY, TEMPORARY};
+use slotcask_format::file_name::HISTORY;
 use slotcask_format::history::{HISTORY_FILE_SIZE_MAX, History};
 use slotcask_io::{AlignedBuf, Env, IoErrorKind, OpenMode};
 use slotcask_shard::{Error, Result};
@@ -16,28 +16,18 @@ pub fn write_history(
     history: &History,
     shards: u8,
 ) -> Result<()> {
-    let path = root.join(HISTORY);
-    let temporary = root.join(format!("{HISTORY}{TEMPORARY}"));
-    if env.disk.stat(&temporary)?.is_some() {
-        env.disk.remove(&temporary)?;
-    }
+    let file = SmallFile::new(env, root, HISTORY);
+    file.remove_leftover()?;
     let bytes = AlignedBuf::copy_of(&history.encode_file(store, shards));
     if bytes.len() as u64 > HISTORY_FILE_SIZE_MAX {
         let reason = format!("the history of epochs is longer than {HISTORY_FILE_SIZE_MAX} bytes");
         return Err(Error::Limit { reason });
     }
-    let write = || {
-        let file = env.disk.open(&temporary, OpenMode::Create)?;
-        file.write_at(0, &bytes)?;
-        file.sync()
-    };
-    if let Err(error) = write() {
-        let _ = env.disk.remove(&temporary);
+    if let Err(error) = file.write(&bytes) {
+        let _ = env.disk.remove(&file.temporary());
         return Err(Error::of_io(error, 0));
     }
-    env.disk.rename(&temporary, &path)?;
-    env.disk.sync_dir(root)?;
-    Ok(())
+    Ok(file.place()?)
 }
 
 /// Reads the history file.

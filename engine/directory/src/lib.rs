@@ -22,6 +22,7 @@ mod witness;
 pub use beside::{LiveHistory, Visit, read_beside};
 pub use create::{create, make_root, sweep};
 pub use creation::{Creation, LOG_SIZE_DEFAULT, Origin};
+pub use files::SmallFile;
 pub use history::{read_history, write_history};
 pub use identity::{adopt, verify_identity};
 pub use lock::{

@@ -1,11 +1,11 @@
 //! Writes the superblock, and reads the identity of the lock file. That identity ties the superblock to its directory.
 
-use crate::files::{read_front, refuse};
-use slotcask_format::file_name::{LOCK, SUPERBLOCK, TEMPORARY};
+use crate::files::{SmallFile, read_front, refuse};
+use slotcask_format::file_name::{LOCK, SUPERBLOCK};
 use slotcask_format::superblock::{SUPERBLOCK_FILE_SIZE, Superblock};
 use slotcask_io::{AlignedBuf, Env, OpenMode};
 use slotcask_shard::Result;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Replaces the superblock durably.
 pub fn write_superblock(env: &Env, root: &Path, superblock: &Superblock) -> Result<()> {
@@ -24,27 +24,16 @@ pub fn require_feature(env: &Env, root: &Path, feature: u64) -> Result<()> {
     write_superblock(env, root, &superblock)
 }
 
-fn temporary_in(root: &Path) -> PathBuf {
-    root.join(format!("{SUPERBLOCK}{TEMPORARY}"))
-}
-
 /// Writes the superblock under its temporary name. The directory is not a store until [`place_superblock`] is called.
 pub fn prepare_superblock(env: &Env, root: &Path, superblock: &Superblock) -> Result<()> {
-    let temporary = temporary_in(root);
-    if env.disk.stat(&temporary)?.is_some() {
-        env.disk.remove(&temporary)?;
-    }
-    let file = env.disk.open(&temporary, OpenMode::Create)?;
-    file.write_at(0, &AlignedBuf::copy_of(&superblock.encode_file()))?;
-    file.sync()?;
-    Ok(())
+    let file = SmallFile::new(env, root, SUPERBLOCK);
+    file.remove_leftover()?;
+    Ok(file.write(&AlignedBuf::copy_of(&superblock.encode_file()))?)
 }
 
 /// Renames a prepared superblock to its final name, durably.
 pub fn place_superblock(env: &Env, root: &Path) -> Result<()> {
-    env.disk.rename(&temporary_in(root), &root.join(SUPERBLOCK))?;
-    env.disk.sync_dir(root)?;
-    Ok(())
+    Ok(SmallFile::new(env, root, SUPERBLOCK).place()?)
 }
 
 /// Inode of the lock file, if it exists. In a copied directory, the lock file has a different inode.

@@ -6,9 +6,9 @@ use crate::errors::Exit;
 use crate::opening::environment;
 use crate::status::Backup;
 use serde::{Deserialize, Serialize};
+use slotcask_directory::SmallFile;
 use slotcask_directory::swap::LAST_BACKUP;
 use slotcask_format::BLOCK_SIZE;
-use slotcask_format::file_name::TEMPORARY;
 use slotcask_io::{AlignedBuf, OpenMode};
 use std::path::Path;
 
@@ -60,16 +60,9 @@ impl LastBackup {
     }
 
     fn write(&self, dir: &Path) -> Result<(), Box<dyn std::error::Error>> {
-        let (disk, temporary) = (environment().disk, dir.join(format!("{LAST_BACKUP}{TEMPORARY}")));
         let mut bytes = serde_json::to_vec(self)?;
         bytes.resize(bytes.len().next_multiple_of(BLOCK_SIZE), b' ');
-        if disk.stat(&temporary)?.is_some() {
-            disk.remove(&temporary)?;
-        }
-        let file = disk.open(&temporary, OpenMode::Create)?;
-        file.write_at(0, &AlignedBuf::copy_of(&bytes))?;
-        file.sync()?;
-        disk.rename(&temporary, &dir.join(LAST_BACKUP))?;
-        Ok(disk.sync_dir(dir)?)
+        Ok(SmallFile::new(&environment(), dir, LAST_BACKUP)
+            .replace(&AlignedBuf::copy_of(&bytes))?)
     }
 }

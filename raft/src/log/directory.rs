@@ -3,12 +3,13 @@
 use crate::error::{Error, Result};
 use crate::format::{IDENTITY_FILE, IDENTITY_FILE_SIZE, Identity};
 use crate::log::config::RaftLogConfig;
-use slotcask_format::file_name::{LOCK, SUPERBLOCK, ShardFile, TEMPORARY};
+use slotcask_directory::SmallFile;
+use slotcask_format::file_name::{LOCK, SUPERBLOCK, ShardFile};
 use slotcask_format::{BLOCK_SIZE, StoreId, key_header};
 use slotcask_io::{AlignedBuf, Env, FileLock, IoErrorKind, OpenMode};
 use slotcask_log::recovery::Opening;
 use slotcask_log::{LogConfig, LogIdent};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use zerocopy::IntoBytes;
 
 /// Extensions of the files of other logs: raft-log and etcd, raft-engine, RocksDB, LMDB.
@@ -83,16 +84,7 @@ pub(crate) fn create(env: &Env, dir: &Path, config: &RaftLogConfig) -> Result<Id
     for copy in [0, BLOCK_SIZE] {
         bytes[copy..copy + Identity::SIZE].copy_from_slice(identity.as_bytes());
     }
-    let path: PathBuf = dir.join(IDENTITY_FILE);
-    let temporary = dir.join(format!("{IDENTITY_FILE}{TEMPORARY}"));
-    if env.disk.stat(&temporary)?.is_some() {
-        env.disk.remove(&temporary)?;
-    }
-    let file = env.disk.open(&temporary, OpenMode::Create)?;
-    file.write_at(0, &bytes)?;
-    file.sync()?;
-    env.disk.rename(&temporary, &path)?;
-    env.disk.sync_dir(dir)?;
+    SmallFile::new(env, dir, IDENTITY_FILE).replace(&bytes)?;
     Ok(identity)
 }
 

@@ -2,7 +2,8 @@
 
 use crate::error::{Error, Result};
 use crate::machine::meta::{ImageFile, is_name};
-use slotcask_format::file_name::{LOCK, TEMPORARY};
+use slotcask_directory::SmallFile;
+use slotcask_format::file_name::LOCK;
 use slotcask_format::{BLOCK_SIZE, Seed, StoreId, round_up};
 use slotcask_io::{AlignedBuf, Env, File, IoErrorKind, OpenMode};
 use std::path::Path;
@@ -39,15 +40,7 @@ pub(crate) fn read_small(env: &Env, dir: &Path, name: &str) -> Result<Option<Ali
 
 /// Replaces a small file atomically and durably, by renaming a temporary file over it.
 pub(crate) fn replace_small(env: &Env, dir: &Path, name: &str, bytes: &[u8]) -> Result<()> {
-    let temporary = dir.join(format!("{name}{TEMPORARY}"));
-    if env.disk.stat(&temporary)?.is_some() {
-        env.disk.remove(&temporary)?;
-    }
-    let file = env.disk.open(&temporary, OpenMode::Create)?;
-    file.write_at(0, &padded(bytes))?;
-    file.sync()?;
-    env.disk.rename(&temporary, &dir.join(name))?;
-    Ok(env.disk.sync_dir(dir)?)
+    Ok(SmallFile::new(env, dir, name).replace(&padded(bytes))?)
 }
 
 /// Creates a directory if it does not exist.
