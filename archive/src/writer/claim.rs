@@ -3,15 +3,18 @@
 //! An archiver puts a line with the next number, and lists the lines again. It has won if no other line has the same or
 //! a higher number. Of two rivals, at least one sees the other, so no conditional put is needed.
 
+mod decision;
+
 use crate::bucket::Bucket;
 use crate::eras::SKEW_MS_MAX;
 use crate::error::{Error, Result};
 use crate::lines::End;
 use crate::names::{BASES, LOG, LineId, NodeId, ROOTS};
-use crate::objects::{Base, Kind, Line};
+use crate::objects::{Base, ChunkHead, Kind, Line};
 use crate::time::Time;
 use crate::writer::clones::{Sign, Watch};
 use crate::writer::{LastBase, Moment, Run, Standing, Tip, Writer};
+use decision::Step;
 use slotcask_format::mutants;
 use std::time::Duration;
 
@@ -60,10 +63,14 @@ pub(super) struct Newest {
 }
 
 impl Newest {
+    /// The newest line of a writer, with or without data.
+    fn writer(&self) -> Option<&(LineId, Line, End)> {
+        self.claimant.as_ref().or(self.last.as_ref())
+    }
+
     /// The node to which the archive belongs, if that is known.
     pub(super) fn owner(&self) -> Option<NodeId> {
-        let writer = self.claimant.as_ref().or(self.last.as_ref()).map(|(_, line, _)| line.node);
-        self.heir.map(|(node, _)| node).or(writer)
+        self.heir.map(|(node, _)| node).or(self.writer().map(|(_, line, _)| line.node))
     }
 }
 
@@ -77,6 +84,20 @@ pub(super) enum Claim {
     Waits(Duration),
     /// The source may write, but the requests for its line have failed.
     Unwritten(Error),
+}
+
+/// A new line that is not put yet, and its relation to the archive.
+struct Candidate {
+    newest: Newest,
+    line: Line,
+    /// The start of the line, by the source's clock and by the monotonic one.
+    began: (u64, Duration),
+    /// The end of the archive's log, if its last chunk can be read.
+    tip: Option<Tip>,
+    /// The writer of that chunk knew of the chunks below this number.
+    confirmed: u64,
+    /// The source may continue that log, and has the records for it.
+    continues: bool,
 }
 
 impl Bucket {
@@ -262,28 +283,36 @@ impl Writer {
             bucket.check_root()?;
         }
         let newest = bucket.listing_twice().newest(ids, Some(self.source.line()?.node))?;
-        if let Some((id, _, end)) = newest.claimant.as_ref().or(newest.last.as_ref())
+        if let Some((id, _, end)) = newest.writer()
             && newest.is_tied
             && let Sign::Unknown(left) =
                 Watch::look(watch, (*id, end.next, 0), &self.settings, self.now())
         {
             return Ok(Claim::Waits(left));
         }
+        let (candidate, mut step) = self.compare(newest, may_continue)?;
+        loop {
+            step = match step {
+                Step::Watch => self.watch_original(&candidate, watch),
+                Step::Wait(left) => return Ok(Claim::Waits(left)),
+                Step::Refuse(reason) => return Err(self.give_up(&candidate, reason)),
+                Step::Begin => return self.begin_line(ids, candidate),
+            };
+        }
+    }
+
+    /// Compares the source with the newest lines, and returns the first step.
+    fn compare(&self, newest: Newest, may_continue: bool) -> Result<(Candidate, Step)> {
         // The line is dated after the requests, which may be slow.
         let mut line = self.source.line()?;
         let began = (line.time_ms, self.now());
         let (mut tip, mut confirmed) = (None, 0);
         if let Some((.., End { next, last: Some(last) })) = newest.last {
-            match bucket.head_of(last) {
+            match self.bucket.head_of(last) {
                 Ok(head) => {
                     confirmed = head.confirmed;
-                    tip = Some(Tip {
-                        next,
-                        time_ms: last.time_ms,
-                        ends: head.ends,
-                        log_bytes: head.log_bytes,
-                        fingerprint: head.fingerprint,
-                    })
+                    let ChunkHead { ends, log_bytes, fingerprint, .. } = head;
+                    tip = Some(Tip { next, time_ms: last.time_ms, ends, log_bytes, fingerprint });
                 }
                 Err(error) if error.is_loss() => {}
                 Err(error) => return Err(error),
@@ -293,84 +322,68 @@ impl Writer {
             // Keep the log before the check, so that it cannot go in between.
             self.source.hold(&[]);
         }
-        let standing = match &newest.last {
+        let last = newest.last.as_ref().map(|(_, last, _)| last);
+        let claimant = newest.claimant.as_ref().map(|(_, claimant, _)| claimant);
+        let is_same_store = |other: &Line| (other.kind, other.store) == (line.kind, line.store);
+        let to_last = match last {
             None if newest.is_damaged => {
                 Standing::Refused("has a damaged line, so its writer is unknown")
             }
             None => Standing::NeedsBase,
-            Some((_, last, _)) if (last.kind, last.store) != (line.kind, line.store) => {
+            Some(last) if !is_same_store(last) => {
                 Standing::Refused("is the archive of another store or cluster")
             }
-            Some((_, last, _)) => self
+            Some(last) => self
                 .source
                 .standing(last, tip.as_ref().map(|tip| (&tip.ends[..], tip.fingerprint)))?,
         };
-        let last = newest.last.as_ref().map(|(_, last, _)| last);
-        let claimant = newest.claimant.as_ref().map(|(_, claimant, _)| claimant);
-        line.taken_ms = match newest.heir {
-            // The replaced writers were promoted before their lines began, by their own clocks. The take-over has
-            // preceded this line, whatever the clock of its machine.
-            Some((_, Some(time_ms))) => {
-                let time_ms = time_ms.min(line.time_ms);
-                last.into_iter().chain(claimant).map(|it| it.time_ms).fold(time_ms, u64::max)
-            }
-            // The history of a successor's new store refuses all earlier promotions. Only other stores need a time.
-            Some((_, None)) => (last.into_iter().chain(claimant))
-                .map(|it| it.taken_ms.max(if it.store == line.store { 0 } else { it.time_ms }))
-                .fold(0, u64::max),
-            None => last.map_or(0, |last| last.taken_ms),
-        };
-        let claimant = claimant.filter(|it| (it.kind, it.store) == (line.kind, line.store));
-        let to_claimant =
-            claimant.map(|claimant| self.source.standing(claimant, None)).transpose()?;
-        let refusal = match (newest.heir, standing, to_claimant) {
-            (Some((heir, _)), ..) if heir != line.node => {
-                Some(format!("was given to the node {heir}"))
-            }
-            (None, Standing::Refused(reason), _) | (None, _, Some(Standing::Refused(reason))) => {
-                Some(reason.to_owned())
-            }
-            (Some(_), ..) => None,
-            (None, ..) => {
-                let ends = tip.as_ref().map_or(&[][..], |tip| &tip.ends);
-                let original =
-                    newest.claimant.as_ref().or(newest.last.as_ref()).filter(|(id, last, end)| {
-                        let end_ms = end.last.map_or(last.time_ms, |chunk| chunk.time_ms);
-                        !id.is_from(bucket.place)
-                            && last.node == line.node
-                            && self.source.may_be_clone(last, ends)
-                            && self.source.note_watched(&format!("{id}-{}", end.next), end_ms)
-                                < self.settings.watch_time()
-                    });
-                let confirmed = if newest.claimant.is_some() { 0 } else { confirmed };
-                let end = original.map(|(id, _, end)| (*id, end.next, confirmed));
-                match end.map(|end| Watch::look(watch, end, &self.settings, self.now())) {
-                    Some(Sign::Running) => Some("belongs to a server that has gone on running, and this store is a clone of its volume".to_owned()),
-                    Some(Sign::Unknown(left)) => return Ok(Claim::Waits(left)),
-                    Some(Sign::Ended) | None => None,
-                }
-            }
-        };
-        if let Some(reason) = refusal {
-            // Only a clone can put a line with a running store's node. The members of a cluster share theirs.
-            let was_writer = line.kind == Kind::Store && self.state.lock().had_line;
-            self.state.lock().is_replaced =
-                newest.owner().is_some_and(|it| it != line.node || was_writer);
-            // Restores may ignore the last times of a replaced writer.
-            self.state.lock().restorable_ms = None;
-            self.source.release();
-            return Err(Error::Taken {
-                url: bucket.url().to_owned(),
-                reason,
-                node: line.node,
-                is_encrypted: bucket.keys.is_some(),
-            });
-        }
+        let to_claimant = claimant.filter(|it| is_same_store(it));
+        let to_claimant = to_claimant.map(|it| self.source.standing(it, None)).transpose()?;
+        line.taken_ms = decision::taken_ms(&line, newest.heir, last, claimant);
+        let heir = newest.heir.map(|(node, _)| node);
+        let step = decision::decide(line.node, heir, to_last, to_claimant);
+        let continues = may_continue && to_last == Standing::Continues;
+        Ok((Candidate { newest, line, began, tip, confirmed, continues }, step))
+    }
+
+    /// Watches the newest line, if the source may run on a clone of its writer's volume.
+    fn watch_original(&self, candidate: &Candidate, watch: &mut Option<Watch>) -> Step {
+        let Candidate { newest, line, tip, .. } = candidate;
+        let ends = tip.as_ref().map_or(&[][..], |tip| &tip.ends);
+        let original = newest.writer().filter(|(id, last, end)| {
+            let end_ms = end.last.map_or(last.time_ms, |chunk| chunk.time_ms);
+            !id.is_from(self.bucket.place)
+                && last.node == line.node
+                && self.source.may_be_clone(last, ends)
+                && self.source.note_watched(&format!("{id}-{}", end.next), end_ms)
+                    < self.settings.watch_time()
+        });
+        let confirmed = if newest.claimant.is_some() { 0 } else { candidate.confirmed };
+        let end = original.map(|(id, _, end)| (*id, end.next, confirmed));
+        decision::after_watch(end.map(|end| Watch::look(watch, end, &self.settings, self.now())))
+    }
+
+    /// Notes the refusal, releases the source's log, and returns the error.
+    fn give_up(&self, Candidate { newest, line, .. }: &Candidate, reason: String) -> Error {
+        // Only a clone can put a line with a running store's node. The members of a cluster share theirs.
+        let was_writer = line.kind == Kind::Store && self.state.lock().had_line;
+        self.state.lock().is_replaced =
+            newest.owner().is_some_and(|it| it != line.node || was_writer);
+        // Restores may ignore the last times of a replaced writer.
+        self.state.lock().restorable_ms = None;
+        self.source.release();
+        let (url, is_encrypted) = (self.bucket.url().to_owned(), self.bucket.keys.is_some());
+        Error::Taken { url, reason, node: line.node, is_encrypted }
+    }
+
+    /// Puts the line after `ids`, as a continuation of the last one if that is possible.
+    fn begin_line(&self, ids: &[LineId], candidate: Candidate) -> Result<Claim> {
+        let Candidate { newest, mut line, began, tip, continues, .. } = candidate;
+        let bucket = &self.bucket;
         let had_log = tip.is_some();
         let end_ms = newest.last.as_ref().and_then(|(.., end)| Some(end.last?.time_ms));
         let ahead_ms = end_ms.filter(|end_ms| *end_ms > line.time_ms + SKEW_MS_MAX);
-        let tip =
-            tip.filter(|_| may_continue && standing == Standing::Continues && ahead_ms.is_none());
+        let tip = tip.filter(|_| continues && ahead_ms.is_none());
         let (tip, base) = match tip.zip(newest.last) {
             Some((tip, (id, last, _))) => {
                 (line.parent, line.first) = (Some(id), tip.next);
