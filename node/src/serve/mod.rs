@@ -1,7 +1,7 @@
 //! `slotcask serve`: the process that hosts the servers for Redis and etcd clients.
 //!
-//! `run` opens the ports, and goes from one `role` to the next. `serving` is the host of the Redis server while there is a
-//! store, and `loading` while there is none. `admin` has the commands that they run for clients.
+//! `run` opens the ports, and `states` goes from one `role` to the next. `serving` is the host of the Redis server while
+//! there is a store, and `loading` while there is none. `admin` has the commands that they run for clients.
 
 mod admin;
 mod archiving;
@@ -31,6 +31,7 @@ mod run;
 mod serving;
 mod signals;
 mod startup;
+mod states;
 mod status;
 mod users;
 

@@ -1,8 +1,8 @@
-//! Starts the server, accepts connections, and stops it.
+//! Starts the server, and stops it.
 
 use crate::errors::{Exit, Failure};
 use crate::output::Output;
-use crate::serve::archiving::{Archiving, BRIEFLY};
+use crate::serve::archiving::Archiving;
 use crate::serve::args::ServeArgs;
 use crate::serve::backups::Backups;
 use crate::serve::etcd::Port;
@@ -11,20 +11,18 @@ use crate::serve::http::{self, Page};
 use crate::serve::loading::Starting;
 use crate::serve::member::Member;
 use crate::serve::monitor::Monitor;
-use crate::serve::role::{NextRole, Role};
-use crate::serve::serving::Serving;
+use crate::serve::role::Role;
 use crate::serve::signals::Signals;
 use crate::serve::startup::Startup;
+use crate::serve::states::{Roles, Stop};
 use crate::serve::{descriptors, ports, reserved};
-use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use serde_json::json;
-use slotcask::Error;
 use slotcask_foreign::database;
 use slotcask_net::Loops;
 use slotcask_net::secret::{Secret, VARIABLE};
 use slotcask_net::socket::bind;
-use slotcask_redis::{Backend, Clients, Ending, Keyspace, Replicas, Server};
+use slotcask_redis::Clients;
 use socket2::{Domain, Socket, Type};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,30 +42,7 @@ const LISTEN_MAX: Duration = Duration::from_secs(10);
 pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let secret = Secret::find(args.secret_file.as_deref())?;
     let tls = ports::tls(args)?;
-    // Client certificates count as authentication, like a secret.
-    let tls_listen =
-        args.tls_listen.filter(|_| !tls.as_ref().is_some_and(|tls| tls.knows_clients()));
-    let open = [args.listen, tls_listen, args.replicate];
-    let open = open.into_iter().flatten().find(|address| !address.ip().is_loopback());
-    if let (None, Some(address)) = (&secret, open) {
-        return Err(Failure::usage(
-            format!("{address} can be reached from other machines, and there is no secret"),
-            format!("give --secret-file FILE or {VARIABLE}, or listen on 127.0.0.1"),
-        ));
-    }
-    reserved::check_options(args)?;
-    let unguarded = [args.listen, tls_listen].into_iter().flatten().find(|_| secret.is_none());
-    if let Some(address) = unguarded
-        .filter(|_| args.etcd.etcd_trusted_ca_file.is_some() || args.etcd_auth.etcd_require_auth)
-    {
-        tracing::warn!(%address, "etcd's clients need a certificate or password, but every local process can stop this server, start backups and change members on the port for Redis clients: give --secret-file FILE, or --listen none");
-    }
-    crate::opening::refuse_store_of_member(&args.dir)?;
-    // A member would add its own files before it notices.
-    let is_new_member = !args.cluster.is_empty() && !Member::has_files(&args.dir);
-    if is_new_member || database::at(&args.dir) == Some(database::ETCD_DIRECTORY) {
-        Failure::foreign(&args.dir).map_or(Ok(()), Err)?;
-    }
+    check_options(args, secret.is_some(), tls.as_ref().is_some_and(|tls| tls.knows_clients()))?;
     descriptors::plan(args);
     let archive = args.archive.options()?;
     let member = Member::of(args, archive.as_ref())?;
@@ -104,13 +79,13 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     let monitor =
         Monitor::start(args, member.clone(), Arc::clone(&archiving), tls, etcd.as_ref(), runtime)?;
     let page = args.metrics.map(|at| open_page(at, &monitor, runtime, wait)).transpose()?;
-    let clients_max = || descriptors::connections_max(descriptors::Port::Clients);
     // One core stays free for syncs, merges and the kernel. A member would then make smaller batches, which cost more.
     let cores = available_parallelism().map_or(1, usize::from);
     let threads = args.threads.map_or(cores - usize::from(member.is_none()), usize::from);
     let loops = Loops::start(threads, !args.no_io_uring).map_err(no_threads)?;
     let settings = ports::settings(args, &listeners);
-    let clients = Clients::new(settings, secret.clone(), clients_max()).with_users(users);
+    let clients_max = descriptors::connections_max(descriptors::Port::Clients);
+    let clients = Clients::new(settings, secret.clone(), clients_max).with_users(users);
     clients
         .notifications
         .set(args.notify_keyspace_events.as_bytes())
@@ -125,10 +100,9 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     // A member does not know its role yet. Report it as a replica, so that load balancers do not take it for the
     // leader.
     let leader = args.leader_addr.clone().or(member.as_ref().map(|_| "?:0".to_owned()));
-    let has_etcd = args.etcd.is_on();
     let host = Starting {
         member: member.clone(),
-        has_etcd,
+        has_etcd: args.etcd.is_on(),
         leader,
         monitor: Arc::downgrade(&monitor),
         ..Starting::default()
@@ -140,7 +114,7 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
         host,
         signals: &mut signals,
     };
-    let begin = || match &member {
+    let role = startup.open(|| match &member {
         Some(member) => member.begin(args, &archiving, wait),
         None => {
             if args.leader_addr.is_none() {
@@ -150,113 +124,26 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
             }
             Role::begin(args, args.leader_addr.as_deref(), secret.as_deref(), wait)
         }
-    };
-    let mut role = startup.open(begin)?;
-    let mut is_announced = false;
-    let mut announce = |role: &Role| -> Result<(), Failure> {
-        if !std::mem::replace(&mut is_announced, true) {
-            say_where(args, role, page.as_ref(), &etcd_sockets, output)?;
-            tell_manager(&[NotifyState::Ready]);
-        }
+    })?;
+    let mut announce = |role: &Role| {
+        say_where(args, role, page.as_ref(), &etcd_sockets, output)?;
+        tell_manager(&[NotifyState::Ready]);
         Ok(())
     };
-    let backups = Backups::new(args.backups.clone(), &args.dir);
-    let (mut upload_time, mut is_first_store) = (args.shutdown_timeout, true);
-    let ended = loop {
-        monitor.play(Some(&role));
-        if matches!(role, Role::Follows { .. }) && matches!(role.keys(&args.table), Ok(None)) {
-            // The first copy may take long, and the server already answers commands about its status.
-            announce(&role)?;
-        }
-        let keys = match startup.keys_of(&role, &args.table) {
-            // The member has received a copy of the leader's store meanwhile.
-            Err(_) if member.as_ref().is_some_and(|member| !member.plays(&role)) => {
-                Err(NextRole::Renew)
-            }
-            keys => keys?,
-        };
-        let next_role = match keys {
-            Err(next_role) => next_role,
-            Ok((store, table)) => {
-                reserved::check_store(&args.table, &store)?;
-                reserved::check_etcd(args, &store)?;
-                if let Err(error) = role.serve_copy(&store, args, secret.as_deref()) {
-                    match (&role, store.stats()) {
-                        // The follower has replaced its copy meanwhile.
-                        (Role::Follows { .. }, Err(Error::Closed)) => continue,
-                        _ => return Err(error),
-                    }
-                }
-                if let Err(refusal) = archiving.play(&store, &mut startup) {
-                    break Err(refusal);
-                }
-                store.end_history_time();
-                descriptors::fit(clients.count());
-                clients.set_max(clients_max());
-                let host = Arc::new(Serving {
-                    role: role.clone(),
-                    store: store.clone(),
-                    table: args.table.clone(),
-                    member: member.clone(),
-                    backups: backups.clone(),
-                    archiving: Arc::clone(&archiving),
-                    has_etcd,
-                    monitor: Arc::downgrade(&monitor),
-                    value_cache: args.value_cache,
-                    announced: args.redis_cluster_announce.clone(),
-                    was_full: false.into(),
-                    heir: Mutex::default(),
-                    next_role: Mutex::new(NextRole::End),
-                    ending: tokio::sync::Notify::new(),
-                });
-                let (keyspace, backend) = (Keyspace::new(store, table), backend(args, &host));
-                if args.redis_cluster && std::mem::take(&mut is_first_store) {
-                    check_databases(&keyspace)?;
-                }
-                let server =
-                    Server::start(&clients, keyspace, backend, host.clone(), runtime.handle());
-                let server = server.map_err(|error| {
-                    error.downcast::<Error>().map_or_else(no_threads, Failure::from)
-                })?;
-                if let Some(member) = &member {
-                    member.serve(&server);
-                }
-                if let Some(port) = &etcd {
-                    port.serve(args, &role, member.as_deref())?;
-                }
-                // A caller may ask `/readyz` as soon as it has the announcement.
-                monitor.show(&server, &host);
-                announce(&role)?;
-                match run_server(&server, &host, &mut startup, args.drain_timeout) {
-                    Ok(next_role) => next_role,
-                    Err(error) => break Err(error),
-                }
-            }
-        };
-        monitor.play(Some(&role));
-        let next_role = match next_role {
-            NextRole::End if !role.has_to_wait() => break Ok(()),
-            NextRole::End => startup.see_off(&role, args.shutdown_timeout)?,
-            next_role => next_role,
-        };
-        if next_role == NextRole::EndNow {
-            upload_time = BRIEFLY;
-            break archiving.late_refusal().map_or(Ok(()), |refusal| Err(refusal.clone().into()));
-        }
-        monitor.play(None);
-        let _keeps_log = archiving.stop(BRIEFLY);
-        match &next_role {
-            NextRole::Follow(leader) | NextRole::HandOver { to: leader, .. } => {
-                startup.host.leader = Some(leader.clone());
-            }
-            NextRole::Lead(_) => startup.host.leader = None,
-            _ => {}
-        }
-        role = startup.open(|| match &member {
-            Some(member) => member.begin(args, &archiving, wait),
-            None => role.change(&next_role, args, secret.as_deref(), wait),
-        })?;
+    let roles = Roles {
+        args,
+        secret: secret.as_deref(),
+        wait,
+        member: member.as_ref(),
+        archiving: &archiving,
+        monitor: &monitor,
+        etcd: etcd.as_ref(),
+        backups: Backups::new(args.backups.clone(), &args.dir),
+        startup: &mut startup,
+        announce: Some(&mut announce),
+        is_first_store: true,
     };
+    let (role, Stop { ended, upload_time }) = roles.play(role)?;
     tell_manager(&[NotifyState::Stopping]);
     drop(etcd);
     let _keeps_log = archiving.stop(upload_time);
@@ -268,15 +155,33 @@ pub fn run(args: &ServeArgs, output: &mut Output) -> Result<Exit, Failure> {
     ended.and_then(|()| archiving.check_stop()).map(|()| Exit::Done)
 }
 
-/// Refuses keys that the protocol of Redis Cluster would hide.
-fn check_databases(keyspace: &Keyspace) -> Result<(), Failure> {
-    match keyspace.databases().find(|(db, table)| *db != 0 && !table.is_empty()) {
-        None => Ok(()),
-        Some((db, _)) => Err(Failure::usage(
-            format!("the database {db} has keys, and --redis-cluster serves only database 0"),
-            "start without the option, and empty that database with MOVE or FLUSHDB",
-        )),
+/// Refuses open ports without authentication, and directories that this server must not use. `knows_clients` is set if
+/// the TLS port demands certificates.
+fn check_options(args: &ServeArgs, has_secret: bool, knows_clients: bool) -> Result<(), Failure> {
+    // Client certificates count as authentication, like a secret.
+    let tls_listen = args.tls_listen.filter(|_| !knows_clients);
+    let open = [args.listen, tls_listen, args.replicate];
+    let open = open.into_iter().flatten().find(|address| !address.ip().is_loopback());
+    if let Some(address) = open.filter(|_| !has_secret) {
+        return Err(Failure::usage(
+            format!("{address} can be reached from other machines, and there is no secret"),
+            format!("give --secret-file FILE or {VARIABLE}, or listen on 127.0.0.1"),
+        ));
     }
+    reserved::check_options(args)?;
+    let unguarded = [args.listen, tls_listen].into_iter().flatten().find(|_| !has_secret);
+    if let Some(address) = unguarded
+        .filter(|_| args.etcd.etcd_trusted_ca_file.is_some() || args.etcd_auth.etcd_require_auth)
+    {
+        tracing::warn!(%address, "etcd's clients need a certificate or password, but every local process can stop this server, start backups and change members on the port for Redis clients: give --secret-file FILE, or --listen none");
+    }
+    crate::opening::refuse_store_of_member(&args.dir)?;
+    // A member would add its own files before it notices.
+    let is_new_member = !args.cluster.is_empty() && !Member::has_files(&args.dir);
+    if is_new_member || database::at(&args.dir) == Some(database::ETCD_DIRECTORY) {
+        Failure::foreign(&args.dir).map_or(Ok(()), Err)?;
+    }
+    Ok(())
 }
 
 /// Resolves the port of the replication address. The server listens there only once it has a store; binding now reports
@@ -303,49 +208,8 @@ fn tell_manager(state: &[NotifyState<'_>]) {
     }
 }
 
-fn no_threads(error: std::io::Error) -> Failure {
+pub(super) fn no_threads(error: std::io::Error) -> Failure {
     Failure::stream("the server's threads", &error)
-}
-
-fn backend(args: &ServeArgs, host: &Serving) -> Backend {
-    match (&host.role, host.member.as_ref().and_then(|member| member.cluster())) {
-        (_, Some(cluster)) => Backend::Cluster(Arc::clone(cluster)),
-        (Role::Leads { leader, .. }, None) => {
-            let (count, timeout) = (args.sync_replicas, args.replica_timeout);
-            Backend::Local(leader.clone().filter(|_| count > 0).map(|leader| Replicas {
-                leader,
-                count,
-                timeout,
-            }))
-        }
-        (Role::Follows { .. } | Role::Rests { .. }, None) => Backend::ReadOnly,
-    }
-}
-
-/// Serves clients until the role ends. Returns the next role after all connections have ended, or `drain` has passed.
-fn run_server(
-    server: &Arc<Server>,
-    host: &Arc<Serving>,
-    startup: &mut Startup<'_>,
-    drain: Duration,
-) -> Result<NextRole, Failure> {
-    let spawn = |name: &str, work: fn(&Serving, &Server, &std::sync::mpsc::Receiver<()>)| {
-        let ((stop, stopped), host, server) =
-            (std::sync::mpsc::channel(), Arc::clone(host), Arc::clone(server));
-        let thread = std::thread::Builder::new().name(name.to_owned());
-        thread
-            .spawn(move || work(&host, &server, &stopped))
-            .map(|it| (stop, it))
-            .map_err(no_threads)
-    };
-    let (stop, keeper) = spawn("serve-look", Serving::upkeep)?;
-    let (stop_watcher, watcher) = spawn("serve-disk", Serving::watch_disk)?;
-    let ended = startup.runtime.block_on(serve(server, host, startup, drain));
-    drop((stop, stop_watcher));
-    server.stop();
-    // A panic was logged when it happened.
-    let _ = (keeper.join(), watcher.join());
-    ended
 }
 
 fn runtime(args: &ServeArgs) -> Result<Runtime, Failure> {
@@ -435,43 +299,4 @@ fn say_where(
     let lines: Vec<String> = lines.into_iter().flatten().collect();
     output.result(&object, &lines.join("\n"))?;
     output.finish()
-}
-
-/// Accepts connections until the server should stop or change its role. Then waits for them to finish.
-async fn serve(
-    server: &Arc<Server>,
-    host: &Serving,
-    Startup { listener, signals, .. }: &mut Startup<'_>,
-    drain: Duration,
-) -> Result<NextRole, Failure> {
-    let listener = listener.accepting()?;
-    let next_role = loop {
-        tokio::select! {
-            // Check for a change of role first: later clients belong to the next role.
-            biased;
-            () = signals.next() => break NextRole::End,
-            () = host.ending.notified() => break host.next_role.lock().clone(),
-            transfer = server.clients.next(&listener) => server.admit(transfer),
-        }
-    };
-    drop(listener);
-    let how = match next_role {
-        NextRole::End | NextRole::EndNow => Ending::Exit,
-        // Close the connections, so that clients look for the new leader.
-        NextRole::Follow(_) | NextRole::HandOver { .. } => Ending::Demote,
-        // Keep the connections: the copy stays readable, and a promotion makes it writable.
-        NextRole::Renew | NextRole::Lead(_) => Ending::Renew,
-    };
-    server.stage.end(how, how == Ending::Exit && !host.role.has_to_wait());
-    tokio::select! {
-        () = server.stage.none() => {}
-        () = tokio::time::sleep(drain) => {
-            tracing::warn!(clients = server.stage.count(), "connections did not end in time (--drain-timeout)");
-            server.stage.abort();
-        }
-        // A second signal exits at once. The store recovers from that.
-        () = signals.next() => std::process::exit(Exit::Interrupted.code().into()),
-    }
-    // Open connections may have requested another role since.
-    Ok(if next_role == NextRole::End { next_role } else { host.next_role.lock().clone() })
 }
