@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::commands::command::{Flags, Route, Special};
 use crate::commands::queue::Queue;
 use crate::commands::waiting::{self, Wait};
-use crate::commands::{Command, Session, acl, databases, gate, monitor, newer};
+use crate::commands::{Command, Session, acl, databases, gate, monitor, table};
 use crate::effects::notice::Notice;
 use crate::error::CommandError;
 use crate::groups;
@@ -286,7 +286,7 @@ pub fn take(
     let route = queue.commands().map(Route::of).max().unwrap_or_default();
     asked.route = if asked.kind.watches() { Route::Batch } else { route };
     asked.ends.extend(queue.commands().map(|command| add_command(&mut asked.request, command)));
-    if queue.commands().any(newer::is_newer) {
+    if queue.commands().any(table::is_newer) {
         asked.request.push(format::NEWER_COMMANDS);
     }
     Taken::Yes
@@ -326,7 +326,7 @@ fn is_refused(answer: &Answer) -> bool {
 
 fn has_newer_transaction(request: &[u8]) -> bool {
     format::decode(request).is_ok_and(|(head, commands)| {
-        matches!(head.kind, Kind::Exec(_)) && commands.iter(request).any(newer::is_newer)
+        matches!(head.kind, Kind::Exec(_)) && commands.iter(request).any(table::is_newer)
     })
 }
 

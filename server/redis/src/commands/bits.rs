@@ -13,8 +13,9 @@ pub static COMMANDS: &[Command] = commands! { BITMAP:
     "setbit" 4 PUT ONE setbit, "Changes a bit of a value";
     "bitcount" -2 READ_PART ONE bitcount, "Counts the set bits of a value";
     "bitpos" -3 READ_PART ONE bitpos, "Finds the first set or clear bit of a value";
-    "bitop" -4 PUT FROM_SECOND bitop, "Combines the bits of values, and stores the result";
-    "bitfield" -2 PUT ONE bitfield::bitfield, "Reads and changes integers of any width within a value";
+    "bitop" -4 PUT FROM_SECOND/STORES bitop, "Combines the bits of values, and stores the result",
+        is_newer: |words| !["AND", "OR", "XOR", "NOT"].iter().any(|name| is(words.get(1), name));
+    "bitfield" -2 PUT ONE/BITFIELD bitfield::bitfield, "Reads and changes integers of any width within a value";
     "bitfield_ro" -2 READ ONE bitfield::bitfield_ro, "Reads integers of any width within a value";
 };
 

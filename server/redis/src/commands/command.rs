@@ -1,6 +1,8 @@
 //! The description of a command. Connections, transactions and backends decide by its fields how to run it.
 
+use crate::acl::needs::Needs;
 use crate::commands::Run;
+use crate::commands::key_use::{self, Uses};
 use crate::commands::options::integer;
 use crate::commands::subcommands::Subcommand;
 use crate::host::Admin;
@@ -182,6 +184,11 @@ pub struct Command {
     pub keys: Keys,
     /// Returns the positions of the keys that `keys` cannot describe.
     pub more_keys: Option<fn(Arguments<'_>) -> Vec<usize>>,
+    pub uses: Uses,
+    /// Set if a call needs permissions for channels or prefixes.
+    pub needs: Option<Needs>,
+    /// Returns whether release 0.2.0 lacks the command, or an option of a call.
+    pub is_newer: fn(Arguments<'_>) -> bool,
     /// Group in the documentation.
     pub group: &'static str,
     pub categories: Categories,
@@ -200,14 +207,15 @@ pub struct Command {
     pub stats: &'static CommandStats,
 }
 
-/// The table of a group. A row has name, arity, flags, keys, function with any further arguments in brackets, and
-/// summary. Then follow the fields that differ from the defaults of [`Command::new`].
+/// The table of a group. A row has name, arity, flags, keys with their [use](key_use) after a slash, function with any
+/// further arguments in brackets, and summary. Then follow the fields that differ from the defaults of [`Command::new`].
 macro_rules! commands {
-    ($group:ident: $($name:literal $arity:literal $flags:ident $keys:ident $run:path $([$($more:expr),*])?, $summary:literal
+    ($group:ident: $($name:literal $arity:literal $flags:ident $keys:ident $(/ $uses:ident)? $run:path $([$($more:expr),*])?, $summary:literal
         $(, $field:ident: $value:expr)*;)*) => {{
         use crate::commands::command::columns;
         use crate::stats::calls::CommandStats;
         &[$(Command {
+            $(uses: crate::commands::key_use::$uses,)?
             $($field: $value,)*
             ..{
                 static STATS: CommandStats = CommandStats::new();
@@ -220,7 +228,7 @@ macro_rules! commands {
 pub(crate) use commands;
 
 impl Command {
-    /// Derives class, lane and route from the flags and keys.
+    /// Derives class, lane, route and the use of keys from the flags and keys.
     pub const fn new(
         (name, summary): (&'static str, &'static str),
         arity: i8,
@@ -246,6 +254,9 @@ impl Command {
             flags,
             keys,
             more_keys: None,
+            uses: if flags.contains(Flags::WRITE) { key_use::EXCHANGES } else { key_use::READS },
+            needs: None,
+            is_newer: |_| false,
             group,
             categories,
             summary,

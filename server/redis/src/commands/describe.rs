@@ -3,7 +3,7 @@
 use crate::commands::command::{Categories, Command, Flags, Route, Special, columns, counted};
 use crate::commands::options::is;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, Pattern, key_flags, table};
+use crate::commands::{CommandError, Context, Done, Pattern, table};
 use crate::connection::loading;
 use crate::rules::names::{self, CATEGORIES, Entry, category};
 use slotcask_resp::{Arguments, Replies};
@@ -76,12 +76,13 @@ pub fn answer(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
         Some("GETKEYSANDFLAGS") => {
             let (command, keys) = keys_in(arguments.skip(2))?;
             replies.array(keys.len());
+            let [first, others] = (command.uses)(arguments.skip(2));
             for (at, key) in keys.iter().enumerate() {
-                let flags = key_flags::of(command, arguments.skip(2), at == 0);
+                let flags = if at == 0 { first.flags } else { others.flags }.split(' ');
                 replies.array(2);
                 replies.bulk(key);
-                replies.set(flags.len());
-                flags.iter().for_each(|flag| replies.simple(flag));
+                replies.set(flags.clone().count());
+                flags.for_each(|flag| replies.simple(flag));
             }
         }
         Some("GETKEYS") => {

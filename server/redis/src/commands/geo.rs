@@ -15,16 +15,18 @@ use slotcask_resp::{Arguments, Replies};
 
 /// The group `geo`.
 pub static COMMANDS: &[Command] = commands! { GEO:
-    "geoadd" -5 PUT ONE geoadd, "Adds places to a sorted set";
+    "geoadd" -5 PUT ONE/UPDATES geoadd, "Adds places to a sorted set";
     "geopos" -2 READ_PART ONE describe[write_point, Replies::null_array], "Returns the longitudes and latitudes of places";
     "geohash" -2 READ_PART ONE describe[write_geohash, Replies::null], "Returns the geohashes of places";
     "geodist" -4 READ_PART ONE geodist, "Returns the distance between two places";
-    "geosearch" -7 READ_PART ONE search[Form::Search, false], "Returns the places in a circle or box";
-    "geosearchstore" -8 PUT TWO search[Form::Search, true], "Stores the places in a circle or box";
-    "georadius" -6 PUT_MOVABLE ONE search[Form::AroundPoint, true], "Returns or stores the places around a point",
+    "geosearch" -7 READ_PART ONE search[Form::Search, false], "Returns the places in a circle or box",
+        is_newer: |words| words.from(2).any(|word| is(word, "BYPOLYGON"));
+    "geosearchstore" -8 PUT TWO/STORES search[Form::Search, true], "Stores the places in a circle or box",
+        is_newer: |words| words.from(2).any(|word| is(word, "BYPOLYGON"));
+    "georadius" -6 PUT_MOVABLE ONE/COPIES search[Form::AroundPoint, true], "Returns or stores the places around a point",
         more_keys: Some(stored_key::<6>);
     "georadius_ro" -6 READ_PART ONE search[Form::AroundPoint, false], "Returns the places around a point";
-    "georadiusbymember" -5 PUT_MOVABLE ONE search[Form::AroundMember, true], "Returns or stores the places around a place",
+    "georadiusbymember" -5 PUT_MOVABLE ONE/COPIES search[Form::AroundMember, true], "Returns or stores the places around a place",
         more_keys: Some(stored_key::<5>);
     "georadiusbymember_ro" -5 READ_PART ONE search[Form::AroundMember, false], "Returns the places around a place";
 };

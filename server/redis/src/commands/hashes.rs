@@ -6,41 +6,54 @@ mod expiry;
 use crate::commands::command::{Command, commands};
 use crate::commands::elements::{self, Draws, add, begin_pair};
 use crate::commands::long_double::LongDouble;
-use crate::commands::options::{Clock, integer};
+use crate::commands::options::{Clock, integer, is};
 use crate::commands::{CommandError, Context, Done, strings};
 use slotcask_collections::Hash;
 use slotcask_resp::Arguments;
 
 /// The group `hash`.
 pub static COMMANDS: &[Command] = commands! { HASH:
-    "hset" -4 PUT_FAST ONE hset["hset"], "Sets fields of a hash, and counts the new ones";
+    "hset" -4 PUT_FAST ONE/UPDATES hset["hset"], "Sets fields of a hash, and counts the new ones";
     "hget" 3 READ ONE hget, "Returns the value of a field";
     "hgetall" 2 READ_PART ONE all[true, true], "Returns all fields of a hash with their values";
     "hmget" -3 READ ONE hmget, "Returns the values of several fields";
-    "hmset" -4 PUT_FAST ONE hset["hmset"], "Sets fields of a hash";
-    "hsetnx" 4 PUT_FAST ONE hsetnx, "Sets a field if it does not exist";
-    "hdel" -3 TAKE_FAST ONE hdel, "Removes fields of a hash";
+    "hmset" -4 PUT_FAST ONE/UPDATES hset["hmset"], "Sets fields of a hash";
+    "hsetnx" 4 PUT_FAST ONE/INSERTS hsetnx, "Sets a field if it does not exist";
+    "hdel" -3 TAKE_FAST ONE/DELETES hdel, "Removes fields of a hash";
     "hincrby" 4 PUT_FAST ONE hincrby, "Increments the integer in a field";
     "hincrbyfloat" 4 PUT_FAST ONE hincrbyfloat, "Increments the floating-point number in a field";
-    "hexists" 3 READ ONE hexists, "Returns whether a field exists";
-    "hlen" 2 READ ONE hlen, "Returns the number of fields of a hash";
-    "hstrlen" 3 READ ONE hstrlen, "Returns the length of a field's value";
+    "hexists" 3 READ ONE/ASKS hexists, "Returns whether a field exists";
+    "hlen" 2 READ ONE/ASKS hlen, "Returns the number of fields of a hash";
+    "hstrlen" 3 READ ONE/ASKS hstrlen, "Returns the length of a field's value";
     "hkeys" 2 READ_PART ONE all[true, false], "Returns all fields of a hash";
     "hvals" 2 READ_PART ONE all[false, true], "Returns all values of a hash";
     "hrandfield" -2 READ_PART ONE hrandfield, "Returns random fields of a hash";
-    "hscan" -3 READ_PART ONE hscan, "Returns a page of fields and values, and the next cursor";
-    "hgetdel" -5 TAKE_FAST ONE hgetdel, "Returns the values of fields, and removes them";
-    "hgetex" -5 TAKE_FAST ONE expiry::hgetex, "Returns the values of fields, and changes their expiry times";
-    "hsetex" -6 PUT_FAST ONE expiry::hsetex, "Sets fields of a hash with their expiry time";
-    "hexpire" -6 TAKE_FAST ONE expiry::set[Clock::Seconds, "hexpire"], "Sets the time to live of fields in seconds";
-    "hpexpire" -6 TAKE_FAST ONE expiry::set[Clock::Millis, "hpexpire"], "Sets the time to live of fields in milliseconds";
-    "hexpireat" -6 TAKE_FAST ONE expiry::set[Clock::UnixSeconds, "hexpireat"], "Sets the expiry time of fields in seconds since 1970";
-    "hpexpireat" -6 TAKE_FAST ONE expiry::set[Clock::UnixMillis, "hpexpireat"], "Sets the expiry time of fields in milliseconds since 1970";
-    "httl" -5 READ ONE expiry::show[Clock::Seconds], "Returns the time to live of fields in seconds";
-    "hpttl" -5 READ ONE expiry::show[Clock::Millis], "Returns the time to live of fields in milliseconds";
-    "hexpiretime" -5 READ ONE expiry::show[Clock::UnixSeconds], "Returns the expiry time of fields in seconds since 1970";
-    "hpexpiretime" -5 READ ONE expiry::show[Clock::UnixMillis], "Returns the expiry time of fields in milliseconds since 1970";
-    "hpersist" -5 TAKE_FAST ONE expiry::hpersist, "Removes the expiry time of fields";
+    "hscan" -3 READ_PART ONE hscan, "Returns a page of fields and values, and the next cursor",
+        is_newer: |words| words.from(3).step_by(2).any(|word| is(word, "NOVALUES"));
+    "hgetdel" -5 TAKE_FAST ONE/POPS hgetdel, "Returns the values of fields, and removes them",
+        is_newer: |_| true;
+    "hgetex" -5 TAKE_FAST ONE expiry::hgetex, "Returns the values of fields, and changes their expiry times",
+        is_newer: |_| true;
+    "hsetex" -6 PUT_FAST ONE/UPDATES expiry::hsetex, "Sets fields of a hash with their expiry time",
+        is_newer: |_| true;
+    "hexpire" -6 TAKE_FAST ONE/UPDATES expiry::set[Clock::Seconds, "hexpire"], "Sets the time to live of fields in seconds",
+        is_newer: |_| true;
+    "hpexpire" -6 TAKE_FAST ONE/UPDATES expiry::set[Clock::Millis, "hpexpire"], "Sets the time to live of fields in milliseconds",
+        is_newer: |_| true;
+    "hexpireat" -6 TAKE_FAST ONE/UPDATES expiry::set[Clock::UnixSeconds, "hexpireat"], "Sets the expiry time of fields in seconds since 1970",
+        is_newer: |_| true;
+    "hpexpireat" -6 TAKE_FAST ONE/UPDATES expiry::set[Clock::UnixMillis, "hpexpireat"], "Sets the expiry time of fields in milliseconds since 1970",
+        is_newer: |_| true;
+    "httl" -5 READ ONE expiry::show[Clock::Seconds], "Returns the time to live of fields in seconds",
+        is_newer: |_| true;
+    "hpttl" -5 READ ONE expiry::show[Clock::Millis], "Returns the time to live of fields in milliseconds",
+        is_newer: |_| true;
+    "hexpiretime" -5 READ ONE expiry::show[Clock::UnixSeconds], "Returns the expiry time of fields in seconds since 1970",
+        is_newer: |_| true;
+    "hpexpiretime" -5 READ ONE expiry::show[Clock::UnixMillis], "Returns the expiry time of fields in milliseconds since 1970",
+        is_newer: |_| true;
+    "hpersist" -5 TAKE_FAST ONE/UPDATES expiry::hpersist, "Removes the expiry time of fields",
+        is_newer: |_| true;
 };
 
 /// Writes the changed hash of a command. The write also removes more expired fields than it can add, because the sweeper

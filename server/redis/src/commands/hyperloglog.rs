@@ -9,10 +9,10 @@ use slotcask_resp::Arguments;
 
 /// The group `hyperloglog`.
 pub static COMMANDS: &[Command] = commands! { HYPERLOGLOG:
-    "pfadd" -2 PUT_FAST ONE pfadd, "Adds elements to a HyperLogLog";
-    "pfcount" -2 READ_PART ALL pfcount, "Estimates the number of distinct elements in HyperLogLogs";
-    "pfmerge" -2 PUT ALL pfmerge, "Adds the elements of other HyperLogLogs to one";
-    "pfdebug" 3 PUT THIRD pfdebug, "Shows or changes the encoding of a HyperLogLog",
+    "pfadd" -2 PUT_FAST ONE/INSERTS pfadd, "Adds elements to a HyperLogLog";
+    "pfcount" -2 READ_PART ALL/PFCOUNT pfcount, "Estimates the number of distinct elements in HyperLogLogs";
+    "pfmerge" -2 PUT ALL/PFMERGE pfmerge, "Adds the elements of other HyperLogLogs to one";
+    "pfdebug" 3 PUT THIRD/PFDEBUG pfdebug, "Shows or changes the encoding of a HyperLogLog",
         categories: Categories::HYPERLOGLOG.union(Categories::ADMIN).union(Categories::DANGEROUS);
 };
 

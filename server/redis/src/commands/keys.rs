@@ -12,35 +12,35 @@ use std::cell::Cell;
 
 /// The group `generic`.
 pub static COMMANDS: &[Command] = commands! { GENERIC:
-    "del" -2 TAKE ALL del, "Removes keys";
-    "exists" -2 READ ALL exists, "Counts how many of the given keys exist";
-    "expire" -3 TAKE_FAST ONE expiry::set[Clock::Seconds, "expire"], "Sets a time to live in seconds";
+    "del" -2 TAKE ALL/REMOVES del, "Removes keys";
+    "exists" -2 READ ALL/ASKS exists, "Counts how many of the given keys exist";
+    "expire" -3 TAKE_FAST ONE/UPDATES expiry::set[Clock::Seconds, "expire"], "Sets a time to live in seconds";
     "ttl" 2 READ ONE expiry::ttl, "Returns the time to live in seconds";
-    "unlink" -2 TAKE_FAST ALL del, "Removes keys";
-    "pexpire" -3 TAKE_FAST ONE expiry::set[Clock::Millis, "pexpire"], "Sets a time to live in milliseconds";
-    "expireat" -3 TAKE_FAST ONE expiry::set[Clock::UnixSeconds, "expireat"], "Sets an expiry time in seconds since 1970";
-    "pexpireat" -3 TAKE_FAST ONE expiry::set[Clock::UnixMillis, "pexpireat"], "Sets an expiry time in milliseconds since 1970";
+    "unlink" -2 TAKE_FAST ALL/REMOVES del, "Removes keys";
+    "pexpire" -3 TAKE_FAST ONE/UPDATES expiry::set[Clock::Millis, "pexpire"], "Sets a time to live in milliseconds";
+    "expireat" -3 TAKE_FAST ONE/UPDATES expiry::set[Clock::UnixSeconds, "expireat"], "Sets an expiry time in seconds since 1970";
+    "pexpireat" -3 TAKE_FAST ONE/UPDATES expiry::set[Clock::UnixMillis, "pexpireat"], "Sets an expiry time in milliseconds since 1970";
     "pttl" 2 READ ONE expiry::pttl, "Returns the time to live in milliseconds";
-    "persist" 2 TAKE_FAST ONE expiry::persist, "Removes the expiry time of a key";
+    "persist" 2 TAKE_FAST ONE/UPDATES expiry::persist, "Removes the expiry time of a key";
     "expiretime" 2 READ ONE expiry::expiretime, "Returns the expiry time in seconds since 1970";
     "pexpiretime" 2 READ ONE expiry::pexpiretime, "Returns the expiry time in milliseconds since 1970";
-    "type" 2 READ ONE kind, "Returns the type of a value";
+    "type" 2 READ ONE/ASKS kind, "Returns the type of a value";
     "scan" -2 READ_PART NONE scan, "Returns a page of keys and the next cursor",
         route: Route::Leader;
     "keys" 2 READ_PART NONE keys, "Returns all keys that match a pattern",
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
-    "rename" 3 TAKE TWO rename::rename[true], "Renames a key";
-    "renamenx" 3 TAKE_FAST TWO rename::rename[false], "Renames a key if the new name does not exist";
+    "rename" 3 TAKE TWO/RENAME rename::rename[true], "Renames a key";
+    "renamenx" 3 TAKE_FAST TWO/RENAMENX rename::rename[false], "Renames a key if the new name does not exist";
     "move" 3 TAKE_FAST ONE rename::move_key, "Moves a key to another database";
-    "copy" -3 PUT TWO rename::copy, "Copies a value to another key";
+    "copy" -3 PUT TWO/COPIES rename::copy, "Copies a value to another key";
     "dump" 2 READ_PART ONE dump::dump, "Serializes a value for RESTORE";
-    "restore" -4 PUT ONE dump::restore, "Creates a key from the output of DUMP",
+    "restore" -4 PUT ONE/REPLACES dump::restore, "Creates a key from the output of DUMP",
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
-    "slotcask.extend" 3 PUT ONE dump::extend, "Adds the output of DUMP to an existing key",
+    "slotcask.extend" 3 PUT ONE/UPDATES dump::extend, "Adds the output of DUMP to an existing key",
         categories: Categories::KEYSPACE.union(Categories::DANGEROUS);
-    "object" -2 READ_PART THIRD object::object, "Reports how a value is stored",
+    "object" -2 READ_PART THIRD/ASKS object::object, "Reports how a value is stored",
         subcommands: object::OBJECT;
-    "touch" -2 READ ALL exists, "Counts how many of the given keys exist";
+    "touch" -2 READ ALL/ASKS exists, "Counts how many of the given keys exist";
     "randomkey" 1 READ_PART NONE randomkey, "Returns a random key";
     "wait" 3 SLOW NONE server::by_host, "Waits until replicas have all earlier writes, and counts them",
         special: Special::Host(Admin::Wait), categories: Categories::CONNECTION;

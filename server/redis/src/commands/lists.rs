@@ -11,30 +11,30 @@ use slotcask_resp::Arguments;
 
 /// The group `list`.
 pub static COMMANDS: &[Command] = commands! { LIST:
-    "lpush" -3 PUT_FAST ONE push[End::Head, true], "Adds items at the head of a list";
-    "rpush" -3 PUT_FAST ONE push[End::Tail, true], "Adds items at the tail of a list";
-    "lpushx" -3 PUT_FAST ONE push[End::Head, false], "Adds items at the head of an existing list";
-    "rpushx" -3 PUT_FAST ONE push[End::Tail, false], "Adds items at the tail of an existing list";
-    "lpop" -2 TAKE_FAST ONE pop[End::Head], "Removes and returns the first items of a list";
-    "rpop" -2 TAKE_FAST ONE pop[End::Tail], "Removes and returns the last items of a list";
-    "blpop" -3 BLOCKS BUT_LAST pop_first[End::Head], "Waits for an item, and pops it from the head of a list";
-    "brpop" -3 BLOCKS BUT_LAST pop_first[End::Tail], "Waits for an item, and pops it from the tail of a list";
-    "lmpop" -4 TAKE_MOVABLE NONE lmpop[false], "Pops items from the first list that has some",
+    "lpush" -3 PUT_FAST ONE/INSERTS push[End::Head, true], "Adds items at the head of a list";
+    "rpush" -3 PUT_FAST ONE/INSERTS push[End::Tail, true], "Adds items at the tail of a list";
+    "lpushx" -3 PUT_FAST ONE/INSERTS push[End::Head, false], "Adds items at the head of an existing list";
+    "rpushx" -3 PUT_FAST ONE/INSERTS push[End::Tail, false], "Adds items at the tail of an existing list";
+    "lpop" -2 TAKE_FAST ONE/POPS pop[End::Head], "Removes and returns the first items of a list";
+    "rpop" -2 TAKE_FAST ONE/POPS pop[End::Tail], "Removes and returns the last items of a list";
+    "blpop" -3 BLOCKS BUT_LAST/POPS pop_first[End::Head], "Waits for an item, and pops it from the head of a list";
+    "brpop" -3 BLOCKS BUT_LAST/POPS pop_first[End::Tail], "Waits for an item, and pops it from the tail of a list";
+    "lmpop" -4 TAKE_MOVABLE NONE/POPS lmpop[false], "Pops items from the first list that has some",
         more_keys: Some(counted::<1>);
-    "blmpop" -5 BLOCKS_MOVABLE NONE lmpop[true], "Waits for items, and pops them from the first list that has some",
+    "blmpop" -5 BLOCKS_MOVABLE NONE/POPS lmpop[true], "Waits for items, and pops them from the first list that has some",
         more_keys: Some(counted::<2>);
-    "lmove" 5 PUT TWO lmove, "Moves an item from an end of a list to an end of another";
-    "blmove" 6 PUT_BLOCKS TWO lmove, "Waits for an item, and moves it to another list";
-    "rpoplpush" 3 PUT TWO lmove, "Moves the last item of a list to the head of another";
-    "brpoplpush" 4 PUT_BLOCKS TWO lmove, "Waits for the last item of a list, and moves it to the head of another";
-    "llen" 2 READ ONE llen, "Returns the length of a list";
+    "lmove" 5 PUT TWO/MOVES lmove, "Moves an item from an end of a list to an end of another";
+    "blmove" 6 PUT_BLOCKS TWO/MOVES lmove, "Waits for an item, and moves it to another list";
+    "rpoplpush" 3 PUT TWO/MOVES lmove, "Moves the last item of a list to the head of another";
+    "brpoplpush" 4 PUT_BLOCKS TWO/MOVES lmove, "Waits for the last item of a list, and moves it to the head of another";
+    "llen" 2 READ ONE/ASKS llen, "Returns the length of a list";
     "lindex" 3 READ_PART ONE lindex, "Returns the list item at an index";
     "lrange" 4 READ_PART ONE lrange, "Returns the list items between two indexes";
     "lpos" -3 READ_PART ONE lpos, "Returns the indexes of items that equal the argument";
-    "ltrim" 4 TAKE ONE ltrim, "Keeps only the items between two indexes";
-    "lset" 4 PUT ONE lset, "Replaces the item at an index";
-    "linsert" 5 PUT ONE linsert, "Inserts an item before or after another";
-    "lrem" 4 TAKE ONE lrem, "Removes items that equal the argument";
+    "ltrim" 4 TAKE ONE/DELETES ltrim, "Keeps only the items between two indexes";
+    "lset" 4 PUT ONE/UPDATES lset, "Replaces the item at an index";
+    "linsert" 5 PUT ONE/INSERTS linsert, "Inserts an item before or after another";
+    "lrem" 4 TAKE ONE/DELETES lrem, "Removes items that equal the argument";
 };
 
 /// Events by [`End`].

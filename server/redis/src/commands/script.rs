@@ -18,9 +18,9 @@ use std::time::{Duration, Instant};
 
 /// The group `scripting`.
 pub static COMMANDS: &[Command] = commands! { SCRIPTING:
-    "eval" -3 SCRIPT NONE evaluate[false], "Runs a script",
+    "eval" -3 SCRIPT NONE/EXCHANGES evaluate[false], "Runs a script",
         special: Special::Eval, lane: Some(Lane::Writes);
-    "evalsha" -3 SCRIPT NONE evaluate_sha[false], "Runs a script by its SHA-1 digest",
+    "evalsha" -3 SCRIPT NONE/EXCHANGES evaluate_sha[false], "Runs a script by its SHA-1 digest",
         special: Special::Eval, lane: Some(Lane::Writes);
     "eval_ro" -3 SCRIPT NONE evaluate[true], "Runs a read-only script",
         special: Special::Eval, route: Route::Leader;

@@ -1,5 +1,6 @@
 //! Commands that describe the server.
 
+use crate::acl::needs;
 use crate::commands::command::{Categories, Special, commands};
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
@@ -14,7 +15,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The group `server`.
 pub static COMMANDS: &[Command] = commands! { SERVER:
-    "memory" -2 READ_PART THIRD object::memory, "Reports the size of a key, or the memory of the server",
+    "memory" -2 READ_PART THIRD/ASKS object::memory, "Reports the size of a key, or the memory of the server",
         subcommands: object::MEMORY;
     "dbsize" 1 READ NONE keys::dbsize, "Returns the number of keys",
         categories: Categories::KEYSPACE;
@@ -57,7 +58,7 @@ pub static COMMANDS: &[Command] = commands! { SERVER:
     "slotcask" -2 ALONE NONE by_host, "Manages replication, backups and the cluster",
         special: Special::Host(Admin::Slotcask), lane: Some(Lane::Statistics);
     "slotcask.export" 2 ALONE NONE super::export::export, "Returns the next bytes of a dump of all keys",
-        lane: Some(Lane::Reads);
+        lane: Some(Lane::Reads), needs: Some(needs::ALL_KEYS);
     "shutdown" -1 ALONE NONE by_host, "Stops the server; all acknowledged writes are kept",
         special: Special::Host(Admin::Shutdown);
 };

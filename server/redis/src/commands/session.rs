@@ -1,5 +1,6 @@
 //! Commands for the connection itself.
 
+use crate::acl::needs;
 use crate::client::{Client, Ended};
 use crate::commands::command::{Command, Route, Special, commands};
 use crate::commands::kill::{client_type, has_type, kill};
@@ -30,7 +31,7 @@ pub static COMMANDS: &[Command] = commands! { CONNECTION:
     "reset" 1 OPEN NONE reset, "Resets the connection to its initial state",
         special: Special::Reset;
     "client" -2 OWN NONE client, "Inspects and manages connections",
-        special: Special::Client, subcommands: CLIENT;
+        special: Special::Client, subcommands: CLIENT, needs: Some(needs::TRACKED);
 };
 
 /// The group `cluster`.

@@ -10,22 +10,22 @@ use slotcask_resp::Arguments;
 
 /// The group `set`.
 pub static COMMANDS: &[Command] = commands! { SET:
-    "sadd" -3 PUT_FAST ONE sadd, "Adds members to a set";
-    "srem" -3 TAKE_FAST ONE srem, "Removes members of a set";
-    "sismember" 3 READ ONE sismember[false], "Returns whether a set has a member";
+    "sadd" -3 PUT_FAST ONE/INSERTS sadd, "Adds members to a set";
+    "srem" -3 TAKE_FAST ONE/DELETES srem, "Removes members of a set";
+    "sismember" 3 READ ONE/ASKS sismember[false], "Returns whether a set has a member";
     "smismember" -3 READ ONE sismember[true], "Returns for several members whether a set has them";
     "smembers" 2 READ_PART ONE smembers, "Returns all members of a set";
-    "scard" 2 READ ONE scard, "Returns the number of members of a set";
-    "spop" -2 TAKE_FAST ONE spop, "Removes and returns random members of a set";
+    "scard" 2 READ ONE/ASKS scard, "Returns the number of members of a set";
+    "spop" -2 TAKE_FAST ONE/POPS spop, "Removes and returns random members of a set";
     "srandmember" -2 READ_PART ONE srandmember, "Returns random members of a set";
-    "smove" 4 TAKE_FAST TWO smove, "Moves a member to another set";
+    "smove" 4 TAKE_FAST TWO/MOVES smove, "Moves a member to another set";
     "sscan" -3 READ_PART ONE sscan, "Returns a page of members and the next cursor";
     "sinter" -2 READ_PART ALL combine[Operation::Intersection], "Returns the members that all sets have";
     "sunion" -2 READ_PART ALL combine[Operation::Union], "Returns the members that any of the sets has";
     "sdiff" -2 READ_PART ALL combine[Operation::Difference], "Returns the members that only the first set has";
-    "sinterstore" -3 PUT ALL store[Operation::Intersection, "sinterstore"], "Stores the members that all sets have";
-    "sunionstore" -3 PUT ALL store[Operation::Union, "sunionstore"], "Stores the members that any of the sets has";
-    "sdiffstore" -3 PUT ALL store[Operation::Difference, "sdiffstore"], "Stores the members that only the first set has";
+    "sinterstore" -3 PUT ALL/STORES store[Operation::Intersection, "sinterstore"], "Stores the members that all sets have";
+    "sunionstore" -3 PUT ALL/STORES store[Operation::Union, "sunionstore"], "Stores the members that any of the sets has";
+    "sdiffstore" -3 PUT ALL/STORES store[Operation::Difference, "sdiffstore"], "Stores the members that only the first set has";
     "sintercard" -3 READ_MOVABLE NONE sintercard, "Counts the members that all sets have",
         more_keys: Some(counted::<1>);
 };

@@ -19,7 +19,7 @@ const CATEGORIES: Categories = Categories::LIST
 
 /// The commands that sort, of the group `generic`.
 pub static COMMANDS: &[Command] = commands! { GENERIC:
-    "sort" -2 PUT_MOVABLE ONE sort[true], "Returns or stores the sorted elements of a list, set or sorted set",
+    "sort" -2 PUT_MOVABLE ONE/COPIES sort[true], "Returns or stores the sorted elements of a list, set or sorted set",
         more_keys: Some(stored_key), categories: CATEGORIES;
     "sort_ro" -2 READ_MOVABLE ONE sort[false], "Returns the sorted elements of a list, set or sorted set",
         more_keys: Some(|_| Vec::new()), categories: CATEGORIES;

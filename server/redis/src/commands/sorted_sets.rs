@@ -19,16 +19,16 @@ use std::collections::HashSet;
 
 /// The group `sorted-set`.
 pub static COMMANDS: &[Command] = commands! { SORTED_SET:
-    "zadd" -4 PUT_FAST ONE zadd[false], "Adds members to a sorted set, or changes their scores";
+    "zadd" -4 PUT_FAST ONE/UPDATES zadd[false], "Adds members to a sorted set, or changes their scores";
     "zincrby" 4 PUT_FAST ONE zadd[true], "Increments the score of a member";
-    "zrem" -3 TAKE_FAST ONE zrem, "Removes members of a sorted set";
-    "zcard" 2 READ ONE zcard, "Returns the number of members of a sorted set";
+    "zrem" -3 TAKE_FAST ONE/DELETES zrem, "Removes members of a sorted set";
+    "zcard" 2 READ ONE/ASKS zcard, "Returns the number of members of a sorted set";
     "zscore" 3 READ ONE zscore[false], "Returns the score of a member";
     "zmscore" -3 READ ONE zscore[true], "Returns the scores of several members";
     "zrank" -3 READ ONE zrank["zrank"], "Returns the position of a member, from the lowest score";
     "zrevrank" -3 READ ONE zrank["zrevrank"], "Returns the position of a member, from the highest score";
     "zrange" -4 READ_PART ONE range[None, 1], "Returns the members within positions, scores or names";
-    "zrangestore" -5 PUT TWO range[None, 2], "Stores the members within positions, scores or names";
+    "zrangestore" -5 PUT TWO/STORES range[None, 2], "Stores the members within positions, scores or names";
     "zrevrange" -4 READ_PART ONE range[Some((By::Rank, true)), 1], "Returns the members within positions, from the highest score";
     "zrangebyscore" -4 READ_PART ONE range[Some((By::Score, false)), 1], "Returns the members within scores";
     "zrevrangebyscore" -4 READ_PART ONE range[Some((By::Score, true)), 1], "Returns the members within scores, from the highest";
@@ -36,34 +36,38 @@ pub static COMMANDS: &[Command] = commands! { SORTED_SET:
     "zrevrangebylex" -4 READ_PART ONE range[Some((By::Name, true)), 1], "Returns the members within names, from the last";
     "zcount" 4 READ ONE count[By::Score], "Counts the members within scores";
     "zlexcount" 4 READ ONE count[By::Name], "Counts the members within names";
-    "zremrangebyrank" 4 TAKE ONE remove[By::Rank, "zremrangebyrank"], "Removes the members within positions";
-    "zremrangebyscore" 4 TAKE ONE remove[By::Score, "zremrangebyscore"], "Removes the members within scores";
-    "zremrangebylex" 4 TAKE ONE remove[By::Name, "zremrangebylex"], "Removes the members within names";
-    "zpopmin" -2 TAKE_FAST ONE pop[false], "Removes and returns the members with the lowest scores";
-    "zpopmax" -2 TAKE_FAST ONE pop[true], "Removes and returns the members with the highest scores";
-    "bzpopmin" -3 BLOCKS_FAST BUT_LAST pop_first[false], "Waits for a member, and pops the one with the lowest score";
-    "bzpopmax" -3 BLOCKS_FAST BUT_LAST pop_first[true], "Waits for a member, and pops the one with the highest score";
-    "zmpop" -4 TAKE_MOVABLE NONE zmpop[false], "Pops members from the first sorted set that has some",
+    "zremrangebyrank" 4 TAKE ONE/DELETES remove[By::Rank, "zremrangebyrank"], "Removes the members within positions";
+    "zremrangebyscore" 4 TAKE ONE/DELETES remove[By::Score, "zremrangebyscore"], "Removes the members within scores";
+    "zremrangebylex" 4 TAKE ONE/DELETES remove[By::Name, "zremrangebylex"], "Removes the members within names";
+    "zpopmin" -2 TAKE_FAST ONE/POPS pop[false], "Removes and returns the members with the lowest scores";
+    "zpopmax" -2 TAKE_FAST ONE/POPS pop[true], "Removes and returns the members with the highest scores";
+    "bzpopmin" -3 BLOCKS_FAST BUT_LAST/POPS pop_first[false], "Waits for a member, and pops the one with the lowest score";
+    "bzpopmax" -3 BLOCKS_FAST BUT_LAST/POPS pop_first[true], "Waits for a member, and pops the one with the highest score";
+    "zmpop" -4 TAKE_MOVABLE NONE/POPS zmpop[false], "Pops members from the first sorted set that has some",
         more_keys: Some(counted::<1>);
-    "bzmpop" -5 BLOCKS_MOVABLE NONE zmpop[true], "Waits for members, and pops them from the first sorted set that has some",
+    "bzmpop" -5 BLOCKS_MOVABLE NONE/POPS zmpop[true], "Waits for members, and pops them from the first sorted set that has some",
         more_keys: Some(counted::<2>);
     "zrandmember" -2 READ_PART ONE zrandmember, "Returns random members of a sorted set";
     "zscan" -3 READ_PART ONE zscan, "Returns a page of members and scores, and the next cursor";
     "zunion" -3 READ_MOVABLE NONE combine[Operation::Union, Output::Members], "Returns the union of sorted sets",
-        more_keys: Some(counted::<1>);
+        more_keys: Some(counted::<1>), is_newer: aggregates_count;
     "zinter" -3 READ_MOVABLE NONE combine[Operation::Intersection, Output::Members], "Returns the intersection of sorted sets",
-        more_keys: Some(counted::<1>);
+        more_keys: Some(counted::<1>), is_newer: aggregates_count;
     "zdiff" -3 READ_MOVABLE NONE combine[Operation::Difference, Output::Members], "Returns the members that only the first sorted set has",
         more_keys: Some(counted::<1>);
     "zintercard" -3 READ_MOVABLE NONE combine[Operation::Intersection, Output::Count], "Counts the members that all sorted sets have",
         more_keys: Some(counted::<1>);
-    "zunionstore" -4 PUT_MOVABLE ONE combine[Operation::Union, Output::Store("zunionstore")], "Stores the union of sorted sets",
-        more_keys: Some(counted::<2>);
-    "zinterstore" -4 PUT_MOVABLE ONE combine[Operation::Intersection, Output::Store("zinterstore")], "Stores the intersection of sorted sets",
-        more_keys: Some(counted::<2>);
-    "zdiffstore" -4 PUT_MOVABLE ONE combine[Operation::Difference, Output::Store("zdiffstore")], "Stores the members that only the first sorted set has",
+    "zunionstore" -4 PUT_MOVABLE ONE/STORES combine[Operation::Union, Output::Store("zunionstore")], "Stores the union of sorted sets",
+        more_keys: Some(counted::<2>), is_newer: aggregates_count;
+    "zinterstore" -4 PUT_MOVABLE ONE/STORES combine[Operation::Intersection, Output::Store("zinterstore")], "Stores the intersection of sorted sets",
+        more_keys: Some(counted::<2>), is_newer: aggregates_count;
+    "zdiffstore" -4 PUT_MOVABLE ONE/STORES combine[Operation::Difference, Output::Store("zdiffstore")], "Stores the members that only the first sorted set has",
         more_keys: Some(counted::<2>);
 };
+
+fn aggregates_count(words: Arguments<'_>) -> bool {
+    words.from(3).zip(words.from(4)).any(|(word, next)| is(word, "AGGREGATE") && is(next, "COUNT"))
+}
 
 /// Adds a member to an answer that [`begin_elements`] has begun. Returns whether the answer may still grow.
 fn write_member(replies: &mut Replies, member: &[u8], score: Option<f64>) -> bool {

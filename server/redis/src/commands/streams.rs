@@ -20,26 +20,31 @@ use std::ops::Range;
 
 /// The group `stream`.
 pub static COMMANDS: &[Command] = commands! { STREAM:
-    "xadd" -5 PUT_FAST ONE xadd, "Adds an entry to a stream";
-    "xlen" 2 READ ONE xlen, "Returns the number of entries of a stream";
+    "xadd" -5 PUT_FAST ONE/UPDATES xadd, "Adds an entry to a stream",
+        is_newer: |words| has_references(words, true);
+    "xlen" 2 READ ONE/ASKS xlen, "Returns the number of entries of a stream";
     "xrange" -4 READ_PART ONE xrange[false], "Returns the entries within ids";
     "xrevrange" -4 READ_PART ONE xrange[true], "Returns the entries within ids, from the newest";
-    "xdel" -3 TAKE_FAST ONE xdel, "Deletes entries of a stream";
-    "xdelex" -5 TAKE_FAST ONE deleting::delete[false], "Deletes entries, and considers the groups that need them";
-    "xackdel" -6 TAKE_FAST ONE deleting::delete[true], "Acknowledges pending entries of a group, and deletes them";
-    "xtrim" -4 TAKE ONE xtrim, "Removes the oldest entries of a stream";
-    "xsetid" -3 PUT_FAST ONE xsetid, "Sets the last id and the counters of a stream";
+    "xdel" -3 TAKE_FAST ONE/DELETES xdel, "Deletes entries of a stream";
+    "xdelex" -5 TAKE_FAST ONE/DELETES deleting::delete[false], "Deletes entries, and considers the groups that need them",
+        is_newer: |_| true;
+    "xackdel" -6 TAKE_FAST ONE/XACKDEL deleting::delete[true], "Acknowledges pending entries of a group, and deletes them",
+        is_newer: |_| true;
+    "xtrim" -4 TAKE ONE/DELETES xtrim, "Removes the oldest entries of a stream",
+        is_newer: |words| has_references(words, false);
+    "xsetid" -3 PUT_FAST ONE/UPDATES xsetid, "Sets the last id and the counters of a stream";
     "xread" -4 READ_BLOCKS NONE reading::xread[false], "Returns the entries after an id, or waits for them",
+        more_keys: Some(reading::keys), is_newer: |words| words.from(3).any(|word| word == b"+");
+    "xreadgroup" -7 BLOCKS_MOVABLE NONE/READS reading::xread[true], "Delivers entries to a consumer of a group, or waits for them",
         more_keys: Some(reading::keys);
-    "xreadgroup" -7 BLOCKS_MOVABLE NONE reading::xread[true], "Delivers entries to a consumer of a group, or waits for them",
-        more_keys: Some(reading::keys);
-    "xgroup" -2 TAKE THIRD groups::xgroup, "Manages consumer groups and their consumers",
+    "xgroup" -2 TAKE THIRD/XGROUP groups::xgroup, "Manages consumer groups and their consumers",
         subcommands: groups::SUBCOMMANDS;
-    "xack" -4 TAKE_FAST ONE groups::xack, "Acknowledges pending entries of a group";
+    "xack" -4 TAKE_FAST ONE/UPDATES groups::xack, "Acknowledges pending entries of a group";
     "xpending" -3 READ_PART ONE groups::xpending, "Returns the pending entries of a group";
-    "xclaim" -6 TAKE_FAST ONE claiming::xclaim, "Gives pending entries to another consumer";
-    "xnack" -7 TAKE_FAST ONE releasing::xnack, "Releases pending entries, so that any consumer can claim them";
-    "xautoclaim" -6 TAKE_FAST ONE claiming::xautoclaim, "Finds idle pending entries, and gives them to another consumer";
+    "xclaim" -6 TAKE_FAST ONE/UPDATES claiming::xclaim, "Gives pending entries to another consumer";
+    "xnack" -7 TAKE_FAST ONE/UPDATES releasing::xnack, "Releases pending entries, so that any consumer can claim them",
+        is_newer: |_| true;
+    "xautoclaim" -6 TAKE_FAST ONE/DELETES claiming::xautoclaim, "Finds idle pending entries, and gives them to another consumer";
     "xinfo" -2 READ_PART THIRD info::xinfo, "Describes a stream, its groups or their consumers",
         subcommands: info::SUBCOMMANDS;
 };
@@ -162,7 +167,7 @@ impl Options {
 }
 
 /// Returns whether a valid `XADD` or `XTRIM` has `KEEPREF`, `DELREF` or `ACKED`.
-pub fn has_references(arguments: Arguments<'_>, adds: bool) -> bool {
+fn has_references(arguments: Arguments<'_>, adds: bool) -> bool {
     Options::parse(arguments, adds).is_ok_and(|options| options.references.is_some())
 }
 

@@ -3,6 +3,7 @@
 use crate::backend::prefetch;
 use crate::commands::command::{Command, Route, commands};
 use crate::commands::conditions::{self, Comparison};
+use crate::commands::key_use::compares;
 use crate::commands::options::{Clock, integer, is};
 use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, ranges};
 use crate::keyspace::view::View;
@@ -14,29 +15,33 @@ use slotcask_resp::Arguments;
 /// The group `string`.
 pub static COMMANDS: &[Command] = commands! { STRING:
     "get" 2 READ ONE get, "Returns the value of a key";
-    "set" -3 PUT ONE set, "Sets the value of a key";
+    "set" -3 PUT ONE/SET set, "Sets the value of a key",
+        is_newer: |words| compares(words, 3);
     "incr" 2 PUT_FAST ONE counters::incr, "Increments an integer by one";
     "mget" -2 READ ALL mget, "Returns the values of several keys";
-    "mset" -3 PUT PAIRS mset, "Sets the values of several keys";
-    "setex" 4 PUT ONE set_until[Clock::Seconds, "setex"], "Sets a value with a time to live in seconds";
-    "psetex" 4 PUT ONE set_until[Clock::Millis, "psetex"], "Sets a value with a time to live in milliseconds";
-    "setnx" 3 PUT_FAST ONE setnx, "Sets a value if the key does not exist";
+    "mset" -3 PUT PAIRS/REPLACES mset, "Sets the values of several keys";
+    "setex" 4 PUT ONE/REPLACES set_until[Clock::Seconds, "setex"], "Sets a value with a time to live in seconds";
+    "psetex" 4 PUT ONE/REPLACES set_until[Clock::Millis, "psetex"], "Sets a value with a time to live in milliseconds";
+    "setnx" 3 PUT_FAST ONE/CREATES setnx, "Sets a value if the key does not exist";
     "getset" 3 PUT_FAST ONE getset, "Sets a new value and returns the old value";
-    "msetnx" -3 PUT PAIRS msetnx, "Sets several values if none of the keys exists";
-    "msetex" -4 PUT_MOVABLE NONE msetex, "Sets several values with one expiry time",
-        more_keys: Some(|arguments| (2..end_of_pairs(arguments).unwrap_or(0)).step_by(2).collect());
-    "delex" -2 TAKE_FAST ONE conditions::delex, "Deletes a key if its value meets a condition";
-    "delifeq" 3 TAKE_FAST ONE conditions::delifeq, "Deletes a key if it has the given value";
-    "digest" 2 READ ONE conditions::digest, "Returns the XXH3 hash of a value";
+    "msetnx" -3 PUT PAIRS/CREATES msetnx, "Sets several values if none of the keys exists";
+    "msetex" -4 PUT_MOVABLE NONE/REPLACES msetex, "Sets several values with one expiry time",
+        more_keys: Some(|arguments| (2..end_of_pairs(arguments).unwrap_or(0)).step_by(2).collect()), is_newer: |_| true;
+    "delex" -2 TAKE_FAST ONE/DELEX conditions::delex, "Deletes a key if its value meets a condition",
+        is_newer: |_| true;
+    "delifeq" 3 TAKE_FAST ONE/REMOVES conditions::delifeq, "Deletes a key if it has the given value",
+        is_newer: |_| true;
+    "digest" 2 READ ONE conditions::digest, "Returns the XXH3 hash of a value",
+        is_newer: |_| true;
     "getrange" 4 READ_PART ONE ranges::getrange, "Returns a substring of a value";
     "substr" 4 READ_PART ONE ranges::getrange, "Returns a substring of a value";
-    "setrange" 4 PUT ONE ranges::setrange, "Overwrites part of a value";
-    "getdel" 2 TAKE_FAST ONE getdel, "Returns a value and deletes its key";
+    "setrange" 4 PUT ONE/UPDATES ranges::setrange, "Overwrites part of a value";
+    "getdel" 2 TAKE_FAST ONE/POPS getdel, "Returns a value and deletes its key";
     "getex" -2 TAKE_FAST ONE getex, "Returns a value and changes its expiry time";
     "lcs" -3 READ_PART TWO lcs::lcs, "Finds the longest common subsequence of two values",
         lane: Some(Lane::Scans), route: Route::Long;
-    "strlen" 2 READ ONE strlen, "Returns the length of a value in bytes";
-    "append" 3 PUT_FAST ONE append, "Appends bytes to a value";
+    "strlen" 2 READ ONE/ASKS strlen, "Returns the length of a value in bytes";
+    "append" 3 PUT_FAST ONE/INSERTS append, "Appends bytes to a value";
     "decr" 2 PUT_FAST ONE counters::decr, "Decrements an integer by one";
     "incrby" 3 PUT_FAST ONE counters::incrby, "Increments an integer by the given amount";
     "decrby" 3 PUT_FAST ONE counters::decrby, "Decrements an integer by the given amount";

@@ -1,5 +1,6 @@
 //! Commands that subscribe to events.
 
+use crate::acl::needs;
 use crate::client::login::Grant;
 use crate::commands::command::{Command, Special, commands};
 use crate::commands::options::is;
@@ -14,22 +15,24 @@ use std::sync::atomic::Ordering;
 /// The group `pubsub`.
 pub static COMMANDS: &[Command] = commands! { PUBSUB:
     "subscribe" -2 EVENTS NONE add[Kind::Channel, "subscribe"], "Subscribes to channels",
-        special: Special::Subscription;
+        special: Special::Subscription, needs: Some(needs::CHANNELS);
     "psubscribe" -2 EVENTS NONE add[Kind::Pattern, "psubscribe"], "Subscribes to all channels that match patterns",
-        special: Special::Subscription;
+        special: Special::Subscription, needs: Some(needs::PATTERNS);
     "unsubscribe" -1 EVENTS NONE remove[Kind::Channel, "unsubscribe"], "Unsubscribes from channels",
         special: Special::Subscription;
     "punsubscribe" -1 EVENTS NONE remove[Kind::Pattern, "punsubscribe"], "Unsubscribes from patterns",
         special: Special::Subscription;
     "ssubscribe" -2 EVENTS NONE add[Kind::Shard, "ssubscribe"], "Subscribes to shard channels",
-        special: Special::Subscription;
+        special: Special::Subscription, needs: Some(needs::CHANNELS);
     "sunsubscribe" -1 EVENTS NONE remove[Kind::Shard, "sunsubscribe"], "Unsubscribes from shard channels",
         special: Special::Subscription;
-    "publish" 3 SEND NONE publish::send[Kind::Channel], "Sends a message to the subscribers of a channel";
-    "spublish" 3 SEND NONE publish::send[Kind::Shard], "Sends a message to the subscribers of a shard channel";
+    "publish" 3 SEND NONE publish::send[Kind::Channel], "Sends a message to the subscribers of a channel",
+        needs: Some(needs::CHANNEL);
+    "spublish" 3 SEND NONE publish::send[Kind::Shard], "Sends a message to the subscribers of a shard channel",
+        needs: Some(needs::CHANNEL);
     "pubsub" -2 SLOW NONE publish::pubsub, "Lists active channels and counts their subscribers";
     "slotcask.watch" -2 EVENTS NONE watch, "Streams the events of a table from a given position",
-        special: Special::Events;
+        special: Special::Events, needs: Some(needs::WATCHED);
 };
 
 /// `SUBSCRIBE`, `PSUBSCRIBE` and `SSUBSCRIBE name ..`. `word` begins each confirmation.

@@ -45,6 +45,11 @@ pub fn find(name: &[u8]) -> Option<&'static Command> {
     probes(name).map_while(|at| places[at]).find(|command| is(name, command.name))
 }
 
+/// Returns whether release 0.2.0 would refuse a call with a valid number of arguments.
+pub fn is_newer(arguments: Arguments<'_>) -> bool {
+    find(arguments.get(0)).is_some_and(|command| (command.is_newer)(arguments))
+}
+
 /// The names of all commands, in lower case.
 pub fn names() -> impl Iterator<Item = &'static str> {
     COMMANDS.iter().map(|command| command.name)
@@ -77,6 +82,41 @@ pub fn last_command(number: usize) -> String {
 mod tests {
     use super::*;
 
+    fn places_in(line: &str) -> Vec<(usize, usize)> {
+        let (mut places, mut at) = (Vec::new(), 0);
+        for word in line.split(' ') {
+            places.push((at, at + word.len()));
+            at += word.len() + 1;
+        }
+        places
+    }
+
+    #[test]
+    fn commands_and_options_after_release_0_2_0_are_known() {
+        let is_newer = |line: &str| is_newer(Arguments::new(line.as_bytes(), &places_in(line)));
+        let mut newer = Vec::from_iter(names().filter(|it| is_newer(&format!("{it} and 1 a b"))));
+        newer.sort_unstable();
+        let expected = "delex delifeq digest hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat \
+            hpexpiretime hpttl hsetex httl msetex xackdel xdelex xnack";
+        assert_eq!(newer.join(" "), expected);
+        for (older, newer) in [
+            ("set ifeq v nx", "set k v ifeq old"),
+            ("hscan k 0 match novalues", "hscan k 0 count 5 novalues"),
+            ("xadd k * keepref v", "xadd k keepref * f v"),
+            ("xtrim k maxlen 1", "xtrim k maxlen 1 acked"),
+            ("xread streams k $", "xread streams k +"),
+            ("bitop xor a b c", "bitop diff a b c"),
+            ("geosearch k frommember m bybox 1 1 m", "geosearch k bypolygon 3 0 0 0 1 1 0"),
+            ("geosearchstore a k frommember m bybox 1 1 m", "geosearchstore a k bypolygon 3"),
+            ("zinter 1 k aggregate sum", "zinter 1 k aggregate count"),
+            ("zunion 1 k aggregate sum", "zunion 1 k aggregate count"),
+            ("zinterstore a 1 k aggregate sum", "zinterstore a 1 k aggregate count"),
+            ("zunionstore a 1 k aggregate sum", "zunionstore a 1 k aggregate count"),
+        ] {
+            assert_eq!([is_newer(older), is_newer(newer)], [false, true], "{newer}");
+        }
+    }
+
     #[test]
     fn keys_are_told_from_other_arguments() {
         for (line, expected) in [
@@ -96,11 +136,7 @@ mod tests {
             ("dbsize", ""),
             ("eval x 1 a", ""),
         ] {
-            let (mut places, mut at) = (Vec::new(), 0);
-            for word in line.split(' ') {
-                places.push((at, at + word.len()));
-                at += word.len() + 1;
-            }
+            let places = places_in(line);
             let arguments = Arguments::new(line.as_bytes(), &places);
             let command = find(arguments.get(0)).unwrap();
             let keys: Vec<&[u8]> = command.keys_of(arguments).collect();

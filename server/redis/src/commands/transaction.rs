@@ -22,7 +22,7 @@ pub static COMMANDS: &[Command] = commands! { TRANSACTIONS:
         special: Special::Exec, lane: Some(Lane::Writes);
     "discard" 1 OWN NONE discard, "Discards the queued commands",
         special: Special::Discard;
-    "watch" -2 OWN ALL watch, "Makes EXEC abort if one of the given keys changes",
+    "watch" -2 OWN ALL/ASKS watch, "Makes EXEC abort if one of the given keys changes",
         special: Special::Watch;
     "unwatch" 1 OWN NONE unwatch, "Stops watching all keys",
         special: Special::Unwatch;
