@@ -4,11 +4,11 @@
 use crate::cluster::identity::Identity;
 use crate::cluster::wire::message::{Answer, Message};
 use crate::cluster::wire::request;
-use crate::consensus::field::Field;
 use crate::consensus::{roster, wire};
 use crate::machine::SnapshotMeta;
 use crate::store::row::Row;
 use crate::store::{Command, Query, Reply, Write, Writes};
+use slotcask_format::field::Field;
 use std::fmt::Debug;
 
 /// Decodes `data`. The encoding of the result must decode again, to a value with the same encoding.

@@ -17,6 +17,7 @@ pub mod checksum;
 pub mod compressed;
 pub mod double_write;
 pub mod feature;
+pub mod field;
 pub mod file_name;
 pub mod flush;
 pub mod guards;

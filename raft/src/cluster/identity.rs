@@ -1,11 +1,10 @@
 //! The file `member`: the id and the address of a member, and its cluster.
 
 use crate::cluster::wire::message::{ClusterId, Hello};
-use crate::consensus::field::{Field, fields};
+use crate::consensus::wire::{Wire, seal, unseal};
 use crate::error::{Error, Result};
 use crate::machine::files;
-use slotcask_format::bytes::Reader;
-use slotcask_format::{Reason, Seed, StoreId, key_header};
+use slotcask_format::{Reason, field, fields, key_header};
 use slotcask_io::Env;
 use std::path::Path;
 
@@ -29,6 +28,14 @@ pub(crate) struct Identity {
     /// only voter.
     pub has_store: bool,
 }
+
+/// The byte [`FORMAT`], which precedes the identity.
+struct Format;
+
+field!([Format], |_, out| FORMAT.write(out), |reader| match reader.u8()? {
+    FORMAT => Ok(Self),
+    found => Err(Reason::Version { supported: FORMAT.into(), found: found.into() }),
+});
 
 fields! { Identity { has_store, id, address, cluster, founded } }
 
@@ -80,33 +87,12 @@ impl Identity {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = (MAGIC, [FORMAT]).encode();
-        self.write(&mut bytes);
-        bytes.extend_from_slice(&seed().checksum(&bytes).to_le_bytes());
-        bytes
+        seal(MAGIC, &(Format, self.clone()))
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Reason> {
-        let mut reader = Reader::new(bytes);
-        let found = reader.u32()?;
-        if found != MAGIC {
-            return Err(Reason::Magic { expected: MAGIC, found });
-        }
-        let format = reader.u8()?;
-        if format != FORMAT {
-            return Err(Reason::Version { supported: FORMAT.into(), found: format.into() });
-        }
-        let identity = Field::read(&mut reader)?;
-        let end = bytes.len() - reader.remaining();
-        match reader.u64()? == seed().checksum(&bytes[..end]) {
-            true => Ok(identity),
-            false => Err(Reason::Checksum { what: "identity of a member" }),
-        }
+        unseal(MAGIC, "identity of a member", bytes).map(|(Format, identity)| identity)
     }
-}
-
-fn seed() -> Seed {
-    Seed::store(StoreId([0; 16])).narrow(MAGIC, 0)
 }
 
 #[cfg(test)]

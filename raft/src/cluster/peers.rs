@@ -6,8 +6,8 @@
 
 use crate::cluster::wire::channel::{Channel, Secrets, in_time};
 use crate::cluster::wire::message::{Answer, ClusterId, Hello, Message};
-use crate::consensus::field::Field;
 use parking_lot::Mutex;
+use slotcask_format::field::Field;
 use slotcask_format::mutants;
 use slotcask_io::Env;
 use std::collections::HashMap;

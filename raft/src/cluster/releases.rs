@@ -5,11 +5,12 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::member::Member;
-use crate::consensus::field::Field;
+use crate::consensus::wire::Wire;
 use crate::error::{Error, Result};
 use crate::machine::files;
 use slotcask_format::bytes::Reader;
 use slotcask_format::feature::Feature;
+use slotcask_format::field::Protocol;
 use std::time::Duration;
 
 /// Interval of checks while a member has not been probed yet.
@@ -22,35 +23,42 @@ impl Cluster {
     /// earlier release.
     pub const ETCD_USERS_TABLE: &str = Feature::ETCD_USERS.table.unwrap();
 
+    /// As [`Cluster::older_members`], for any feature of clusters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn members_without(&self, feature: &Feature, within: Duration) -> Vec<String> {
+        self.link.member.lacking(feature, within)
+    }
+
     /// As [`Cluster::older_members`], for etcd's users and roles.
     #[must_use]
     pub fn members_without_etcd_users(&self, within: Duration) -> Vec<String> {
-        self.link.member.lacking(&Feature::ETCD_USERS, within)
+        self.members_without(&Feature::ETCD_USERS, within)
     }
 
     /// Returns the addresses of the members that are not known to run a release with the feature `redis_types`. Blocks for
     /// up to `within` until all members have been probed. Call it regularly: each call saves what the probes have found.
     #[must_use]
     pub fn older_members(&self, within: Duration) -> Vec<String> {
-        self.link.member.lacking(&Feature::REDIS_TYPES, within)
+        self.members_without(&Feature::REDIS_TYPES, within)
     }
 
     /// As [`Cluster::older_members`], for the feature `redis_users`.
     #[must_use]
     pub fn members_without_users(&self, within: Duration) -> Vec<String> {
-        self.link.member.lacking(&Feature::REDIS_USERS, within)
+        self.members_without(&Feature::REDIS_USERS, within)
     }
 
     /// As [`Cluster::older_members`], for the feature `field_expiry`.
     #[must_use]
     pub fn members_without_field_expiry(&self, within: Duration) -> Vec<String> {
-        self.link.member.lacking(&Feature::FIELD_EXPIRY, within)
+        self.members_without(&Feature::FIELD_EXPIRY, within)
     }
 
     /// As [`Cluster::older_members`], for the feature `hash_slots`.
     #[must_use]
     pub fn members_without_hash_slots(&self, within: Duration) -> Vec<String> {
-        self.link.member.lacking(&Feature::HASH_SLOTS, within)
+        self.members_without(&Feature::HASH_SLOTS, within)
     }
 }
 
@@ -75,7 +83,7 @@ impl Member {
             let saved = saved.entry(feature.name).or_insert_with(|| {
                 // Without the file, the members must be heard again.
                 let bytes = files::read_small(&self.env, &self.dir, file).ok().flatten();
-                bytes.and_then(|it| Field::read(&mut Reader::new(&it)).ok()).unwrap_or_default()
+                bytes.and_then(|it| Wire::read(&mut Reader::new(&it)).ok()).unwrap_or_default()
             });
             let heard = self.heard.lock();
             let is_upgraded = |id: &u64| {
@@ -88,7 +96,8 @@ impl Member {
             // The list of members is empty for a moment after a start. A failed write is repeated by the next call.
             if !members.is_empty()
                 && upgraded != *saved
-                && files::replace_small(&self.env, &self.dir, file, &upgraded.encode()).is_ok()
+                && files::replace_small(&self.env, &self.dir, file, &Wire::encode(&upgraded))
+                    .is_ok()
             {
                 saved.clone_from(&upgraded);
             }

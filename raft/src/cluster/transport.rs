@@ -3,10 +3,10 @@
 use crate::cluster::peers::{Peers, decode};
 use crate::cluster::wire::channel::{Channel, Incoming, Outgoing};
 use crate::cluster::wire::message::{Answer, Message};
-use crate::consensus::field::Field;
 use crate::consensus::{Call, Connection, Transport};
 use bytes::Bytes;
 use futures_util::future::{Either, ready};
+use slotcask_format::field::Field;
 use std::io;
 use std::sync::Arc;
 use tokio::sync::oneshot;

@@ -2,7 +2,6 @@
 //! openraft's test suite and for programs that use openraft directly.
 
 pub mod adapter;
-pub(crate) mod field;
 pub(crate) mod in_order;
 mod network;
 mod node;

@@ -1,7 +1,6 @@
 //! Requests between nodes, over the application's transport.
 
 use crate::consensus::adapter::{SnapshotBody, TypeConfig};
-use crate::consensus::field::Field;
 use crate::consensus::roster::{LOST, Logs, OLD_COPY, Roster};
 use crate::consensus::streaming;
 use crate::consensus::vitals::{PanicGuard, Vitals};
@@ -19,6 +18,7 @@ use openraft::raft::{
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::{LogIdOf, SnapshotOf, VoteOf};
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use slotcask_format::field::Field;
 use slotcask_format::mutants;
 use std::future::Future;
 use std::io;

@@ -5,7 +5,6 @@
 mod room;
 
 use crate::consensus::adapter::{Answer, LogStore, Machine, TypeConfig, id_from, off_thread};
-use crate::consensus::field::Field;
 use crate::consensus::network::{Network, Transport};
 use crate::consensus::pulse::{self, Pulse};
 use crate::consensus::receiving::Receiver;
@@ -27,6 +26,7 @@ use openraft::type_config::alias::{InstantOf, OneshotSenderOf};
 use openraft::type_config::async_runtime::watch::WatchReceiver;
 use openraft::{BasicNode, ChangeMembers, Raft, RaftMetrics, ReadPolicy};
 use parking_lot::Mutex;
+use slotcask_format::field::Field;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;

@@ -7,13 +7,11 @@
 //! An old copy of a member's directory has the right log, but lacks votes and entries too. A leader that misses an entry
 //! which the member has acknowledged lists its log as [`LOST`], with the same effect.
 
-use crate::consensus::field::Field;
+use crate::consensus::wire::{seal, unseal};
 use crate::error::{Error, Result};
 use crate::machine::files;
 use parking_lot::Mutex;
-use slotcask_format::bytes::Reader;
-use slotcask_format::mutants;
-use slotcask_format::{Reason, Seed, StoreId};
+use slotcask_format::{Reason, mutants};
 use slotcask_io::Env;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -114,29 +112,12 @@ impl Roster {
     }
 
     fn save(&self, known: &Logs) -> Result<()> {
-        let mut bytes = MAGIC.encode();
-        known.write(&mut bytes);
-        bytes.extend_from_slice(&seed().checksum(&bytes).to_le_bytes());
-        files::replace_small(&self.env, &self.dir, FILE, &bytes)
+        files::replace_small(&self.env, &self.dir, FILE, &seal(MAGIC, known))
     }
-}
-
-fn seed() -> Seed {
-    Seed::store(StoreId([0; 16])).narrow(MAGIC, 0)
 }
 
 pub(crate) fn decode_file(bytes: &[u8]) -> Result<Logs, Reason> {
-    let mut reader = Reader::new(bytes);
-    let found = reader.u32()?;
-    if found != MAGIC {
-        return Err(Reason::Magic { expected: MAGIC, found });
-    }
-    let logs = Logs::read(&mut reader)?;
-    let end = bytes.len() - reader.remaining();
-    match reader.u64()? == seed().checksum(&bytes[..end]) {
-        true => Ok(logs),
-        false => Err(Reason::Checksum { what: "logs of members" }),
-    }
+    unseal(MAGIC, "logs of members", bytes)
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 //! the stream, and voids all later answers: openraft then resumes after the last acknowledged entry.
 
 use crate::consensus::adapter::TypeConfig;
-use crate::consensus::field::Field;
 use crate::consensus::in_order::InOrder;
 use crate::consensus::network::{Connection, Peer, Transport, decode, late, unless_purged};
 use crate::consensus::wire::{Appended, Request, Response};
@@ -18,6 +17,7 @@ use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::InstantOf;
+use slotcask_format::field::Field;
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;

@@ -3,7 +3,6 @@
 use crate::consensus::adapter::{
     Proposal, TypeConfig, entry_from, entry_of, id_from, id_of, vote_from, vote_of,
 };
-use crate::consensus::field::{Field, Sink, field, fields, kinds, write_len};
 use crate::consensus::roster::Logs;
 use crate::error::{Error, failed};
 use crate::ids::{Entry, LogId, Vote};
@@ -13,8 +12,17 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
-use slotcask_format::Reason;
 use slotcask_format::bytes::Reader;
+use slotcask_format::field::{Field, Protocol, Sink, write_len};
+use slotcask_format::{Reason, Seed, StoreId, field, fields, kinds};
+
+/// The protocol between members, and of their small files.
+pub(crate) enum Wire {}
+
+impl Protocol for Wire {
+    const IS_STRICT: bool = false;
+    const ITEM_SIZE_MIN: usize = 1;
+}
 
 /// A request to another node.
 #[derive(Debug)]
@@ -60,7 +68,7 @@ pub(crate) fn probe(
 
 /// Encodes a [`Request::Introduced`] from an encoded request.
 pub(crate) fn introduced(logs: &Logs, request: &[u8]) -> Bytes {
-    [&[INTRODUCED_REQUEST][..], &logs.encode(), request].concat().into()
+    [&[INTRODUCED_REQUEST][..], &Wire::encode(logs), request].concat().into()
 }
 
 /// The response to a [`Request`].
@@ -126,13 +134,16 @@ fields! {
     LogId { term, index }
 }
 
+field!([Bytes], |it, out| u8::write_list(it, out), |reader| reader
+    .bytes()
+    .map(Self::copy_from_slice));
 field!([Chunk], |it, out| it.encode().write(out), |reader| Self::decode(reader.bytes()?));
 field!([SnapshotMeta], |it, out| it.encode().write(out), |reader| Self::decode(reader.bytes()?));
 field!([Box<Request>], |it, out| (**it).write(out), |reader| inner(reader, INTRODUCED_REQUEST));
 field!([Box<Response>], |it, out| (**it).write(out), |reader| inner(reader, INTRODUCED_RESPONSE));
 
 /// Reads the message inside an introduction, which must not be another introduction.
-fn inner<T: Field>(reader: &mut Reader<'_>, introduced: u8) -> Result<Box<T>, Reason> {
+fn inner<T: Field<Wire>>(reader: &mut Reader<'_>, introduced: u8) -> Result<Box<T>, Reason> {
     if reader.clone().u8()? == introduced {
         return Err(Reason::Unknown { what: "introduced message", found: introduced.into() });
     }
@@ -142,7 +153,7 @@ fn inner<T: Field>(reader: &mut Reader<'_>, introduced: u8) -> Result<Box<T>, Re
 field!(
     [Option<LogIdOf<TypeConfig>>],
     |id, out| (id.is_some(), id.as_ref().map(id_from).unwrap_or_default()).write(out),
-    |reader| Field::read(reader).map(|(is_there, id)| bool::then(is_there, || id_of(id)))
+    |reader| Wire::read(reader).map(|(is_there, id)| bool::then(is_there, || id_of(id)))
 );
 
 field!(
@@ -152,23 +163,23 @@ field!(
         ((term, node.unwrap_or(0)), committed).write(out)
     },
     |reader| {
-        let ((term, node), committed) = Field::read(reader)?;
+        let ((term, node), committed) = Wire::read(reader)?;
         Ok(vote_of(Vote { committed, ..Vote::new(term, node) }).expect("it names a node"))
     }
 );
 
 field!([VoteRequest<TypeConfig>], |it, out| (it.vote, it.last_log_id).write(out), |reader| {
-    Field::read(reader).map(|(vote, last)| Self::new(vote, last))
+    Wire::read(reader).map(|(vote, last)| Self::new(vote, last))
 });
 
 field!(
     [TransferLeaderRequest<TypeConfig>],
     |it, out| ((*it.from_leader(), *it.to_node_id()), it.last_log_id().copied()).write(out),
-    |reader| Field::read(reader).map(|((from, to), last)| Self::new(from, to, last))
+    |reader| Wire::read(reader).map(|((from, to), last)| Self::new(from, to, last))
 );
 
-impl Field for EntryOf<TypeConfig> {
-    fn write(&self, out: &mut impl Sink) {
+impl Field<Wire> for EntryOf<TypeConfig> {
+    fn write(&self, out: &mut impl Sink<Wire>) {
         id_from(&self.log_id).write(out);
         let EntryPayload::Normal(Proposal(command)) = &self.payload else {
             return entry_from(self).payload.write(out);
@@ -180,7 +191,7 @@ impl Field for EntryOf<TypeConfig> {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
-        let entry = Entry { id: Field::read(reader)?, payload: Field::read(reader)? };
+        let entry = Entry { id: Wire::read(reader)?, payload: Wire::read(reader)? };
         let found = entry.payload.first().map_or(0, |kind| u64::from(*kind));
         let what = match Payload::decode(&entry.payload) {
             Ok(_) => "form of the members of a group, in an entry of kind",
@@ -188,6 +199,34 @@ impl Field for EntryOf<TypeConfig> {
         };
         entry_of(&entry).map_err(|_| Reason::Unknown { what, found })
     }
+}
+
+/// Encodes a small file: its magic, its content, and a checksum.
+pub(crate) fn seal(magic: u32, content: &impl Field<Wire>) -> Vec<u8> {
+    let mut bytes = magic.to_le_bytes().to_vec();
+    content.write(&mut bytes);
+    bytes.extend_from_slice(&checksum(magic, &bytes).to_le_bytes());
+    bytes
+}
+
+/// Reverses [`seal`], and ignores any bytes after the checksum. `what` names the file in errors.
+pub(crate) fn unseal<T: Field<Wire>>(
+    magic: u32,
+    what: &'static str,
+    bytes: &[u8],
+) -> Result<T, Reason> {
+    let mut reader = Reader::new(bytes);
+    let found = reader.u32()?;
+    if found != magic {
+        return Err(Reason::Magic { expected: magic, found });
+    }
+    let content = T::read(&mut reader)?;
+    let expected = checksum(magic, &bytes[..bytes.len() - reader.remaining()]);
+    if reader.u64()? == expected { Ok(content) } else { Err(Reason::Checksum { what }) }
+}
+
+fn checksum(magic: u32, bytes: &[u8]) -> u64 {
+    Seed::store(StoreId([0; 16])).narrow(magic, 0).checksum(bytes)
 }
 
 /// The error for a message that cannot be read.

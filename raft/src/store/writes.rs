@@ -171,7 +171,7 @@ impl WriteSet {
     }
 
     /// Adds the creation of the table that stands for `feature`.
-    fn require(&mut self, feature: &Feature) {
+    pub(crate) fn require(&mut self, feature: &Feature) {
         let (kind, table) = feature.write_kind.zip(feature.table).expect("a feature of clusters");
         self.select(kind, table);
     }
@@ -197,17 +197,11 @@ impl WriteSet {
         self.require(&Feature::HASH_SLOTS);
     }
 
-    /// As [`WriteSet::require_redis_types`], for the feature `guards`.
-    #[cfg(feature = "cluster")]
-    pub(crate) fn require_guards(&mut self) {
-        self.require(&Feature::GUARDS);
-    }
-
     /// Adds the rename of a table, or its drop if there is no new name. The set must not name either table otherwise.
     /// It is encoded as a put to the table of `guards`, with the old name as key, and the new name or nothing as value.
     #[cfg(feature = "cluster")]
     pub(crate) fn rename(&mut self, table: &str, to: Option<&str>) {
-        self.require_guards();
+        self.require(&Feature::GUARDS);
         self.put(GUARDS_TABLE, table.as_bytes(), to.unwrap_or_default().as_bytes(), None);
         (self.is_alone, self.is_barrier) = (true, true);
     }

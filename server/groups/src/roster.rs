@@ -6,7 +6,8 @@ use crate::moves::{Ending, Incoming, Outgoing, Stage};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::step::Context;
-use crate::wire::encode;
+use crate::wire::Wire;
+use slotcask_format::field::Protocol;
 use slotcask_format::mutants;
 
 /// Maximum number of groups.
@@ -124,7 +125,8 @@ impl State {
         let mut ids = Vec::from_iter(self.known.groups.iter().map(|group| group.id));
         ids.extend((!self.is_removed()).then_some(self.id));
         ids.sort_unstable();
-        let parts = [encode(&self.known.map), encode(&ids), encode(&self.known.removed)];
+        let parts =
+            [Wire::encode(&self.known.map), Wire::encode(&ids), Wire::encode(&self.known.removed)];
         xxhash_rust::xxh3::xxh3_64(&parts.concat())
     }
 

@@ -6,8 +6,9 @@ use crate::moves::{Ended, Ending, Incoming, MoveId, Outgoing, Stage};
 use crate::roster::{Group, Known, Node, Report, Standing};
 use crate::state::State;
 use crate::step::Step;
-use slotcask_format::Reason;
-use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::bytes::Reader;
+use slotcask_format::field::{Field, Protocol, Sink};
+use slotcask_format::{Reason, field, fields, kinds};
 
 /// The first bytes of a state and of an answer.
 const VERSION: [u8; 2] = *b"G1";
@@ -60,29 +61,20 @@ pub enum Answer {
     Refused { reason: String },
 }
 
-pub(crate) trait Wire: Sized {
-    fn write(&self, out: &mut Writer);
-    fn read(reader: &mut Reader<'_>) -> Result<Self, Reason>;
+/// The protocol between groups, and of their states.
+pub(crate) enum Wire {}
+
+impl Protocol for Wire {
+    const IS_STRICT: bool = true;
+    const ITEM_SIZE_MIN: usize = 4;
 }
 
-pub(crate) fn encode(value: &impl Wire) -> Vec<u8> {
-    encode_after(&[], value)
-}
-
-fn encode_after(start: &[u8], value: &impl Wire) -> Vec<u8> {
-    let mut out = Writer::new();
-    value.write(out.raw(start));
-    out.finish()
-}
-
-fn decode_after<T: Wire>(start: [u8; 2], bytes: &[u8]) -> Result<T, Reason> {
-    let mut reader = Reader::new(bytes);
-    let (supported, found) = (u16::from_le_bytes(start), reader.u16()?);
+fn decode_after<T: Field<Wire>>(start: [u8; 2], bytes: &[u8]) -> Result<T, Reason> {
+    let (supported, found) = (u16::from_le_bytes(start), Reader::new(bytes).u16()?);
     if found != supported {
         return Err(Reason::Version { supported, found });
     }
-    let value = T::read(&mut reader)?;
-    reader.finish().map(|()| value)
+    T::decode(&bytes[start.len()..])
 }
 
 macro_rules! formats {
@@ -91,7 +83,9 @@ macro_rules! formats {
             /// Encodes the value.
             #[must_use]
             pub fn encode(&self) -> Vec<u8> {
-                encode_after(&$start, self)
+                let mut out = $start.to_vec();
+                self.write(&mut out);
+                out
             }
 
             /// Decodes a value.
@@ -118,79 +112,28 @@ const fn unknown(what: &'static str) -> Reason {
     Reason::Unknown { what, found: 0 }
 }
 
-/// Implements [`Wire`] by two expressions.
-macro_rules! wire {
-    ($(<$generic:ident>)? [$type:ty], |$value:ident, $out:ident| $write:expr, |$reader:ident| $read:expr) => {
-        impl$(<$generic: Wire>)? Wire for $type {
-            fn write(&self, $out: &mut Writer) {
-                let $value = self;
-                $write;
-            }
+impl<T: Field<Wire>> Field<Wire> for Option<T> {
+    fn write(&self, out: &mut impl Sink<Wire>) {
+        self.is_some().write(out);
+        self.iter().for_each(|value| value.write(out));
+    }
 
-            fn read($reader: &mut Reader<'_>) -> Result<Self, Reason> {
-                $read
-            }
-        }
-    };
+    fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
+        Wire::read::<bool>(reader)?.then(|| T::read(reader)).transpose()
+    }
 }
 
-/// Encodes structs as their fields, in this order.
-macro_rules! structs {
-    ($($name:ident { $($field:ident),* })*) => {$(
-        wire!([$name], |value, out| { $(value.$field.write(out);)* }, |reader| {
-            Ok(Self { $($field: Wire::read(reader)?),* })
-        });
-    )*};
-}
-
-/// Encodes an enum as the number of its variant, and then the fields.
-macro_rules! kinds {
-    ($name:ident: $($number:literal => $variant:ident $({ $($field:ident),* })?,)*) => {
-        wire!([$name], |value, out| match value {
-            $(Self::$variant $({ $($field),* })? => {
-                out.u8($number);
-                $($($field.write(out);)*)?
-            })*
-        }, |reader| match reader.u8()? {
-            $($number => Ok(Self::$variant $({ $($field: Wire::read(reader)?),* })?),)*
-            found => Err(Reason::Unknown { what: stringify!($name), found: found.into() }),
-        });
-    };
-}
-
-wire!([u16], |value, out| out.u16(*value), |reader| reader.u16());
-wire!([u64], |value, out| out.u64(*value), |reader| reader.u64());
-wire!([u128], |value, out| out.raw(&value.to_le_bytes()), |it| it.array().map(Self::from_le_bytes));
-wire!([GroupId], |value, out| out.u64(value.0), |reader| reader.u64().map(Self));
-wire!([Vec<u8>], |value, out| out.bytes(value), |reader| reader.bytes().map(<[u8]>::to_vec));
-wire!([bool], |value, out| out.u8(u8::from(*value)), |reader| match reader.u8()? {
-    found @ 2.. => Err(Reason::Unknown { what: "flag", found: found.into() }),
-    found => Ok(found == 1),
-});
-wire!([String], |value, out| out.bytes(value.as_bytes()), |reader| {
-    Self::from_utf8(Wire::read(reader)?).map_err(|_| unknown("text"))
-});
-wire!(<T> [Box<T>], |value, out| T::write(value, out), |reader| T::read(reader).map(Self::new));
-wire!(<T> [(u16, T)], |value, out| value.1.write(out.u16(value.0)), |reader| {
-    Ok((reader.u16()?, T::read(reader)?))
-});
-wire!(<T> [Option<T>], |value, out| {
-    value.is_some().write(out);
-    value.iter().for_each(|value| value.write(out));
-}, |reader| bool::read(reader)?.then(|| T::read(reader)).transpose());
-wire!(<T> [Vec<T>], |value, out| {
-    out.u32(value.len() as u32);
-    value.iter().for_each(|value| value.write(out));
-}, |reader| (0..reader.count("items", 4)?).map(|_| T::read(reader)).collect());
-wire!([HashSlots], |value, out| value.ranges().to_vec().write(out), |reader| {
-    let ranges = Vec::<(u16, u16)>::read(reader)?;
+field!([GroupId], |id, out| id.0.write(out), |reader| reader.u64().map(Self));
+field!([Box<Report>], |it, out| (**it).write(out), |reader| Report::read(reader).map(Self::new));
+field!([HashSlots], |it, out| Field::write_list(it.ranges(), out), |reader| {
+    let ranges: Vec<(u16, u16)> = Wire::read(reader)?;
     Self::new(ranges.clone()).filter(|it| it.ranges() == ranges).ok_or(unknown("hash slots"))
 });
-wire!([Map], |value, out| value.0.write(out), |reader| {
+field!([Map], |it, out| it.0.write(out), |reader| {
     Some(Self(Wire::read(reader)?)).filter(Self::is_valid).ok_or(unknown("map of hash slots"))
 });
 
-structs! {
+fields! {
     Owner { epoch, group }
     Node { id, address, host, port, is_up }
     Group { id, cluster, standing, users, nodes }
@@ -208,12 +151,12 @@ structs! {
     Request { step, rows }
 }
 
-kinds! { Table: 1 => Meta, 2 => Parts, 3 => Keys, }
-kinds! { Standing: 1 => Serving, 2 => Held, 3 => Restored, 4 => Silent, }
-kinds! { Stage: 1 => Requested, 2 => Copying, 3 => Closing, 4 => Frozen, 5 => Given, }
-kinds! { Ending: 1 => Success, 2 => Failed, 3 => Cancelled, }
-kinds! { Answer: 1 => Done { report }, 2 => Later { reason }, 3 => Refused { reason }, }
-kinds! { Step:
+kinds! { Table, "Table": 1 => Meta, 2 => Parts, 3 => Keys, }
+kinds! { Standing, "Standing": 1 => Serving, 2 => Held, 3 => Restored, 4 => Silent, }
+kinds! { Stage, "Stage": 1 => Requested, 2 => Copying, 3 => Closing, 4 => Frozen, 5 => Given, }
+kinds! { Ending, "Ending": 1 => Success, 2 => Failed, 3 => Cancelled, }
+kinds! { Answer, "Answer": 1 => Done { report }, 2 => Later { reason }, 3 => Refused { reason }, }
+kinds! { Step, "Step":
     1 => Look { digest },
     2 => Hear { report },
     3 => Silence { group },

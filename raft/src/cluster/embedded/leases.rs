@@ -4,12 +4,13 @@ use crate::cluster::embedded::link::{Link, malformed};
 use crate::cluster::embedded::table::{ClusterTable, Map};
 use crate::cluster::watch::Watch;
 use crate::cluster::wire::request::{Refusal, Request};
-use crate::consensus::field::Field;
+use crate::consensus::wire::Wire;
 use crate::error::{Error, Result};
 use slotcask::backing::{Attempt, Backing, Lane, try_lock, wait_for_lock};
 use slotcask::driven::{AsyncLeases, LockLeases};
 use slotcask::{AsKey, FencingToken, Lease, LeaseId, LeasedKey};
 use slotcask_format::bytes::Reader;
+use slotcask_format::field::{Field, Protocol};
 use slotcask_typed::{AsyncRows, ReadRows, Work, offload};
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +54,7 @@ impl Link {
     }
 
     /// Runs a request whose answer is a list.
-    fn list<T: Field>(&self, request: Request) -> Result<Vec<T>> {
+    fn list<T: Field<Wire>>(&self, request: Request) -> Result<Vec<T>> {
         let body = self.body(request)?;
         let (mut reader, mut items) = (Reader::new(&body), Vec::new());
         while reader.remaining() > 0 {
@@ -194,7 +195,7 @@ impl Lock {
             Err(Refusal::Conflict) => return Ok(None),
             answer => answer?,
         };
-        let (term, sequence) = <(u64, u64)>::decode(&body).map_err(malformed)?;
+        let (term, sequence) = Wire::decode::<(u64, u64)>(&body).map_err(malformed)?;
         let token = FencingToken { epoch: u32::try_from(term).unwrap_or(u32::MAX), sequence };
         let leases = Leases::new(link.clone()).timeout(self.timeout);
         Ok(Some(Held::new(leases, lease, token)))

@@ -9,12 +9,12 @@ use crate::cluster::reads::Reading;
 use crate::cluster::wire::request::{
     Change, End, Hasher, Life, Place, Put, Read, Refusal, Request,
 };
-use crate::consensus::field::Field;
 use crate::error::{Error, Result};
 use crate::log::ENTRY_LEN_MAX;
 use bytes::Bytes;
 use slotcask::driven::Wanted;
 use slotcask::{CaskTable, Expiry, TableView, WriteOptions};
+use slotcask_format::field::Field;
 use slotcask_typed::{BackendTable, Malformed, Span, TransactTable, TransactionBackend, Writes};
 use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap, HashSet};

@@ -9,10 +9,11 @@ use crate::cluster::leader::uncommitted::Uncommitted;
 use crate::cluster::wire::request::{
     Answer, Change, End, Hasher, Life, Place, Put, Read, Refusal, Request,
 };
-use crate::consensus::field::Field;
+use crate::consensus::wire::Wire;
 use crate::store::WriteSet;
 use slotcask::backing::Bar;
 use slotcask::{LeaseId, Store};
+use slotcask_format::field::{Field, Protocol};
 use std::time::Duration;
 
 /// Key of the row that stores the last fencing token.
@@ -155,7 +156,7 @@ impl<'a> Batch<'a> {
             Request::Revoke(id) => self.revoke(id)?,
             Request::Leases(id) => self.lessor.list(id).for_each(|lease| lease.write(&mut body)),
             Request::Keys(id) => {
-                self.rows.attached(id)?.iter().for_each(|key| key.write(&mut body))
+                self.rows.attached(id)?.iter().for_each(|key| Field::<Wire>::write(key, &mut body))
             }
             Request::Lock { ref table, ref key, ref holder, lease, ttl_ms } => {
                 if self.rows.expiry(table, key)?.is_some() {
@@ -163,13 +164,13 @@ impl<'a> Batch<'a> {
                 }
                 self.rows.grant(lease, ttl_ms)?;
                 let last = self.rows.get(OWN, TOKEN)?;
-                let token = last.map_or(Ok(0), |last| u64::decode(&last))? + 1;
-                self.rows.set_own(TOKEN.into(), Some(token.encode()));
+                let token = last.map_or(Ok(0), |last| Wire::decode::<u64>(&last))? + 1;
+                self.rows.set_own(TOKEN.into(), Some(Wire::encode(&token)));
                 let life = Life { keeps: false, end: End::With(lease) };
                 let value = Some(Put { bytes: holder.clone().into(), expiry: life });
                 self.write(&Change { table: table.clone(), key: key.clone(), value }, &[])?;
                 self.lessor.start(lease, Duration::from_millis(ttl_ms));
-                (self.term, token).write(&mut body);
+                body = Wire::encode(&(self.term, token));
             }
         }
         Ok(body)

@@ -22,12 +22,13 @@ use crate::cluster::leader::uncommitted::Uncommitted;
 use crate::cluster::wire::message::Outcome;
 use crate::cluster::wire::request::{Answer, READ_INDEX};
 use crate::consensus::Node;
-use crate::consensus::field::Field;
+use crate::consensus::wire::Wire;
 use crate::error::{Error, Result};
 use crate::store::{Head, Stamp, TableMachine, WriteSet};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use slotcask::driven;
+use slotcask_format::field::{Field, Protocol};
 use slotcask_format::mutants;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -165,7 +166,7 @@ impl Evaluator {
         else {
             return Outcome::NotDone;
         };
-        let answer = Answer::Ok(time_ms.encode()).encode();
+        let answer = Answer::Ok(Wire::encode(&time_ms)).encode();
         Outcome::Done(answer.into(), self.node.handler().machine().last_batch())
     }
 

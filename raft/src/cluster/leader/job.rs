@@ -1,8 +1,8 @@
 //! A request on its way to the leader's batch.
 
 use crate::cluster::wire::request::Request;
-use crate::consensus::field::Field;
 use bytes::Bytes;
+use slotcask_format::field::Field;
 use std::sync::Arc;
 
 /// Selects the code that runs a request. All requests of a batch have the same kind.

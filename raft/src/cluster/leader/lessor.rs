@@ -9,8 +9,9 @@
 
 use crate::cluster::leader::overlay::{OWN, Rows, WRITE_REST};
 use crate::cluster::wire::request::{Hasher, Refusal};
-use crate::consensus::field::Field;
+use crate::consensus::wire::Wire;
 use slotcask::{Lease, LeaseId, Store, WriteOptions};
+use slotcask_format::field::{Field, Protocol};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
@@ -131,7 +132,7 @@ impl Rows<'_> {
 
     fn leases(&self) -> Result<Vec<(LeaseId, Duration)>> {
         let read = |(key, value): (Vec<u8>, Vec<u8>)| {
-            let (ttl_ms, _) = <(u64, u64)>::decode(&value)?;
+            let (ttl_ms, _) = Wire::decode::<(u64, u64)>(&value)?;
             Ok((LeaseId::decode(&key[1..])?, Duration::from_millis(ttl_ms)))
         };
         self.own_rows(row_key(b'l', None, &[]))?.into_iter().map(read).collect()
@@ -140,11 +141,11 @@ impl Rows<'_> {
     /// Time to live of a lease, and the size of the writes that remove its keys.
     fn lease(&self, id: LeaseId) -> Result<(u64, u64)> {
         let row = self.get(OWN, &row_key(b'l', Some(id), &[]))?.ok_or(Refusal::NoSuchLease(id))?;
-        Ok(Field::decode(&row)?)
+        Ok(Wire::decode(&row)?)
     }
 
     fn put_lease(&mut self, id: LeaseId, ttl_ms: u64, size: u64) {
-        self.set_own(row_key(b'l', Some(id), &[]), Some((ttl_ms, size).encode()));
+        self.set_own(row_key(b'l', Some(id), &[]), Some(Wire::encode(&(ttl_ms, size))));
     }
 
     pub(crate) fn grant(&mut self, id: LeaseId, ttl_ms: u64) -> Result<()> {
@@ -180,7 +181,7 @@ impl Rows<'_> {
                 return Err(Refusal::TooLarge { size, max: ATTACHED_SIZE_MAX });
             }
             self.put_lease(id, ttl_ms, size);
-            let name = (table.to_owned(), key.to_vec()).encode();
+            let name = Wire::encode(&(table.to_owned(), key.to_vec()));
             self.set_own(row_key(b'k', Some(id), &hash), Some(name));
         }
         self.set_own(row_key(b'h', None, &hash), to.map(|id| id.row_key().into()));
@@ -190,7 +191,7 @@ impl Rows<'_> {
     /// Tables and keys that are attached to a lease, sorted.
     pub(crate) fn attached(&self, id: LeaseId) -> Result<BTreeSet<(String, Vec<u8>)>> {
         let rows = self.own_rows(row_key(b'k', Some(id), &[]))?;
-        rows.iter().map(|(_, name)| Ok(Field::decode(name)?)).collect()
+        rows.iter().map(|(_, name)| Ok(Wire::decode(name)?)).collect()
     }
 
     /// The table, key and lease of each attached key whose table is wanted.

@@ -6,6 +6,7 @@ use crate::cluster::wire::request::{Change, Place, Read, Refusal};
 use crate::store::{Write, Writes};
 use slotcask::backing::{Bar, GuardKind, INDEX_LIST, MIGRATIONS};
 use slotcask::{CaskTable, Store};
+use slotcask_format::feature::Feature;
 use std::collections::BTreeSet;
 
 /// Key of the row in [`OWN`] that has the types of a map.
@@ -100,7 +101,7 @@ impl Batch<'_> {
         let is_late = kind == GuardKind::Migrated
             && self.rows.get(MIGRATIONS, migration.as_bytes())?.is_some();
         if !is_late && self.rows.table(guard)?.is_none() {
-            self.tables.require_guards();
+            self.tables.require(&Feature::GUARDS);
             self.tables.create_ordered(guard);
         }
         Ok(())

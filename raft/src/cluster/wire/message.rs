@@ -3,9 +3,11 @@
 use crate::cluster::change::Change;
 use crate::cluster::copies::Copies;
 use crate::cluster::leader::job::Kind;
-use crate::consensus::field::{Field, field, fields, kinds};
+use crate::consensus::wire::Wire;
 use crate::store::Digest;
 use bytes::Bytes;
+use slotcask_format::field::Protocol;
+use slotcask_format::{field, fields, kinds};
 use std::collections::BTreeMap;
 
 /// Id of a cluster, chosen when it is founded.
@@ -155,18 +157,19 @@ fields! {
 }
 
 field!([Kind], |kind, out| (*kind == Self::Own).write(out), |reader| {
-    Ok(if bool::read(reader)? { Self::Own } else { Self::Application })
+    Ok(if Wire::read(reader)? { Self::Own } else { Self::Application })
 });
 
 field!(
     [Option<ClusterId>],
     |id, out| (id.is_some(), id.unwrap_or_default()).write(out),
-    |reader| Field::read(reader).map(|(is_there, id)| bool::then_some(is_there, id))
+    |reader| Wire::read(reader).map(|(is_there, id)| bool::then_some(is_there, id))
 );
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use slotcask_format::field::Field;
 
     #[test]
     fn messages_and_answers_are_what_they_were() {

@@ -1,12 +1,13 @@
 //! Requests that the embedded API sends to the leader, and the leader's refusals.
 
-use crate::consensus::field::{Field, field, fields, kinds};
+use crate::consensus::wire::Wire;
 use crate::error::Error;
 use bytes::Bytes;
 use slotcask::{Lease, LeaseId, LeasedKey};
-use slotcask_format::Reason;
 use slotcask_format::bytes::Reader;
+use slotcask_format::field::Field;
 use slotcask_format::guards::GuardKind;
+use slotcask_format::{Reason, field, fields, kinds};
 use slotcask_typed::Span;
 use std::ops::Bound;
 use std::time::Duration;

@@ -1,9 +1,11 @@
 //! Encoding of a group's membership.
 
-use crate::consensus::field::{Field, fields};
+use crate::consensus::wire::Wire;
 use crate::error::{Error, Result};
 use bytes::Bytes;
 use openraft::{BasicNode, Membership};
+use slotcask_format::field::Field;
+use slotcask_format::fields;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Members = Membership<u64, BasicNode>;

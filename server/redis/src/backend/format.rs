@@ -3,14 +3,16 @@
 //! A request that uses a database other than 0 has the kind [`WITH_DATABASE`] before its own. A leader with only one database
 //! refuses it.
 
+use crate::effects::notice::Wire;
 use crate::keyspace::tables::Slot;
 use crate::keyspace::timers::Timer;
 use crate::keyspace::view::Sweep;
 use crate::receipts::{Id, Verdict};
 use crate::settings::DATABASES;
 use crate::waiters::wire::{Asking, Waiting};
-use slotcask_format::Reason;
 use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::field::Field;
+use slotcask_format::{Reason, field, fields, kinds};
 use slotcask_resp::Arguments;
 
 /// Precedes the selected database and the real kind.
@@ -128,67 +130,57 @@ impl Watched {
     pub fn broken() -> Self {
         Self { run: String::new(), keys: vec![(0, Vec::new(), None)] }
     }
-
-    fn write(&self, out: &mut Writer) {
-        out.bytes(self.run.as_bytes()).u32(self.keys.len() as u32);
-        for (db, key, version) in &self.keys {
-            out.bytes(key).u8(db << 4 | u8::from(version.is_some())).u64(version.unwrap_or(0));
-        }
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
-        let run = String::from_utf8_lossy(reader.bytes()?).into_owned();
-        let count = reader.count("watched keys", 13)?;
-        let key = |_| -> Result<_, Reason> {
-            let (key, bits) = (reader.bytes()?.to_vec(), reader.u8()?);
-            Ok((bits >> 4, key, (bits & 1 == 1).then_some(reader.u64()?)))
-        };
-        Ok(Self { run, keys: (0..count).map(key).collect::<Result<_, _>>()? })
-    }
 }
+
+kinds! { Kind, "kind of a request":
+    1 => Each,
+    2 => Exec(watched),
+    3 => Watch,
+    5 => Sweep(sweeps),
+    7 => Settle,
+    9 => Verdicts(verdicts),
+    10 => Renew(ids),
+    11 => Bookmark(row),
+    12 => ExpireFields { count, timers },
+    else Attempt
+}
+
+kinds! { Verdict, "verdict": 0 => Confirm, 1 => Return, 2 => Expire, }
+
+fields! {
+    Watched { run, keys }
+    Timer { slot, key }
+}
+
+field!([Sweep], |it, out| it.encode().write(out), |reader| reader.u32().map(Self::decode));
+field!([Slot], |it, out| it.number().write(out), |reader| reader.u8().map(Self::of_keys));
+
+field!(
+    [(u8, Vec<u8>, Option<u64>)],
+    |(db, key, version), out| {
+        key.write(out);
+        (db << 4 | u8::from(version.is_some()), version.unwrap_or(0)).write(out)
+    },
+    |reader| {
+        let (key, bits) = (reader.bytes()?.to_vec(), reader.u8()?);
+        Ok((bits >> 4, key, (bits & 1 == 1).then_some(reader.u64()?)))
+    }
+);
 
 impl Head {
     /// Encodes the head of a request. Encoded commands follow it.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::new();
-        out.u8(u8::from(self.resp3));
+        let mut out = Vec::with_capacity(8);
+        out.push(u8::from(self.resp3));
         if self.user != 0 {
-            out.u8(WITH_USER).u64(self.user);
+            out.push(WITH_USER);
+            out.extend(self.user.to_le_bytes());
         }
         if let Some(db) = self.db {
-            out.u8(WITH_DATABASE).u8(db);
+            out.extend([WITH_DATABASE, db]);
         }
-        match &self.kind {
-            Kind::Each => drop(out.u8(1)),
-            Kind::Exec(watched) => watched.write(out.u8(2)),
-            Kind::Watch => drop(out.u8(3)),
-            Kind::Attempt(asking) => match asking.receipt {
-                None => asking.write(out.u8(6)),
-                Some(id) => {
-                    let confirms = asking.confirms.unwrap_or(0);
-                    asking.write(out.u8(8).raw(&id.to_le_bytes()).raw(&confirms.to_le_bytes()));
-                }
-            },
-            Kind::Verdicts(verdicts) => {
-                out.u8(9).u32(verdicts.len() as u32);
-                verdicts.iter().for_each(|(id, it)| _ = out.raw(&id.to_le_bytes()).u8(*it as u8));
-            }
-            Kind::Renew(ids) => {
-                out.u8(10).u32(ids.len() as u32);
-                ids.iter().for_each(|id| _ = out.raw(&id.to_le_bytes()));
-            }
-            Kind::Bookmark(row) => drop(out.u8(11).bytes(row)),
-            Kind::ExpireFields { count, timers } => {
-                out.u8(12).u32(*count).u32(timers.len() as u32);
-                timers.iter().for_each(|it| _ = out.u8(it.slot.number()).bytes(&it.key));
-            }
-            Kind::Settle => drop(out.u8(7)),
-            Kind::Sweep(sweeps) => {
-                out.u8(5).u32(sweeps.len() as u32);
-                sweeps.iter().for_each(|(id, sweep)| _ = out.u64(*id).u32(sweep.encode()));
-            }
-        }
-        out.finish()
+        self.kind.write(&mut out);
+        out
     }
 }
 
@@ -235,6 +227,11 @@ pub fn first_name(request: &[u8]) -> Option<&[u8]> {
     Reader::new(command.get(size_of::<u32>()..)?).bytes().ok()
 }
 
+/// Takes the next byte if it is `mark`.
+fn skip(reader: &mut Reader<'_>, mark: u8) -> bool {
+    reader.clone().u8() == Ok(mark) && reader.u8().is_ok()
+}
+
 /// Decodes a request.
 ///
 /// # Errors
@@ -245,61 +242,12 @@ pub fn decode(request: &[u8]) -> Result<(Head, Commands), Reason> {
     if writer(request).is_some() {
         reader.raw(1 + size_of::<u64>())?;
     }
-    let (user, next) = match reader.u8()? {
-        WITH_USER => (reader.u64()?, reader.u8()?),
-        next => (0, next),
-    };
-    let (db, kind) = match next {
-        WITH_DATABASE => (Some(reader.u8()?), reader.u8()?),
-        kind => (None, kind),
-    };
+    let user = if skip(&mut reader, WITH_USER) { reader.u64()? } else { 0 };
+    let db = skip(&mut reader, WITH_DATABASE).then(|| reader.u8()).transpose()?;
     if let Some(found @ DATABASES..) = db {
         return Err(Reason::Unknown { what: "database", found: found.into() });
     }
-    let kind = match kind {
-        1 => Kind::Each,
-        2 => Kind::Exec(Watched::read(&mut reader)?),
-        3 => Kind::Watch,
-        5 => {
-            let count = reader.count("sweeps", 12)?;
-            let sweep = |_| Ok::<_, Reason>((reader.u64()?, Sweep::decode(reader.u32()?)));
-            Kind::Sweep((0..count).map(sweep).collect::<Result<_, _>>()?)
-        }
-        6 => Kind::Attempt(Asking::read(&mut reader)?),
-        7 => Kind::Settle,
-        11 => Kind::Bookmark(reader.bytes()?.to_vec()),
-        12 => {
-            let (count, len) = (reader.u32()?, reader.count("timers", 5)?);
-            let timer = |_| {
-                Ok::<_, Reason>(Timer {
-                    slot: Slot::of_keys(reader.u8()?),
-                    key: reader.bytes()?.to_vec(),
-                })
-            };
-            Kind::ExpireFields { count, timers: (0..len).map(timer).collect::<Result<_, _>>()? }
-        }
-        8 => {
-            let receipt = Some(Id::from_le_bytes(reader.array()?));
-            let confirms = Some(Id::from_le_bytes(reader.array()?)).filter(|id| *id != 0);
-            Kind::Attempt(Asking { receipt, confirms, ..Asking::read(&mut reader)? })
-        }
-        9 => {
-            let count = reader.count("verdicts", 17)?;
-            let verdict = |_| {
-                Ok::<_, Reason>((
-                    Id::from_le_bytes(reader.array()?),
-                    Verdict::decode(reader.u8()?)?,
-                ))
-            };
-            Kind::Verdicts((0..count).map(verdict).collect::<Result<_, _>>()?)
-        }
-        10 => {
-            let count = reader.count("receipts", 16)?;
-            let id = |_| reader.array().map(Id::from_le_bytes);
-            Kind::Renew((0..count).map(id).collect::<Result<_, _>>()?)
-        }
-        found => return Err(Reason::Unknown { what: "kind of a request", found: found.into() }),
-    };
+    let kind = Kind::read(&mut reader)?;
     let mut commands = Commands::default();
     while !matches!(request[request.len() - reader.remaining()..], [] | [NEWER_COMMANDS]) {
         for _ in 0..reader.count("arguments", 4)? {
@@ -317,14 +265,15 @@ impl Answer {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         out.u32(self.done as u32).bytes(&self.replies).bytes(&self.messages);
+        let mut out = out.finish();
         self.watched.write(&mut out);
         match &self.waiting {
             Some(waiting) => waiting.write(&mut out),
-            None if self.has_receipt => _ = out.u8(1),
-            None if self.is_held => _ = out.u8(HELD),
+            None if self.has_receipt => out.push(1),
+            None if self.is_held => out.push(HELD),
             None => {}
         }
-        out.finish()
+        out
     }
 
     /// Decodes an answer.

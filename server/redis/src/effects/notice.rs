@@ -2,8 +2,17 @@
 
 use crate::effects::add_message;
 use crate::settings::DATABASES;
-use slotcask_format::Reason;
-use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::bytes::Reader;
+use slotcask_format::field::{Field, Protocol};
+use slotcask_format::fields;
+
+/// The protocol between the Redis servers of a cluster.
+pub enum Wire {}
+
+impl Protocol for Wire {
+    const IS_STRICT: bool = false;
+    const ITEM_SIZE_MIN: usize = 4;
+}
 
 const CALL: u8 = 0xf0;
 const LEFT: u8 = 0xf1;
@@ -39,28 +48,21 @@ pub enum Notice<'a> {
     TlsPort(&'a [u8], u16),
 }
 
-pub fn write_ticket(out: &mut Writer, ticket: Ticket) -> &mut Writer {
-    out.u64(ticket.since_us).u64(ticket.member).u64(ticket.client)
-}
-
-pub fn read_ticket(reader: &mut Reader<'_>) -> Result<Ticket, Reason> {
-    Ok(Ticket { since_us: reader.u64()?, member: reader.u64()?, client: reader.u64()? })
-}
+fields! { Ticket { since_us, member, client } }
 
 impl<'a> Notice<'a> {
     /// Appends the notice to the messages of `effects`.
     pub fn add_to(self, messages: &mut Vec<u8>) {
-        let (mut text, mut channel) = (Writer::new(), &[][..]);
+        let mut add = |channel, text: &[u8]| add_message(messages, None, channel, text);
         match self {
-            Self::Wake(db, Some(key)) => (_, channel) = (text.u8(db), key),
-            Self::Wake(db, None) => _ = text.u8(db).u8(0),
-            Self::Call(ticket) => _ = write_ticket(text.u8(CALL), ticket),
-            Self::Left(ticket) => _ = write_ticket(text.u8(LEFT), ticket),
-            Self::AskAgain(member) => _ = text.u8(ASK_AGAIN).u64(member),
-            Self::Held => _ = text.u8(HELD),
-            Self::TlsPort(plain, port) => (_, channel) = (text.u8(TLS_PORT).u16(port), plain),
+            Self::Wake(db, Some(key)) => add(key, &[db]),
+            Self::Wake(db, None) => add(b"", &[db, 0]),
+            Self::Call(ticket) => add(b"", &(CALL, ticket).encode()),
+            Self::Left(ticket) => add(b"", &(LEFT, ticket).encode()),
+            Self::AskAgain(member) => add(b"", &Wire::encode(&(ASK_AGAIN, member))),
+            Self::Held => add(b"", &[HELD]),
+            Self::TlsPort(plain, port) => add(plain, &Wire::encode(&(TLS_PORT, port))),
         }
-        add_message(messages, None, channel, &text.finish());
     }
 
     /// Decodes the channel and the text of a wake-up; `None` if this release does not know it.
@@ -70,8 +72,8 @@ impl<'a> Notice<'a> {
             [] => Some(Self::Wake(0, Some(channel))),
             [db @ ..DATABASES] => Some(Self::Wake(db, Some(channel))),
             [db @ ..DATABASES, 0] => Some(Self::Wake(db, None)),
-            [CALL, ..] => read_ticket(&mut rest).ok().map(Self::Call),
-            [LEFT, ..] => read_ticket(&mut rest).ok().map(Self::Left),
+            [CALL, ..] => Ticket::read(&mut rest).ok().map(Self::Call),
+            [LEFT, ..] => Ticket::read(&mut rest).ok().map(Self::Left),
             [ASK_AGAIN, ..] => rest.u64().ok().map(Self::AskAgain),
             [HELD] => Some(Self::Held),
             [TLS_PORT, ..] => rest.u16().ok().map(|port| Self::TlsPort(channel, port)),

@@ -22,7 +22,6 @@ pub use crate::keyspace::receipt::Id;
 use crate::backend::format::{Answer, Head, Kind};
 use crate::server::Server;
 use crate::waiters::Waiters;
-use slotcask_format::Reason;
 use slotcask_raft::Cluster;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -43,18 +42,11 @@ const VERDICTS_MAX: usize = 4096;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// The answer was sent: delete the receipt.
-    Confirm = 0,
+    Confirm,
     /// The answer will never be sent: return the elements.
-    Return = 1,
+    Return,
     /// As `Return`, if the leader that runs this finds the receipt expired. The sender may have been deposed.
-    Expire = 2,
-}
-
-impl Verdict {
-    pub fn decode(number: u8) -> Result<Self, Reason> {
-        let found = [Self::Confirm, Self::Return, Self::Expire].get(usize::from(number)).copied();
-        found.ok_or(Reason::Unknown { what: "verdict", found: number.into() })
-    }
+    Expire,
 }
 
 /// Runs the first verdicts on the leader. Returns their number, and whether all of them have succeeded; `None` without an

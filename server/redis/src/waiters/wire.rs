@@ -1,10 +1,11 @@
 //! The bytes that members exchange about waiters: attempts and their results.
 
 use crate::commands::waiting::Wait;
-use crate::effects::notice::{Ticket, read_ticket, write_ticket};
+use crate::effects::notice::{Ticket, Wire};
 use crate::receipts::Id;
-use slotcask_format::Reason;
-use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::bytes::Reader;
+use slotcask_format::field::{Field, Protocol, Sink};
+use slotcask_format::{Reason, field, fields};
 use std::time::Duration;
 
 /// An attempt of a blocking command, as the leader gets it.
@@ -18,7 +19,7 @@ pub struct Asking {
     pub is_dry: bool,
     /// The next attempt comes within this time, in seconds.
     pub next_s: u32,
-    /// The id for the receipt of a pop. The head of the request encodes it.
+    /// The id for the receipt of a pop.
     pub receipt: Option<Id>,
     /// With `receipt`: an earlier receipt that the attempt confirms, unless its reply is an error.
     pub confirms: Option<Id>,
@@ -35,53 +36,64 @@ pub struct Waiting {
     pub wait: Option<Wait>,
 }
 
-fn write_words(out: &mut Writer, words: &[Vec<u8>]) {
-    out.u32(words.len() as u32);
-    words.iter().for_each(|word| _ = out.bytes(word));
-}
+/// The kinds of a request with an attempt: without a receipt, and with one.
+const ATTEMPT: u8 = 6;
+const WITH_RECEIPT: u8 = 8;
 
-fn read_words(reader: &mut Reader<'_>) -> Result<Vec<Vec<u8>>, Reason> {
-    (0..reader.count("words", 4)?).map(|_| reader.bytes().map(<[u8]>::to_vec)).collect()
-}
-
-impl Asking {
-    pub fn write(&self, out: &mut Writer) {
-        let flags = u8::from(self.is_again) | u8::from(self.is_dry) << 1;
-        write_ticket(out, self.ticket).u8(flags).u32(self.next_s);
-    }
-
-    pub fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
-        let (ticket, flags, next_s) = (read_ticket(reader)?, reader.u8()?, reader.u32()?);
-        Ok(Self {
-            ticket,
-            is_again: flags & 1 != 0,
-            is_dry: flags & 2 != 0,
-            next_s,
-            ..Self::default()
-        })
-    }
-}
-
-impl Waiting {
-    pub fn write(&self, out: &mut Writer) {
-        out.u64(self.since_us).u8(u8::from(self.is_behind)).u8(u8::from(self.wait.is_some()));
-        let Some(Wait { keys, timeout, takes, again }) = &self.wait else { return };
-        let timeout_us = timeout.map_or(0, |it| it.as_micros().clamp(1, u64::MAX.into()) as u64);
-        write_words(out.u64(timeout_us).u8(u8::from(*takes)), keys);
-        write_words(out, again.as_deref().unwrap_or_default());
-    }
-
-    pub fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
-        let (since_us, is_behind) = (reader.u64()?, reader.u8()? != 0);
-        if reader.u8()? == 0 {
-            return Ok(Self { since_us, is_behind, wait: None });
+impl Field<Wire> for Asking {
+    fn write(&self, out: &mut impl Sink<Wire>) {
+        match self.receipt {
+            None => ATTEMPT.write(out),
+            Some(id) => (WITH_RECEIPT, (id, self.confirms.unwrap_or(0))).write(out),
         }
-        let timeout = Some(reader.u64()?).filter(|us| *us > 0).map(Duration::from_micros);
-        let (takes, keys) = (reader.u8()? != 0, read_words(reader)?);
-        let again = Some(read_words(reader)?).filter(|words| !words.is_empty());
-        Ok(Self { since_us, is_behind, wait: Some(Wait { keys, timeout, takes, again }) })
+        let flags = u8::from(self.is_again) | u8::from(self.is_dry) << 1;
+        (self.ticket, (flags, self.next_s)).write(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, Reason> {
+        let (receipt, confirms) = match reader.u8()? {
+            ATTEMPT => (None, None),
+            WITH_RECEIPT => {
+                let (id, confirms) = Wire::read(reader)?;
+                (Some(id), Some(confirms).filter(|id| *id != 0))
+            }
+            found => {
+                return Err(Reason::Unknown { what: "kind of a request", found: found.into() });
+            }
+        };
+        let (ticket, flags, next_s) = (Ticket::read(reader)?, reader.u8()?, reader.u32()?);
+        let (is_again, is_dry) = (flags & 1 != 0, flags & 2 != 0);
+        Ok(Self { ticket, is_again, is_dry, next_s, receipt, confirms })
     }
 }
+
+fields! {
+    Waiting { since_us, is_behind, wait }
+    Wait { timeout, takes, keys, again }
+}
+
+field!(
+    [Option<Wait>],
+    |wait, out| {
+        wait.is_some().write(out);
+        wait.iter().for_each(|wait| wait.write(out))
+    },
+    |reader| (reader.u8()? != 0).then(|| Wait::read(reader)).transpose()
+);
+
+// A timeout in microseconds, or 0 for none.
+field!(
+    [Option<Duration>],
+    |it, out| it.map_or(0, |it| it.as_micros().clamp(1, u64::MAX.into()) as u64).write(out),
+    |reader| Ok(Some(reader.u64()?).filter(|us| *us > 0).map(Duration::from_micros))
+);
+
+// The words of a command, or an empty list for none.
+field!(
+    [Option<Vec<Vec<u8>>>],
+    |words, out| Field::write_list(words.as_deref().unwrap_or_default(), out),
+    |reader| Ok(Some(Wire::read(reader)?).filter(|words: &Vec<_>| !words.is_empty()))
+);
 
 #[cfg(test)]
 mod tests {
@@ -105,9 +117,7 @@ mod tests {
 
         let (keys, again) = (vec![b"k".to_vec()], Some(vec![b"xread".to_vec(), Vec::new()]));
         let wait = Wait { keys, timeout: Some(Duration::from_millis(5)), takes: false, again };
-        let (waiting, mut out) =
-            (Waiting { since_us: 9, is_behind: true, wait: Some(wait) }, Writer::new());
-        waiting.write(&mut out);
-        assert_eq!(Waiting::read(&mut Reader::new(&out.finish())), Ok(waiting));
+        let waiting = Waiting { since_us: 9, is_behind: true, wait: Some(wait) };
+        assert_eq!(Waiting::decode(&waiting.encode()), Ok(waiting));
     }
 }
