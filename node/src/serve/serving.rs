@@ -12,6 +12,7 @@ use crate::serve::role::{NextRole, Role};
 use parking_lot::Mutex;
 use slotcask::watch::Watch;
 use slotcask::{Error, ShardStats, Store};
+use slotcask_format::feature::Feature;
 use slotcask_redis::{
     Admin, CommandError, Context, Deferred, Host, LOOK_EVERY, Section, Server, fields,
 };
@@ -94,18 +95,7 @@ impl Host for Serving {
         Ok(())
     }
 
-    fn older_follower(&self) -> Option<std::net::SocketAddr> {
-        self.role.leader()?.older_follower()
-    }
-
-    fn follower_without_users(&self) -> Option<std::net::SocketAddr> {
-        self.role.leader()?.follower_without_users()
-    }
-
-    fn follower_without(
-        &self,
-        feature: &slotcask_format::feature::Feature,
-    ) -> Option<std::net::SocketAddr> {
+    fn follower_without(&self, feature: &Feature) -> Option<std::net::SocketAddr> {
         self.role.leader()?.follower_without(feature)
     }
 

@@ -4,6 +4,7 @@ use crate::commands::{CommandError, Context, Session};
 use crate::keyspace::feature::Followers;
 use crate::server::Server;
 use slotcask::watch::Watch;
+use slotcask_format::feature::Feature;
 use slotcask_groups::Node;
 use slotcask_resp::{Arguments, Replies};
 use std::fmt::Debug;
@@ -59,21 +60,8 @@ pub trait Host: Debug + Send + Sync {
     /// In a cluster and outside of a transaction: takes over a command, in place of [`Host::run`].
     fn defer(&self, command: Admin, arguments: Arguments<'_>, is_muted: bool) -> Option<Deferred>;
 
-    /// The address of a connected follower whose release lacks the feature `redis_types`.
-    fn older_follower(&self) -> Option<std::net::SocketAddr> {
-        None
-    }
-
-    /// As [`Host::older_follower`], for the feature `redis_users`.
-    fn follower_without_users(&self) -> Option<std::net::SocketAddr> {
-        None
-    }
-
-    /// As [`Host::older_follower`], for any feature.
-    fn follower_without(
-        &self,
-        _: &slotcask_format::feature::Feature,
-    ) -> Option<std::net::SocketAddr> {
+    /// The address of a connected follower whose release lacks a required feature.
+    fn follower_without(&self, _: &Feature) -> Option<std::net::SocketAddr> {
         None
     }
 
@@ -123,11 +111,7 @@ pub trait LoadingHost: Debug + Send + Sync {
 }
 
 impl Followers for Arc<dyn Host> {
-    fn without_types(&self) -> Option<std::net::SocketAddr> {
-        self.older_follower()
-    }
-
-    fn without(&self, feature: &slotcask_format::feature::Feature) -> Option<std::net::SocketAddr> {
+    fn without(&self, feature: &Feature) -> Option<std::net::SocketAddr> {
         self.follower_without(feature)
     }
 }

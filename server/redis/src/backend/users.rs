@@ -1,12 +1,11 @@
 //! Writes changes of users: to the store, or to a cluster's log.
 
 use crate::commands::{CommandError, Context, Done};
+use crate::keyspace::feature::PROBED_WITHIN;
 use crate::rules::rows::Change;
 use crate::server::Server;
+use slotcask_format::feature::Feature;
 use std::time::Duration;
-
-/// Maximum wait for the first answers of members, before the first user is refused.
-const PROBED_WITHIN: Duration = Duration::from_millis(500);
 
 /// Returns whether the command runs on a leader for the client of a member.
 pub fn is_forwarded(context: &Context<'_>) -> bool {
@@ -62,17 +61,6 @@ pub fn check_releases(server: &Server, within: Duration) -> Done {
     if server.users_table()?.is_some() {
         return Ok(());
     }
-    let remedy = match &server.cluster {
-        Some(cluster) => {
-            let older = cluster.members_without_users(within).join(", ");
-            (!older.is_empty()).then(|| format!("members: upgrade and start, or remove, {older}"))
-        }
-        None => {
-            let older = server.host.follower_without_users();
-            older.map(|at| format!("followers: upgrade or stop the one at {}", at.ip()))
-        }
-    };
-    remedy.map_or(Ok(()), |it| {
-        Err(CommandError::Text(format!("ERR users need this release on all {it}")))
-    })
+    let checked = server.keyspace.check_releases(&Feature::REDIS_USERS, "users", within);
+    checked.map_err(|why| CommandError::Text(format!("ERR {why}")))
 }

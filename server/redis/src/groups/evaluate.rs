@@ -1,6 +1,7 @@
 //! Runs the steps of a group on its leader. A step that may change the state has a batch of its own.
 
 use crate::groups::command::stage_name;
+use crate::keyspace::feature::PROBED_WITHIN;
 use crate::keyspace::frozen::Frozen;
 use crate::keyspace::owners::{Owner, owner_id};
 use crate::keyspace::tables::Slot;
@@ -10,6 +11,7 @@ use crate::lanes;
 use crate::server::Server;
 use crate::types::value::lifetime;
 use bytes::Bytes;
+use slotcask_format::feature::Feature;
 use slotcask_groups::{
     Answer, Context, Ending, Outcome, Refusal, Request, Row, State, Step, Table,
 };
@@ -17,10 +19,6 @@ use slotcask_raft::Error;
 use slotcask_raft::cluster::{Evaluated, Running};
 use slotcask_raft::store::WriteSet;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Maximum wait for the first answers of members, before the first state is refused.
-const PROBED_WITHIN: Duration = Duration::from_millis(500);
 
 /// Maximum bytes of a request that only asks for a report.
 const LOOK_LEN_MAX: usize = 32;
@@ -111,12 +109,10 @@ fn commit(
         add_rows(server, &rows, writes).map_err(refused)?;
     }
     if let Some(next) = &next {
-        let cluster = server.cluster.as_ref().filter(|_| state.version == 0);
-        let older = cluster.map(|it| it.members_without_hash_slots(PROBED_WITHIN).join(", "));
-        if let Some(older) = older.filter(|older| !older.is_empty()) {
-            return Err(refused(format!(
-                "groups need this release on all members: upgrade and start, or remove, {older}"
-            )));
+        if server.cluster.is_some() && state.version == 0 {
+            keyspace
+                .check_releases(&Feature::HASH_SLOTS, "groups", PROBED_WITHIN)
+                .map_err(refused)?;
         }
         ownership::put(writes, next);
         log(&step, &state, next);

@@ -15,40 +15,37 @@ use crate::keyspace::{Keyspace, notes};
 use crate::lanes::may_block;
 use slotcask::{CaskOptions, Error, Store};
 use slotcask_format::feature::Feature as Required;
-use slotcask_format::superblock::REDIS_TYPES_TABLE;
 use slotcask_raft::Cluster;
 use slotcask_raft::store::WriteSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Maximum wait for the first answers of members, before a new type is refused.
-pub(super) const PROBED_WITHIN: Duration = Duration::from_millis(500);
+/// Maximum wait for the first answers of members, before the first use of a feature is refused.
+pub(crate) const PROBED_WITHIN: Duration = Duration::from_millis(500);
 
 const NEW_TYPES: &str = "hashes, sets, sorted sets, streams, long lists and databases other than 0";
 
-const FIELD_EXPIRY_TABLE: &str = Required::FIELD_EXPIRY.table.unwrap();
-
 /// Finds followers of earlier releases, before the first use of a feature.
 pub trait Followers: std::fmt::Debug + Send + Sync {
-    /// A follower that lacks `redis_types`.
-    fn without_types(&self) -> Option<SocketAddr>;
-    /// A follower that lacks a later feature.
+    /// A follower that lacks `feature`.
     fn without(&self, feature: &Required) -> Option<SocketAddr>;
 }
 
-/// The servers that copy the store, and whether it has the feature.
+/// The servers that copy the store, and the features that it has.
 #[derive(Debug, Default)]
 pub struct Feature {
     pub followers: Option<Box<dyn Followers>>,
     pub cluster: Option<Arc<Cluster>>,
-    /// Once set, it stays.
-    is_set: AtomicBool,
-    /// The store has the table of `field_expiry`.
-    has_field_expiry: AtomicBool,
-    /// In a cluster: the next entry must bring that table.
+    /// The bits of the features whose tables were found. Once set, they stay.
+    found: AtomicU64,
+    /// In a cluster: the next entry must bring the table of `field_expiry`.
     needs_field_expiry: AtomicBool,
+}
+
+const fn table_of(feature: &Required) -> &'static str {
+    feature.table.expect("the feature has a table")
 }
 
 /// Finds a table among `names` that the server has not written: before the store has the feature, it writes only notes. A
@@ -58,24 +55,48 @@ pub(super) fn foreign_table(store: &Store, names: &[String]) -> Option<String> {
         Ok(table) => notes::has_other_rows(&table),
         Err(error) => matches!(error, Error::TableKind { .. }),
     };
-    store.open_cask(REDIS_TYPES_TABLE).err()?;
+    store.open_cask(table_of(&Required::REDIS_TYPES)).err()?;
     names.iter().find(is_used).cloned()
 }
 
 impl Keyspace {
-    fn has_feature(&self) -> bool {
-        let is_set = &self.feature.is_set;
-        if !is_set.load(Ordering::Relaxed) && self.store.open_cask(REDIS_TYPES_TABLE).is_ok() {
-            is_set.store(true, Ordering::Relaxed);
+    /// Returns whether the store has the table of `feature`.
+    fn has(&self, feature: &Required) -> bool {
+        let is_found = || self.feature.found.load(Ordering::Relaxed) & feature.bit != 0;
+        if !is_found() && self.store.open_cask(table_of(feature)).is_ok() {
+            self.feature.found.fetch_or(feature.bit, Ordering::Relaxed);
         }
-        is_set.load(Ordering::Relaxed)
+        is_found()
+    }
+
+    /// Sets a feature of a store that only this server writes.
+    pub(super) fn require(&self, feature: &Required) -> Result<(), Error> {
+        self.store.cask_or_create(table_of(feature), CaskOptions::new()).map(drop)
+    }
+
+    /// Fails with a text for the client if a member or a connected follower lacks `feature`, which `what` needs. Blocks for
+    /// up to `within` until all members have been probed.
+    pub(crate) fn check_releases(
+        &self,
+        feature: &Required,
+        what: &str,
+        within: Duration,
+    ) -> Result<(), String> {
+        let remedy = if let Some(cluster) = &self.feature.cluster {
+            let older = cluster.members_without(feature, within).join(", ");
+            (!older.is_empty()).then(|| format!("members: upgrade and start, or remove, {older}"))
+        } else {
+            let older = self.feature.followers.as_ref().and_then(|it| it.without(feature));
+            older.map(|at| format!("followers: upgrade or stop the one at {}", at.ip()))
+        };
+        remedy.map_or(Ok(()), |it| Err(format!("{what} need this release on all {it}")))
     }
 
     /// Returns an error if a program's table has one of the server's names. Only database 0 is served then.
     pub(crate) fn check_names(&self) -> Result<(), CommandError> {
         if let Some(table) = &self.foreign {
             return Err(CommandError::Text(format!(
-                "ERR hashes, sets, sorted sets, streams, long lists and databases other than 0 need the name of the table {table}: stop the server, and move its rows with slotcask copy and slotcask drop"
+                "ERR {NEW_TYPES} need the name of the table {table}: stop the server, and move its rows with slotcask copy and slotcask drop"
             )));
         }
         Ok(())
@@ -91,7 +112,7 @@ impl Keyspace {
     /// # Errors
     /// Also [`Error::WouldBlock`] in place of a refusal, if this thread must not wait.
     pub(crate) fn expect_extension(&self) -> Result<(), CommandError> {
-        if self.has_feature() || self.may_extend().is_ok() {
+        if self.has(&Required::REDIS_TYPES) || self.may_extend().is_ok() {
             return Ok(());
         }
         if may_block() {
@@ -104,31 +125,20 @@ impl Keyspace {
     /// As [`Keyspace::may_extend`]. Blocks for up to `within` until all members have been probed.
     pub(super) fn may_extend_within(&self, within: Duration) -> Result<(), CommandError> {
         self.check_names()?;
-        let remedy = if let Some(cluster) = &self.feature.cluster {
-            if self.has_feature() {
-                return Ok(());
-            }
-            let older = cluster.older_members(within).join(", ");
-            (!older.is_empty())
-                .then(|| format!("all members: upgrade and start, or remove, {older}"))
-        } else {
-            let older = self.feature.followers.as_ref().and_then(|it| it.without_types());
-            older.map(|at| format!("all followers: upgrade or stop the one at {}", at.ip()))
-        };
-        remedy.filter(|_| !self.has_feature()).map_or(Ok(()), |it| {
-            Err(CommandError::NotUpgraded(format!("{NEW_TYPES} need this release on {it}")))
-        })
-    }
-
-    /// Sets the feature of a store that only this server writes.
-    pub(super) fn require_feature(&self) -> Result<(), Error> {
-        self.store.cask_or_create(REDIS_TYPES_TABLE, CaskOptions::new()).map(drop)
+        let types = &Required::REDIS_TYPES;
+        if self.feature.cluster.is_some() && self.has(types) {
+            return Ok(());
+        }
+        match self.check_releases(types, NEW_TYPES, within) {
+            Err(why) if !self.has(types) => Err(CommandError::NotUpgraded(why)),
+            _ => Ok(()),
+        }
     }
 
     /// Adds the feature to an entry of a cluster if the leader has the table of parts, until such an entry is applied.
     pub(crate) fn add_feature(&self, writes: &mut WriteSet) {
         let may_have_types = || !matches!(self.find(Slot::PARTS), Ok(None));
-        if !writes.is_empty() && may_have_types() && !self.has_feature() {
+        if !writes.is_empty() && may_have_types() && !self.has(&Required::REDIS_TYPES) {
             writes.require_redis_types();
         }
         let is_needed = self.feature.needs_field_expiry.swap(false, Ordering::Relaxed);
@@ -148,19 +158,14 @@ impl Keyspace {
     /// # Errors
     /// If a member or a connected follower lacks it. [`Error::WouldBlock`] if this thread must not wait.
     pub(crate) fn require_field_expiry(&self) -> Result<(), CommandError> {
-        let Feature { cluster, has_field_expiry, needs_field_expiry, .. } = &self.feature;
-        if has_field_expiry.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        if self.store.open_cask(FIELD_EXPIRY_TABLE).is_ok() {
-            has_field_expiry.store(true, Ordering::Relaxed);
+        if self.has(&Required::FIELD_EXPIRY) {
             return Ok(());
         }
         self.may_expire_fields()?;
-        if cluster.is_some() {
-            needs_field_expiry.store(true, Ordering::Relaxed);
+        if self.feature.cluster.is_some() {
+            self.feature.needs_field_expiry.store(true, Ordering::Relaxed);
         } else {
-            self.store.cask_or_create(FIELD_EXPIRY_TABLE, CaskOptions::new())?;
+            self.require(&Required::FIELD_EXPIRY)?;
             self.owners.ring();
         }
         Ok(())
@@ -168,29 +173,14 @@ impl Keyspace {
 
     /// Fails as [`Keyspace::require_field_expiry`] would, and changes nothing.
     pub(crate) fn may_expire_fields(&self) -> Result<(), CommandError> {
-        let Feature { followers, cluster, .. } = &self.feature;
-        if self.store.open_cask(FIELD_EXPIRY_TABLE).is_ok() {
+        if self.has(&Required::FIELD_EXPIRY) {
             return Ok(());
         }
         if !may_block() {
             return Err(Error::WouldBlock.into());
         }
-        let remedy = if let Some(cluster) = cluster {
-            let older = cluster.members_without_field_expiry(PROBED_WITHIN);
-            if older.is_empty() {
-                return Ok(());
-            }
-            format!("all members: upgrade and start, or remove, {}", older.join(", "))
-        } else if let Some(at) =
-            followers.as_ref().and_then(|it| it.without(&Required::FIELD_EXPIRY))
-        {
-            format!("all followers: upgrade or stop the one at {}", at.ip())
-        } else {
-            return Ok(());
-        };
-        Err(CommandError::NotUpgraded(format!(
-            "expiry times of hash fields need this release on {remedy}"
-        )))
+        self.check_releases(&Required::FIELD_EXPIRY, "expiry times of hash fields", PROBED_WITHIN)
+            .map_err(CommandError::NotUpgraded)
     }
 
     /// Returns whether a commit may write any rows, without a new feature.
@@ -219,13 +209,12 @@ impl Keyspace {
 
     /// Saves which members have this release, so that they need not be up when the first new type is written.
     pub(crate) fn note_releases(&self) {
-        if let Some(cluster) = self.feature.cluster.as_ref().filter(|_| !self.has_feature()) {
-            drop(cluster.older_members(Duration::ZERO));
+        let Some(cluster) = &self.feature.cluster else { return };
+        if !self.has(&Required::REDIS_TYPES) {
+            drop(cluster.members_without(&Required::REDIS_TYPES, Duration::ZERO));
         }
-        if let Some(cluster) =
-            self.feature.cluster.as_ref().filter(|_| !self.may_have_timed_hashes())
-        {
-            drop(cluster.members_without_field_expiry(Duration::ZERO));
+        if !self.may_have_timed_hashes() {
+            drop(cluster.members_without(&Required::FIELD_EXPIRY, Duration::ZERO));
         }
     }
 }

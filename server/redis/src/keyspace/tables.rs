@@ -12,6 +12,7 @@ use crate::keyspace::Keyspace;
 use crate::lanes::may_block;
 use crate::settings::DATABASES;
 use slotcask::{CaskOptions, CaskTable, Compression, Error, KeyPages, Placement};
+use slotcask_format::feature::Feature;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Key of the row with the [`Mapping`].
@@ -205,7 +206,7 @@ impl Keyspace {
         }
         // `slotcask load` may have brought the table of parts.
         if self.find(Slot::PARTS)?.is_some() {
-            self.require_feature()?;
+            self.require(&Feature::REDIS_TYPES)?;
         }
         self.note_mapping(self.mapping()?);
         self.is_sole_writer = true;
@@ -223,7 +224,7 @@ impl Keyspace {
             options = options.compression(Compression::Lz4);
         }
         if slot == Slot::PARTS && self.is_sole_writer {
-            self.require_feature()?;
+            self.require(&Feature::REDIS_TYPES)?;
         }
         let cask = match self.is_sole_writer {
             true => self.store.cask_or_create(&self.names[at], options)?,
