@@ -181,6 +181,17 @@ pub enum AnyTable {
     Large(LargeTable),
 }
 
+/// Evaluates an expression that is the same for each kind of table.
+macro_rules! any_kind {
+    ($any:expr, |$table:ident| $body:expr) => {
+        match $any {
+            AnyTable::Fixed($table) => $body,
+            AnyTable::Cask($table) => $body,
+            AnyTable::Large($table) => $body,
+        }
+    };
+}
+
 /// Scans the keys of a selection.
 macro_rules! range_of {
     ($table:expr, $keys:expr) => {
@@ -256,11 +267,7 @@ impl AnyTable {
 
     /// Name, lengths and options.
     pub fn info(&self) -> TableInfo {
-        match self {
-            Self::Fixed(table) => table.info(),
-            Self::Cask(table) => table.info(),
-            Self::Large(table) => table.info(),
-        }
+        any_kind!(self, |table| table.info())
     }
 
     /// Lengths of keys and values.
@@ -300,11 +307,7 @@ impl AnyTable {
     /// # Errors
     /// Errors of the table.
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        match self {
-            Self::Fixed(table) => table.get(key),
-            Self::Cask(table) => table.get(key),
-            Self::Large(table) => table.get(key),
-        }
+        any_kind!(self, |table| table.get(key))
     }
 
     /// Checks that a pair fits into a log segment. Its lengths must be valid for the table.
@@ -325,20 +328,12 @@ impl AnyTable {
     /// # Errors
     /// Errors of the table.
     pub fn put(&self, key: &[u8], value: &[u8], options: &WriteOptions) -> Result<(), Error> {
-        match self {
-            Self::Fixed(table) => table.put_with(key, value, options),
-            Self::Cask(table) => table.put_with(key, value, options),
-            Self::Large(table) => table.put_with(key, value, options),
-        }
+        any_kind!(self, |table| table.put_with(key, value, options))
     }
 
     /// Creates a watch on the table.
     pub fn watch(&self) -> Watch {
-        match self {
-            Self::Fixed(table) => table.watch(),
-            Self::Cask(table) => table.watch(),
-            Self::Large(table) => table.watch(),
-        }
+        any_kind!(self, |table| table.watch())
     }
 
     /// Returns the expiry time of a key.
@@ -346,11 +341,7 @@ impl AnyTable {
     /// # Errors
     /// Errors of the table.
     pub fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>, Error> {
-        match self {
-            Self::Fixed(table) => table.expiry(key),
-            Self::Cask(table) => table.expiry(key),
-            Self::Large(table) => table.expiry(key),
-        }
+        any_kind!(self, |table| table.expiry(key))
     }
 
     /// Sets or removes the expiry time of a value. Returns false if the key does not exist.
@@ -358,17 +349,11 @@ impl AnyTable {
     /// # Errors
     /// Errors of the table.
     pub fn set_expiry(&self, key: &[u8], vanish: Vanish) -> Result<bool, Error> {
-        let before = match (self, vanish) {
-            (Self::Fixed(table), Vanish::In(ttl)) => table.expire_in(key, ttl),
-            (Self::Cask(table), Vanish::In(ttl)) => table.expire_in(key, ttl),
-            (Self::Large(table), Vanish::In(ttl)) => table.expire_in(key, ttl),
-            (Self::Fixed(table), Vanish::At(deadline_ms)) => table.expire_at(key, deadline_ms),
-            (Self::Cask(table), Vanish::At(deadline_ms)) => table.expire_at(key, deadline_ms),
-            (Self::Large(table), Vanish::At(deadline_ms)) => table.expire_at(key, deadline_ms),
-            (Self::Fixed(table), Vanish::Never) => table.persist(key),
-            (Self::Cask(table), Vanish::Never) => table.persist(key),
-            (Self::Large(table), Vanish::Never) => table.persist(key),
-        };
+        let before = any_kind!(self, |table| match vanish {
+            Vanish::In(ttl) => table.expire_in(key, ttl),
+            Vanish::At(deadline_ms) => table.expire_at(key, deadline_ms),
+            Vanish::Never => table.persist(key),
+        });
         Ok(before?.is_some())
     }
 
@@ -381,11 +366,7 @@ impl AnyTable {
         pairs: &[(Vec<u8>, Vec<u8>)],
         options: &WriteOptions,
     ) -> Result<(), Error> {
-        match self {
-            Self::Fixed(table) => table.put_many_with(pairs, options),
-            Self::Cask(table) => table.put_many_with(pairs, options),
-            Self::Large(table) => table.put_many_with(pairs, options),
-        }
+        any_kind!(self, |table| table.put_many_with(pairs, options))
     }
 
     /// Removes a key. Returns true if it existed.
@@ -393,11 +374,7 @@ impl AnyTable {
     /// # Errors
     /// Errors of the table.
     pub fn delete(&self, key: &[u8]) -> Result<bool, Error> {
-        match self {
-            Self::Fixed(table) => table.delete(key),
-            Self::Cask(table) => table.delete(key),
-            Self::Large(table) => table.delete(key),
-        }
+        any_kind!(self, |table| table.delete(key))
     }
 
     /// True for an ordered table.
@@ -454,14 +431,10 @@ impl AnyTable {
     /// # Errors
     /// Errors of the table.
     pub fn delete_selected(&self, keys: &Selection) -> Result<u64, Error> {
-        match (self, keys) {
-            (Self::Fixed(table), Selection::Range(bounds)) => table.delete_range(bounds.clone()),
-            (Self::Cask(table), Selection::Range(bounds)) => table.delete_range(bounds.clone()),
-            (Self::Large(table), Selection::Range(bounds)) => table.delete_range(bounds.clone()),
-            (Self::Fixed(table), Selection::Prefix(prefix)) => table.delete_prefix(prefix),
-            (Self::Cask(table), Selection::Prefix(prefix)) => table.delete_prefix(prefix),
-            (Self::Large(table), Selection::Prefix(prefix)) => table.delete_prefix(prefix),
-        }
+        any_kind!(self, |table| match keys {
+            Selection::Range(bounds) => table.delete_range(bounds.clone()),
+            Selection::Prefix(prefix) => table.delete_prefix(prefix),
+        })
     }
 
     /// Iterates over all rows. Those of a large table end at the first error. A terminal shows their number as progress.

@@ -163,7 +163,6 @@ fn of_follower(follower: &Follower) -> Result<Status, Error> {
     let bytes = records
         .and_then(|records| size(records, now.shards.iter().map(|shard| shard.lag_bytes).sum()));
     Ok(Status {
-        sync_replicas: None,
         encrypted: crate::keys::given().is_some(),
         role: Role::Follower,
         state: state(now.state),
@@ -172,17 +171,11 @@ fn of_follower(follower: &Follower) -> Result<Status, Error> {
         id: now.id.map(|id| id.to_string()),
         leader: Some(now.leader.clone()),
         leader_clients: clients_of_leader(&now),
-        former_leader: None,
-        replicate: None,
-        has_led: false,
-        former_followers: None,
         lag_records: records,
         lag_at_least: is_least,
         lag_bytes: bytes,
         lag_seconds: lag.map(|lag| lag.as_secs_f64()),
         copy: now.copy.map(|copy| Progress::new(copy.bytes, None, copy.elapsed.as_secs_f64())),
-        backup: None,
-        archive: None,
         last_error: foreign_server::found(follower)
             .or(now.last_error.clone())
             .or_else(|| leaderless(&now)),
@@ -190,8 +183,8 @@ fn of_follower(follower: &Follower) -> Result<Status, Error> {
         loss: now.promotion_loss().map(|loss| loss.to_string()),
         aside: now.aside.as_ref().map(|dir| dir.display().to_string()),
         shards,
-        followers: Vec::new(),
         epochs: store.as_ref().map(|store| Epoch::of(&store.history())).unwrap_or_default(),
+        ..Status::default()
     })
 }
 

@@ -19,32 +19,13 @@ pub fn of_store(store: &Store, state: State) -> Result<Status, Error> {
     });
     let history = store.history();
     Ok(Status {
-        sync_replicas: None,
         encrypted: store.is_encrypted(),
         role: if store.is_copy() { Role::Follower } else { Role::Leader },
         state,
         store: Some(store.id().to_string()),
         epoch: history.last(),
-        id: None,
-        leader: None,
-        leader_clients: None,
-        replicate: None,
-        former_leader: None,
-        has_led: false,
-        former_followers: None,
-        lag_records: None,
-        lag_at_least: false,
-        lag_bytes: None,
-        lag_seconds: None,
-        copy: None,
-        backup: None,
-        archive: None,
-        last_error: None,
-        disk_full: false,
-        loss: None,
-        aside: None,
         shards: shards.collect(),
-        followers: Vec::new(),
         epochs: Epoch::of(&history),
+        ..Status::default()
     })
 }

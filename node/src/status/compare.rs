@@ -52,33 +52,12 @@ mod tests {
             cuts: vec![*cut],
         });
         Status {
-            sync_replicas: None,
-            encrypted: false,
             role: Role::Follower,
             state: State::Closed,
-            store: None,
             epoch: 1,
-            id: None,
-            leader: None,
-            leader_clients: None,
-            replicate: None,
-            former_leader: None,
-            has_led: false,
-            former_followers: None,
-            lag_records: None,
-            lag_at_least: false,
-            lag_bytes: None,
-            lag_seconds: None,
-            copy: None,
-            backup: None,
-            archive: None,
-            last_error: None,
-            disk_full: false,
-            loss: None,
-            aside: None,
             shards: vec![Shard { sequence, ..Shard::default() }],
-            followers: Vec::new(),
             epochs: epochs.collect(),
+            ..Status::default()
         }
     }
 

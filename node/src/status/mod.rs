@@ -33,20 +33,22 @@ pub const NO_BACKUPS: &str = "start the server with --backups DIR, where backups
 pub const OTHER_NAME: &str = "give the backup another name";
 
 /// Role of a store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// The store accepts writes.
+    #[default]
     Leader,
     /// The store is a copy of a leader's store.
     Follower,
 }
 
 /// State of a store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
     /// No process has the store open.
+    #[default]
     Closed,
     /// The store accepts writes.
     Leading,
@@ -63,7 +65,7 @@ pub enum State {
 }
 
 /// Status of a store, as `slotcask status --json` prints it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Status {
     /// Whether the store is a leader or a follower.
     pub role: Role,

@@ -24,4 +24,5 @@ mod strings;
 
 pub use interpreter::{Call, Guard, Interpreter, Outcome, Stop};
 pub use library::{Lent, Library};
+pub use number::shortest;
 pub use script::{Script, Sha};

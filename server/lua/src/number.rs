@@ -32,6 +32,7 @@ pub fn general(number: f64, digits: usize) -> String {
 }
 
 /// Formats a number as Redis 7.2 does for command arguments and answers: with the fewest digits that round-trip.
+#[must_use]
 pub fn shortest(number: f64) -> String {
     if !number.is_finite() {
         return general(number, 1);

@@ -40,21 +40,12 @@ pub fn double(text: &[u8]) -> Result<f64, CommandError> {
 
 /// Formats a number as Redis 7.2 does: with the fewest digits that identify it.
 pub fn format(number: f64) -> String {
-    if !number.is_finite() || number == 0.0 {
-        return number.to_string();
+    // Scripts write `nan`, and no sign before 0.
+    if number.is_nan() || number == 0.0 {
+        number.to_string()
+    } else {
+        slotcask_lua::shortest(number)
     }
-    if number.fract() == 0.0 && number.abs() <= (i64::MAX / 2) as f64 {
-        return (number as i64).to_string();
-    }
-    let scientific = format!("{number:e}");
-    let (mantissa, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
-    let exponent: i32 = exponent.parse().unwrap_or(0);
-    let digits = mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;
-    let is_plain = match exponent + 1 - digits {
-        0.. => exponent < digits + 7,
-        last => last > -7 || exponent.abs() < 4,
-    };
-    if is_plain { number.to_string() } else { format!("{mantissa}e{exponent:+}") }
 }
 
 /// Writes a number: a double in RESP3, and a bulk string in RESP2.
