@@ -53,7 +53,7 @@ const fn decide(next_role: &NextRole, has_to_wait: bool) -> Leave {
     }
 }
 
-/// Decides what becomes of the connections when a role ends.
+/// Decides the fate of the connections when a role ends.
 const fn ending_for(next_role: &NextRole) -> Ending {
     match next_role {
         NextRole::End | NextRole::EndNow => Ending::Exit,

@@ -25,7 +25,7 @@ fn keys<'a>(command: &Command, arguments: Arguments<'a>) -> Vec<Need<'a>> {
     command.keys_of(arguments).enumerate().map(need).collect()
 }
 
-/// What a call needs in place of its keys.
+/// Returns the channels or prefixes of a call.
 pub type Needs = fn(Arguments<'_>) -> Vec<Need<'_>>;
 
 pub const CHANNEL: Needs = |arguments| vec![Need::Channel(arguments.get(1))];

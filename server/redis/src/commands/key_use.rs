@@ -1,4 +1,4 @@
-//! What commands do with their keys, as in Redis. A row of a table names one of these constants after its keys.
+//! The uses of keys by commands, as in Redis. A row of a table names one of these constants after its keys.
 
 use crate::commands::conditions::Comparison;
 use crate::commands::options::is;
