@@ -9,7 +9,6 @@ use crate::cluster::leader::lessor::Lessor;
 use crate::cluster::wire::message::{Answer, Claim, Hello, Message, Outcome, Probed};
 use crate::cluster::wire::request::{self as own, End, Life, Place, Put, Read, Refusal};
 use crate::consensus::adapter::{entry_of, id_of, sole_member, vote_of};
-use crate::consensus::field::Field;
 use crate::consensus::roster::Logs;
 use crate::consensus::wire::{Appended, Request, Response};
 use crate::ids::{Entry, LogId, Vote};
@@ -18,6 +17,7 @@ use crate::store::{Digest, Head, Payload, Stamp, Write, WriteSet, Writes};
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use slotcask::{CaskOptions, LeaseId, Options};
+use slotcask_format::field::Field;
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 use std::fmt::Debug;
@@ -205,6 +205,24 @@ fn embedded_requests_and_answers() {
         Err(Refusal::Failed("no".into())),
     ];
     pin("embedded-answer", &answers, own::Answer::encode, own::decode_answer);
+}
+
+#[test]
+fn requests_and_answers_about_whole_tables() {
+    let (a, b) = (|| "a".to_owned(), || "b".to_owned());
+    let requests: [(_, &[u8]); 5] = [
+        (own::Request::Guard { guard: a(), migration: b() }, b"\x0c\x01\0\0\0a\x01\0\0\0b"),
+        (own::Request::Clear(a()), b"\x0d\x01\0\0\0a"),
+        (own::Request::Drop(a()), b"\x0e\x01\0\0\0a"),
+        (own::Request::Rename { from: a(), to: b() }, b"\x0f\x01\0\0\0a\x01\0\0\0b"),
+        (own::Request::Unguard(a()), b"\x10\x01\0\0\0a"),
+    ];
+    for (request, bytes) in requests {
+        assert_eq!(request.encode(), bytes, "{request:?}");
+    }
+    assert_eq!([Place::Pass.encode(), Place::Types.encode()], [[4], [5]]);
+    assert_eq!(Refusal::Guarded(a()).encode(), b"\x09\x01\0\0\0a");
+    assert_eq!(Refusal::NoSuchTable(a()).encode(), b"\x0a\x01\0\0\0a");
 }
 
 #[test]
