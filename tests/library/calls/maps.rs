@@ -236,15 +236,14 @@ fn compare<K: Key + Ord + Clone + Debug>(seed: u64, key_of: impl Fn(u64) -> K) {
     let (store, _disk) = store(seed, 2);
     let map = store.map::<K, i32>("m").unwrap();
     let mut model = BTreeMap::new();
-    let mut random = 7_u64;
+    let mut random = fastrand::Rng::with_seed(seed);
     for n in 0..3000 {
-        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(n);
-        let bits = random >> 33;
+        let bits = random.u64(..);
         let key = key_of(bits);
-        match (bits >> 6) % 7 {
+        match random.u32(..7) {
             0 | 1 => {
-                map.put(&key, &(n as i32)).unwrap();
-                model.insert(key, n as i32);
+                map.put(&key, &n).unwrap();
+                model.insert(key, n);
             }
             2 => assert_eq!(map.remove(&key).unwrap(), model.remove(&key)),
             3 => assert_eq!(map.pop_first().unwrap(), model.pop_first()),
@@ -303,20 +302,20 @@ fn long_tuples_have_prefixes() {
 #[test]
 fn ranges_of_a_long_transaction_show_its_writes() {
     let (store, _disk) = crate::common::store(1, 1);
-    let (map, mut random) = (store.map::<u64, u64>("m").unwrap(), crate::common::Random(5));
+    let (map, mut random) = (store.map::<u64, u64>("m").unwrap(), fastrand::Rng::with_seed(5));
     let mut model: std::collections::BTreeMap<u64, u64> = (0..50).map(|n| (2 * n, n)).collect();
     model.iter().for_each(|(key, value)| map.put(key, value).unwrap());
     let tx = store.begin(&WriteOptions::new()).unwrap();
     for step in 0..1000 {
-        let [key, from, to] = [100; 3].map(|bound| random.below(bound));
-        if random.below(2) == 0 {
+        let [key, from, to] = [100; 3].map(|bound| random.u64(..bound));
+        if random.bool() {
             model.insert(key, step);
             tx.put(&map, &key, &step).unwrap();
         } else {
             model.remove(&key);
             tx.delete(&map, &key).unwrap();
         }
-        let limit = random.below(8) as usize;
+        let limit = random.usize(..8);
         let pairs = model.iter().map(|(key, value)| (*key, *value));
         let within = pairs.filter(|(key, _)| (from..to).contains(key));
         let first: Vec<_> = within.clone().take(limit).collect();

@@ -16,12 +16,6 @@ fn world() -> SimDisk {
     SimDisk::new(SimOptions::default())
 }
 
-/// Reproducible random numbers.
-fn next(state: &mut u64) -> u64 {
-    *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-    *state >> 33
-}
-
 fn contents(table: &slotcask::CaskTable) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let mut all = BTreeMap::new();
     for pair in table.iter() {
@@ -55,68 +49,6 @@ fn keys_and_values_of_any_length_are_kept() {
         assert_eq!(table.get(key).unwrap().as_ref(), Some(value));
     }
     assert_eq!(contents(&table), pairs.into_iter().collect());
-}
-
-#[test]
-fn a_long_life_is_like_a_map() {
-    let disk = world();
-    let mut store = open(&disk);
-    let mut table = store.create_cask("c", &CaskOptions::new()).unwrap();
-    let mut fixed = store.create_table("f", TableOptions::fixed(8, 64)).unwrap();
-    let mut model = BTreeMap::new();
-    let mut state = 5;
-    for round in 0..6000_u64 {
-        let key = format!("key-{}", next(&mut state) % 300).into_bytes();
-        match next(&mut state) % 100 {
-            0..60 => {
-                let value = vec![round as u8; (next(&mut state) % 700) as usize];
-                table.put(&key, &value).unwrap();
-                model.insert(key, value);
-            }
-            60..75 => {
-                assert_eq!(table.delete(&key).unwrap(), model.remove(&key).is_some());
-            }
-            75..80 => {
-                let old = model.get(&key).cloned();
-                let new = table
-                    .update(&key, |value| {
-                        assert_eq!(value, old.as_deref());
-                        value.map(|value| [value, b"+"].concat())
-                    })
-                    .unwrap();
-                if let Some(new) = new {
-                    model.insert(key, new);
-                }
-            }
-            80..85 => {
-                let stored = table.put_if_absent(&key, b"first").unwrap();
-                assert_eq!(stored, !model.contains_key(&key));
-                model.entry(key).or_insert_with(|| b"first".to_vec());
-            }
-            85..97 => fixed.put((round % 50).to_le_bytes(), [1; 64]).unwrap(),
-            97 => assert_eq!(table.get(&key).unwrap(), model.get(&key).cloned()),
-            98 => {
-                store.poll().unwrap();
-            }
-            _ => {
-                if round % 3 == 0 {
-                    store.checkpoint().unwrap();
-                }
-            }
-        }
-        if round % 1500 == 1499 {
-            store.merge().unwrap();
-            assert_eq!(contents(&table), model);
-            store.close().unwrap();
-            store = open(&disk);
-            table = store.open_cask("c").unwrap();
-            fixed = store.open_table("f").unwrap();
-            assert_eq!(contents(&table), model);
-            assert_eq!(table.len(), model.len() as u64);
-        }
-    }
-    let stats = store.stats().unwrap();
-    assert!(stats.shards[0].log_bytes <= stats.shards[0].log_capacity);
 }
 
 #[test]

@@ -1,28 +1,17 @@
-//! Tests of the pages of ordered cask tables. Random workloads with tiny memory limits compare gets, ranges and
-//! snapshots with a `BTreeMap`, while rows are put, deleted, expired, evicted and merged. Threads read rows while a
-//! writer splits, packs and evicts their pages.
-//!
-//! `SLOTCASK_SEEDS` sets the number of workloads; `SLOTCASK_SEED` runs a single one.
+//! Tests of the pages of ordered cask tables. Threads read rows while a writer splits, packs and evicts their pages. The
+//! random workloads are in `models::tables`.
 
-use crate::common::{ROOT, Random, seed_count, tiny, with_seeds};
+use crate::common::{ROOT, tiny};
 use crate::planted;
-use slotcask::{
-    CaskOptions, CaskTable, Durability, Options, OrderedTable, Range, Snapshot, Store, WriteOptions,
-};
+use slotcask::{CaskOptions, CaskTable, Durability, Options, Store, WriteOptions};
 use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-const LIVES: u64 = 24;
-const STEPS: u64 = 2500;
-
 type Pair = (Vec<u8>, Vec<u8>);
-/// The value of each key, and the second at which it expires.
-type Rows = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 
 fn options(shards: u32, value_cache: u64) -> Options {
     let options = tiny(shards).segment_size(256 << 10).log_size(u64::from(shards) * (6 << 18));
@@ -41,232 +30,6 @@ fn open(disk: &SimDisk, options: Options) -> (Store, CaskTable) {
 
 fn reads(disk: &SimDisk) -> u64 {
     disk.op_count(OpFilter::Kind(OpKind::Read))
-}
-
-struct Life {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
-    options: Options,
-    store: Store,
-    table: CaskTable,
-    rows: Rows,
-    second: u64,
-    snapshot: Option<(Snapshot, Rows)>,
-    random: Random,
-}
-
-impl Life {
-    fn open(seed: u64, disk: SimDisk, clock: Arc<SimClock>, options: Options) -> Self {
-        let env = Env { clock: clock.clone(), ..env_of(seed, &disk) };
-        let store = options.clone().open_in(env, ROOT).unwrap();
-        let table = store.cask_or_create("c", ordered()).unwrap();
-        let (rows, random) = (Rows::new(), Random(seed));
-        Self { disk, clock, options, store, table, rows, second: 0, snapshot: None, random }
-    }
-
-    fn key(&mut self) -> Vec<u8> {
-        let number = self.random.below(500);
-        match self.random.below(20) {
-            0 => [vec![b'k'; 1000 + number as usize % 5 * 500], vec![number as u8 % 8]].concat(),
-            1 => vec![0; number as usize % 6],
-            2..6 => format!("{number}").into_bytes(),
-            6..9 => format!("user:0000:{number:06}").into_bytes(),
-            _ => format!("user:{number:06}").into_bytes(),
-        }
-    }
-
-    fn value(&mut self) -> Vec<u8> {
-        let len = match self.random.below(12) {
-            0 => self.random.below(3000),
-            _ => self.random.below(200),
-        };
-        let first = self.random.below(256);
-        (first..first + len).map(|byte| byte as u8).collect()
-    }
-
-    /// Returns the options of a put, and the second at which it expires.
-    fn expiry(&mut self) -> (WriteOptions, u64) {
-        let (mut options, mut expires) = (WriteOptions::new(), u64::MAX);
-        if self.random.below(5) == 0 {
-            let seconds = 1 + self.random.below(6);
-            (options, expires) = (options.ttl(Duration::from_secs(seconds)), self.second + seconds);
-        }
-        (options, expires)
-    }
-
-    fn put(&mut self, key: Vec<u8>) {
-        let (value, (options, expires)) = (self.value(), self.expiry());
-        self.table.put_with(&key, &value, &options).unwrap();
-        self.rows.insert(key, (value, expires));
-    }
-
-    /// Returns up to 70 pairs: in random order with repeated keys, or ascending.
-    fn pairs(&mut self) -> Vec<Pair> {
-        let mut pairs: Vec<Pair> =
-            (0..self.random.below(70)).map(|_| (self.key(), self.value())).collect();
-        if self.random.below(2) == 0 {
-            pairs.sort();
-            pairs.dedup_by(|a, b| a.0 == b.0);
-        } else {
-            let again: Vec<_> =
-                pairs.iter().step_by(5).map(|(key, _)| (key.clone(), vec![7])).collect();
-            pairs.extend(again);
-        }
-        pairs
-    }
-
-    fn put_many(&mut self) {
-        let (pairs, (options, expires)) = (self.pairs(), self.expiry());
-        self.table.put_many_with(&pairs, &options).unwrap();
-        self.rows.extend(pairs.into_iter().map(|(key, value)| (key, (value, expires))));
-    }
-
-    /// Commits puts and deletes in stretches of random length.
-    fn batch(&mut self) {
-        let (mut batch, mut deletes) = (self.store.batch(), self.random.below(2) == 0);
-        for (key, value) in self.pairs() {
-            deletes ^= self.random.below(20) == 0;
-            let (options, expires) = self.expiry();
-            let staged = match deletes {
-                true => batch.delete(&self.table, &key).map(|_| None),
-                false => batch.put_with(&self.table, &key, &value, &options).map(|_| Some(value)),
-            };
-            match staged.unwrap() {
-                Some(value) => drop(self.rows.insert(key, (value, expires))),
-                None => drop(self.rows.remove(&key)),
-            }
-        }
-        batch.commit().unwrap();
-    }
-
-    fn delete(&mut self, key: &[u8]) {
-        self.table.delete(key).unwrap();
-        self.rows.remove(key);
-    }
-
-    /// Compares a range with the rows, in a random direction.
-    fn compare<T: OrderedTable>(
-        random: &mut Random,
-        range: impl Fn() -> Range<T>,
-        rows: Vec<Pair>,
-    ) {
-        let (count, descends) = (random.below(300) as usize, random.below(2) == 0);
-        let range = || if descends { range().descending() } else { range() };
-        let rows: Vec<Pair> = match descends {
-            true => rows.into_iter().rev().take(count).collect(),
-            false => rows.into_iter().take(count).collect(),
-        };
-        assert!(range().take(count).map(Result::unwrap).eq(rows.iter().cloned()), "pairs");
-        assert!(range().limit(count).map(Result::unwrap).eq(rows.iter().cloned()), "a limit");
-        assert_eq!(range().limit(count).keys().count(), rows.len(), "a limit of keys");
-        let keys = range().keys().take(count).map(Result::unwrap);
-        assert!(keys.eq(rows.into_iter().map(|(key, _)| key)), "keys");
-    }
-
-    fn read(&mut self, from: &[u8], to: &[u8]) {
-        let within = |rows: &Rows| -> Vec<Pair> {
-            let rows = rows.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
-            rows.map(|(key, (value, _))| (key.clone(), value.clone())).collect()
-        };
-        let value = |rows: &Rows| rows.get(from).map(|(value, _)| value.clone());
-        assert_eq!(self.table.get(from).unwrap(), value(&self.rows));
-        assert_eq!(self.table.get_many(&[from]).unwrap(), [value(&self.rows)]);
-        assert_eq!(self.table.version(from).unwrap().is_some(), self.rows.contains_key(from));
-        Self::compare(&mut self.random, || self.table.range(from..to).unwrap(), within(&self.rows));
-        if let Some((snapshot, rows)) = &self.snapshot {
-            let view = self.table.at(snapshot);
-            assert_eq!(view.get(from).unwrap(), value(rows));
-            Self::compare(&mut self.random, || view.range(from..to).unwrap(), within(rows));
-        }
-    }
-
-    /// Changes rows that a scan has already copied. The scan must return their new values.
-    fn write_ahead_of_scan(&mut self, from: &[u8]) {
-        let mut range = self.table.range(from..).unwrap();
-        for _ in 0..6 {
-            let Some((key, value)) = range.next().map(Result::unwrap) else { return };
-            assert_eq!(Some(&value), self.rows.get(&key).map(|(value, _)| value));
-            let mut later = self.rows.range::<Vec<u8>, _>(&key..).map(|(key, _)| key.clone());
-            match (later.nth(1 + self.random.below(3) as usize), self.random.below(3)) {
-                (Some(key), 0) => self.delete(&key),
-                (Some(key), _) => self.put(key),
-                (None, _) => {}
-            }
-        }
-    }
-
-    fn step(mut self) -> Self {
-        let (key, other) = (self.key(), self.key());
-        let (from, to) = (key.clone().min(other.clone()), key.clone().max(other));
-        let is_within = |key: &Vec<u8>| (&from..&to).contains(&key);
-        match self.random.below(1000) {
-            0..615 => self.put(key),
-            615..625 => self.put_many(),
-            625..640 => self.batch(),
-            640..760 => self.delete(&key),
-            760..900 => self.read(&from, &to),
-            900..930 => self.write_ahead_of_scan(&key),
-            930..945 => {
-                let first = self.rows.pop_first().map(|(key, (value, _))| (key, value));
-                assert_eq!(self.table.pop_first().unwrap(), first);
-                let last = self.rows.pop_last().map(|(key, (value, _))| (key, value));
-                assert_eq!(self.table.pop_last().unwrap(), last);
-            }
-            945..947 => {
-                let before = self.rows.len();
-                self.rows.retain(|key, _| !is_within(key));
-                let removed = self.table.delete_range(&from[..]..&to[..]).unwrap();
-                assert_eq!(removed as usize, before - self.rows.len());
-            }
-            947..951 => {
-                let takes = |value: &[u8]| value.len().is_multiple_of(3);
-                let mut rows: Vec<Pair> = Vec::new();
-                self.rows.retain(|key, (value, _)| {
-                    let is_taken = is_within(key) && takes(value);
-                    rows.extend(is_taken.then(|| (key.clone(), value.clone())));
-                    !is_taken
-                });
-                let (range, options) = (&from[..]..&to[..], WriteOptions::new());
-                let taken = self.table.extract_if(range, &options, |_, value| takes(value));
-                assert!(taken.unwrap().map(Result::unwrap).eq(rows));
-            }
-            951..965 => {
-                self.clock.advance(Duration::from_secs(1));
-                self.second += 1;
-                self.rows.retain(|_, (_, expires)| *expires > self.second);
-            }
-            965..980 => drop(self.store.poll().unwrap()),
-            980..986 => self.snapshot = Some((self.store.snapshot().unwrap(), self.rows.clone())),
-            986..990 => self.snapshot = None,
-            990..997 => {
-                self.store.rotate().unwrap();
-                self.store.checkpoint().unwrap();
-                self.store.merge().unwrap();
-            }
-            _ => {
-                let Self { disk, clock, options, store, rows, second, random, .. } = self;
-                store.close().unwrap();
-                return Self { rows, second, ..Self::open(random.0, disk, clock, options) };
-            }
-        }
-        self
-    }
-}
-
-fn live(count: u64) {
-    with_seeds(count, |seed| {
-        let value_cache = [16 << 10, 0, 64 << 10, 4 << 20][seed as usize % 4];
-        let options = options(1 + u32::from(seed % 5 == 0), value_cache);
-        let disk = SimDisk::new(SimOptions { seed, ..SimOptions::default() });
-        let life = Life::open(seed, disk, Arc::new(SimClock::new()), options);
-        let mut life = (0..STEPS).fold(life, |life, _| life.step());
-        life.read(&[], &[0xff]);
-    });
-}
-
-#[test]
-fn pages_are_as_a_map() {
-    live(seed_count(LIVES));
 }
 
 fn numbered(number: u64) -> [u8; 8] {
@@ -385,12 +148,12 @@ fn race(puts: u64) {
         for scans in [false, false, true] {
             scope.spawn(move || read(scans));
         }
-        let mut random = Random(puts);
+        let mut random = fastrand::Rng::with_seed(puts);
         for count in 1..puts {
-            let key = numbered(random.below(COUNTERS));
+            let key = numbered(random.u64(..COUNTERS));
             table.put(key, value(count)).unwrap();
             counts[&key].store(count, Ordering::Release);
-            let other = numbered(COUNTERS + random.below(1500));
+            let other = numbered(COUNTERS + random.u64(..1500));
             // The table alternately grows and shrinks.
             match count / 2000 % 2 {
                 0 => table.put(other, value(count)).unwrap(),
@@ -435,18 +198,6 @@ fn a_value_that_is_replaced_during_its_read_does_not_return() {
 }
 
 planted::searches! {
-    pages_are_as_a_map {
-        "page_prefix_stays" => "table.pop_first()",
-        "page_move_loses_expiry" => "a limit of keys",
-        "page_evicted_reads_empty" => "range().take(count)",
-        "page_pack_keeps_separator" => "range().take(count)",
-        "page_copy_ignores_changes" => "Some(&value), self.rows.get(&key)",
-        "page_snapshot_ignores_sequence" => "range().take(count)",
-        "group_stays_on_page" => "range().take(count)",
-        "run_ignores_snapshots" => "range().take(count)",
-        "pop_takes_expired" => "table.pop_first()",
-        "merge_loses_last_run" => "the file is not there",
-    }
     a_value_that_is_replaced_during_its_read_does_not_return {
         "page_return_ignores_location" => "the old value has returned",
     }

@@ -1,6 +1,5 @@
-//! Removals by `pop_first`, `pop_last`, `retain` and `extract_if`. Tables of both kinds behave like a `BTreeMap`. A
-//! concurrent change of a pair is not lost, concurrent `pop` calls return different pairs, and removed keys do not
-//! return after a crash.
+//! Removals by `pop_first`, `pop_last`, `retain` and `extract_if`. A concurrent change of a pair is not lost, concurrent
+//! `pop` calls return different pairs, and removed keys do not return after a crash.
 
 use crate::common::{ROOT, crash, reopen, tiny, world};
 use slotcask::{
@@ -8,11 +7,8 @@ use slotcask::{
 };
 use slotcask_io::sim::{SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-
-type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
 fn fixed(store: &Store) -> Table {
     store.create_table("t", TableOptions::fixed(4, 8).deadlines(true).ordered(true)).unwrap()
@@ -28,12 +24,6 @@ fn key(number: u64) -> Vec<u8> {
 
 fn value(number: u64) -> Vec<u8> {
     format!("{:08}", number % 100_000_000).into_bytes()
-}
-
-/// Reproducible random numbers.
-fn next(state: &mut u64) -> u64 {
-    *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-    *state >> 33
 }
 
 macro_rules! for_both {
@@ -53,59 +43,6 @@ macro_rules! for_both {
         }
     };
 }
-
-for_both!(a_table_that_is_emptied_piece_by_piece_is_as_a_map, [1, 3, 20], |store, table| {
-    let mut model = Map::new();
-    let mut state = 7;
-    for step in 0..200 {
-        for _ in 0..next(&mut state) % 40 {
-            let (key, value) = (key(next(&mut state) % 600), value(next(&mut state)));
-            table.put(&key, &value).unwrap();
-            model.insert(key, value);
-        }
-        let (low, high) = (key(next(&mut state) % 600), key(next(&mut state) % 600));
-        let odd = |value: &[u8]| value[7] % 2 == 1;
-        match step % 5 {
-            0 => assert_eq!(table.pop_first().unwrap(), model.pop_first()),
-            1 => assert_eq!(table.pop_last().unwrap(), model.pop_last()),
-            2 if low < high => {
-                let removed =
-                    table.retain(low.as_slice()..high.as_slice(), |_, value| odd(value)).unwrap();
-                let before = model.len();
-                model.retain(|key, value| *key < low || *key >= high || odd(value));
-                assert_eq!(removed, (before - model.len()) as u64);
-            }
-            3 if low < high => {
-                let options = WriteOptions::new();
-                let taken = table
-                    .extract_if(low.as_slice()..high.as_slice(), &options, |_, value| odd(value))
-                    .unwrap();
-                let taken: Map = taken.map(Result::unwrap).collect();
-                let within = |key: &Vec<u8>| *key >= low && *key < high;
-                let expected: Map = model
-                    .iter()
-                    .filter(|(key, value)| within(key) && odd(value))
-                    .map(|(key, value)| (key.clone(), value.clone()))
-                    .collect();
-                assert_eq!(taken, expected);
-                model.retain(|key, _| !taken.contains_key(key));
-            }
-            _ => {
-                assert_eq!(table.first().unwrap(), model.clone().pop_first());
-                assert_eq!(table.last().unwrap(), model.clone().pop_last());
-            }
-        }
-        store.poll().unwrap();
-        if step % 20 == 0 {
-            let all: Map = table.scan().unwrap().map(Result::unwrap).collect();
-            assert_eq!(all, model, "step {step}");
-        }
-    }
-    while let Some(pair) = table.pop_first().unwrap() {
-        assert_eq!(Some(pair), model.pop_first());
-    }
-    assert!(model.is_empty() && table.is_empty());
-});
 
 for_both!(a_pair_that_changes_after_it_was_seen_is_looked_at_again, [1, 2], |store, table| {
     for number in 0..700 {

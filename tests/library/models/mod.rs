@@ -4,5 +4,5 @@ mod changes;
 mod leases;
 mod log_memory;
 mod read_ahead;
-mod snapshots;
+pub mod tables;
 mod watch;
