@@ -74,7 +74,7 @@ fn a_cask_table_shares_its_log_with_a_fixed_table() {
             10: checkpoint,
             1: merge + iterate_all + get_all + reopen + iterate_all + get_all + compare_len,
         },
-        last: &[Life::check_limits],
+        last: &[Life::check_limits, Life::merge, Life::reopen, Life::get_all, Life::compare_len],
         ..Workload::default()
     });
 }
@@ -258,7 +258,7 @@ fn snapshots_show_one_moment() {
 
 planted::searches! {
     pages_keep_their_rows {
-        "page_prefix_stays" => "a popped pair",
+        "page_prefix_stays" => "a popped pair" | "keys to be loaded ascend",
         "page_move_loses_expiry" => "a limit of keys",
         "page_evicted_reads_empty" => "a range at" | "a popped pair",
         "page_pack_keeps_separator" => "a range at" | "the keys of a range",
