@@ -9,14 +9,17 @@ use crate::rows::parts;
 use crate::typed;
 use crate::values::with_value;
 use crate::workload::{Key, Random, Size, key, mix};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// First argument of a child.
 pub const CHILD: &str = "__child";
+/// Time that any child may take. Each key adds a millisecond.
+const TIMEOUT_BASE: Duration = Duration::from_secs(3600);
 /// Number of keys that a child reads after opening, to check the table.
 const KEYS_CHECKED: u64 = 1000;
 /// Longest key of [`Work::Overwrite`].
@@ -95,28 +98,12 @@ pub struct Done {
 impl Task {
     /// Starts a child and returns its report. Sends SIGKILL to a child that waits to be killed.
     pub fn run(&self) -> Outcome<Done> {
-        let mut child = Command::new(std::env::current_exe()?)
-            .args([CHILD, &serde_json::to_string(self)?])
-            // Huge pages for `malloc` would add to the memory of the peers.
-            .env_remove("GLIBC_TUNABLES")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        // The pipe must stay open: the waiting child reads its input until it is killed.
-        let (_input, output) = (child.stdin.take(), child.stdout.take());
-        let mut line = String::new();
-        let read = BufReader::new(output.ok_or("a child has no output")?).read_line(&mut line);
-        let done = serde_json::from_str(&line);
-        let waits = self.work == Work::DirtyAndWait;
-        if waits || done.is_err() {
-            child.kill()?;
-        }
-        let status = child.wait()?;
-        read?;
-        if !waits && !status.success() {
-            return Err(format!("{:?} of {} ended with {status}", self.work, self.engine).into());
-        }
-        done.map_err(|_| format!("a child of {} printed {line:?}", self.engine).into())
+        let mut command = command(CHILD, self)?;
+        // Huge pages for `malloc` would add to the memory of the peers.
+        command.env_remove("GLIBC_TUNABLES");
+        let timeout = TIMEOUT_BASE + Duration::from_millis(self.keys);
+        report_of(&mut command, self.work == Work::DirtyAndWait, timeout)
+            .map_err(|error| format!("{:?} of {} {error}", self.work, self.engine).into())
     }
 
     fn size(&self) -> Size {
@@ -127,6 +114,38 @@ impl Task {
         let setup = Setup::new(self.size().table(), Buffered);
         let cache = (E::NAME == OURS).then_some(CACHE);
         E::open(&self.dir, Setup { ordered: self.ordered, cache, ..setup })
+    }
+}
+
+/// The command that starts this program as a child.
+pub fn command(first_argument: &str, task: &impl Serialize) -> Outcome<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args([first_argument, &serde_json::to_string(task)?]);
+    Ok(command)
+}
+
+/// Runs a child, and returns the report that it [prints](print()). If `is_killed`, sends SIGKILL after the report.
+pub fn report_of<D: DeserializeOwned>(
+    command: &mut Command,
+    is_killed: bool,
+    timeout: Duration,
+) -> Outcome<D> {
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    // The pipe must stay open: a waiting child reads its input until it is killed.
+    let (_input, output) = (child.stdin.take(), child.stdout.take().ok_or("has no output")?);
+    let (sender, receiver) = mpsc::channel();
+    std::thread::spawn(move || sender.send(BufReader::new(output).lines().next()));
+    let line = receiver.recv_timeout(timeout);
+    if is_killed || line.is_err() {
+        child.kill()?;
+    }
+    let status = child.wait()?;
+    // A child that has an exit code ended before the signal.
+    let ended_well = if is_killed { status.code().is_none() } else { status.success() };
+    match line {
+        Ok(Some(line)) if ended_well => Ok(serde_json::from_str(&line?)?),
+        Ok(_) => Err(format!("ended with {status}").into()),
+        Err(_) => Err(format!("took more than {timeout:?}").into()),
     }
 }
 
@@ -239,7 +258,8 @@ fn overwrite(task: &Task, key_len: usize, ttl: bool) -> Outcome<()> {
     })
 }
 
-fn print(done: &Done) -> Outcome<()> {
+/// Sends a child's report to its parent.
+pub fn print(done: &impl Serialize) -> Outcome<()> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{}", serde_json::to_string(done)?)?;
     Ok(out.flush()?)

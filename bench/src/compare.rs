@@ -27,7 +27,7 @@ pub fn run() -> Outcome<ExitCode> {
     let mut parts = parts();
     let is_built_in = |name: &str| {
         parts.iter().any(|part| part.engine == name)
-            || large::engines::ENGINES.iter().any(|entry| entry.name == name)
+            || large::child::ENGINES.iter().any(|entry| entry.name == name)
     };
     if let Some(unknown) = args.engines.iter().find(|name| !is_built_in(name)) {
         return Err(format!("{unknown} is not built in; see --help").into());

@@ -2,8 +2,10 @@
 //!
 //! To add an engine: implement [`Engine`] in a file of `engines/`, and name the type in the table of `rows.rs`.
 
-use crate::workload::{Size, shuffled};
-use std::ops::Bound;
+use crate::large::workload::Workload;
+use crate::values::with_value;
+use crate::workload::{Size, key, shuffled};
+use std::ops::Bound::{self, Unbounded};
 use std::path::Path;
 
 pub use slotcask::Durability;
@@ -16,6 +18,8 @@ pub type Outcome<T> = Result<T, Failure>;
 pub type LongKey = [u8; 24];
 /// First and last key of a range.
 pub type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+/// Stores one of the rows of [`Engine::put_all`].
+pub type Put<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Outcome<()>;
 
 /// Up to `count` keys of a range.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +28,11 @@ pub struct Scan<'a> {
     pub bounds: Bounds<'a>,
     /// Maximum number of keys.
     pub count: usize,
+}
+
+impl Scan<'_> {
+    /// The whole table.
+    pub const ALL: Self = Self { bounds: (Unbounded, Unbounded), count: usize::MAX };
 }
 
 /// The kind of table that a store is opened for.
@@ -35,6 +44,13 @@ pub enum Table {
     Cask,
     /// The table of redb's published benchmark: sorted keys and values of any length, with atomic batches.
     Published,
+    /// The table of the group `large`, which exceeds the memory. No engine compresses it.
+    Large {
+        /// Bytes of all keys and values.
+        bytes: u64,
+        /// Whether the phase accesses the table in key order, so that read-ahead helps.
+        is_sequential: bool,
+    },
 }
 
 /// How a store is opened.
@@ -113,9 +129,16 @@ pub trait Engine: Send + Sync + Sized + 'static {
         Self::pairs(reader, scan, |key, _| each(key))
     }
 
-    /// Stores the first `keys` rows of the workload in the fastest way. Not measured.
+    /// Stores all rows that `rows` passes on, in the fastest way: B-trees use one commit. Not measured.
+    fn put_all(&self, rows: impl FnOnce(Put<'_>) -> Outcome<()>) -> Outcome<()> {
+        rows(&mut |key, value| self.put(key, value))
+    }
+
+    /// Stores the first `keys` rows of the workload with [`Engine::put_all`].
     fn fill(&self, size: Size, keys: u64) -> Outcome<()> {
-        size.load(self, keys).map(drop)
+        self.put_all(|put| {
+            (0..keys).try_for_each(|at| with_value(at, 0, size.len, |value| put(&key(at), value)))
+        })
     }
 
     /// Number of records that this opening has read from a log, if the engine counts them.
@@ -166,4 +189,23 @@ pub trait Published: Engine {
 
     /// Frees unused disk space.
     fn compact(self, dir: &Path) -> Outcome<Self>;
+}
+
+/// The phases of the group `large`, for the engines that keep their keys on disk.
+pub trait Large: Engine {
+    /// False for B-trees, whose random load would take hours.
+    const LOADS_RANDOMLY: bool;
+
+    /// Creates a store in the empty `dir`, and loads all rows in key order, in the engine's fastest way.
+    fn load_sorted(dir: &Path, setup: Setup, workload: &Workload) -> Outcome<Self>;
+
+    /// Passes all rows to `each`, in key order.
+    fn scan(&self, each: impl FnMut(&[u8], &[u8])) -> Outcome<()> {
+        Self::pairs(&self.reader()?, Scan::ALL, each)
+    }
+
+    /// Merges all files. No-op for B-trees, whose sorted load fills the pages.
+    fn merge(&self) -> Outcome<()> {
+        Ok(())
+    }
 }

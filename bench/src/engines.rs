@@ -22,6 +22,7 @@ pub mod redb;
 pub mod rocksdb;
 pub mod slotcask;
 pub mod slotcask_jobs;
+pub mod slotcask_large;
 pub mod slotcask_maps;
 pub mod slotcask_users;
 #[cfg(feature = "peers")]

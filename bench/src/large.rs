@@ -2,8 +2,6 @@
 
 pub mod args;
 pub mod child;
-pub mod engine;
-pub mod engines;
 pub mod limit;
 pub mod phases;
 pub(crate) mod plan;

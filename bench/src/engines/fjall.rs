@@ -1,8 +1,14 @@
 //! fjall 3: one keyspace. Tables of values of any length separate keys and values, so that values from 1 KiB go to blob
 //! files.
 
-use crate::engine::{Bounds, Durability, Engine, LongKey, Outcome, Published, Scan, Setup, Table};
-use fjall::{Database, Guard, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode};
+use crate::engine::{
+    Bounds, Durability, Engine, Large, LongKey, Outcome, Published, Scan, Setup, Table,
+};
+use crate::large::workload::Workload;
+use fjall::config::CompressionPolicy;
+use fjall::{
+    CompressionType, Database, Guard, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode,
+};
 use std::path::Path;
 
 /// Number of rows in a batch, if no transaction is required. Larger batches only need more memory.
@@ -10,8 +16,8 @@ const GROUP: usize = 100_000;
 
 /// One database with one keyspace.
 pub struct Fjall {
-    database: Database,
     keyspace: Keyspace,
+    database: Database,
     durability: Durability,
 }
 
@@ -21,19 +27,20 @@ impl Engine for Fjall {
     type Reader<'a> = &'a Self;
 
     fn open(dir: &Path, setup: Setup) -> Outcome<Self> {
-        let mut builder = Database::builder(dir);
+        let (mut builder, mut options) = (Database::builder(dir), KeyspaceCreateOptions::default());
         if let Some(bytes) = setup.cache {
             builder = builder.cache_size(bytes);
+        }
+        if let Table::Large { .. } = setup.table {
+            builder = builder.worker_threads(2).journal_compression(CompressionType::None);
+            options = options.data_block_compression_policy(CompressionPolicy::disabled());
         }
         let database = builder.open()?;
         let separation = (setup.table == Table::Cask && !setup.has_defaults).then(Default::default);
         // Saves a system call per put, which slotcask's buffered puts do not make either.
         let is_manual = !setup.has_defaults && setup.durability == Durability::Buffered;
-        let keyspace = database.keyspace("bench", || {
-            KeyspaceCreateOptions::default()
-                .with_kv_separation(separation)
-                .manual_journal_persist(is_manual)
-        })?;
+        let options = options.with_kv_separation(separation).manual_journal_persist(is_manual);
+        let keyspace = database.keyspace("bench", || options)?;
         Ok(Self { database, keyspace, durability: setup.durability })
     }
 
@@ -163,8 +170,23 @@ impl Published for Fjall {
     }
 
     fn compact(self, _: &Path) -> Outcome<Self> {
+        self.merge().map(|()| self)
+    }
+}
+
+impl Large for Fjall {
+    const LOADS_RANDOMLY: bool = true;
+
+    fn load_sorted(dir: &Path, setup: Setup, workload: &Workload) -> Outcome<Self> {
+        let opened = Self::open(dir, setup)?;
+        let mut ingestion = opened.keyspace.start_ingestion()?;
+        workload.each_sorted(|key, value| Ok(ingestion.write(key, value)?))?;
+        ingestion.finish()?;
+        Ok(opened)
+    }
+
+    fn merge(&self) -> Outcome<()> {
         self.keyspace.rotate_memtable_and_wait()?;
-        self.keyspace.major_compact()?;
-        Ok(self)
+        Ok(self.keyspace.major_compact()?)
     }
 }

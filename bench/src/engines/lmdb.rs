@@ -1,18 +1,21 @@
 //! LMDB, using heed. Each writing call is one transaction, synced at its end except in buffered rows. LMDB has no
 //! cache of its own, and relies on the page cache.
 
-use crate::engine::{Bounds, Durability, Engine, LongKey, Outcome, Published, Scan, Setup};
-use crate::values::with_value;
-use crate::workload::{Size, key};
+use crate::engine::{
+    self, Bounds, Durability, Engine, Large, LongKey, Outcome, Published, Put, Scan, Setup,
+};
+use crate::large::workload::Workload;
 use slotcask_bench_lmdb::heed::{
     CommitOrAbort, CompactionOption, Env, PutFlags, RoTxn, RwTxn, WithTls,
 };
-use slotcask_bench_lmdb::{Table, open, remove_if};
+use slotcask_bench_lmdb::{Table, open, open_unsynced, remove_if};
 use std::ops::Bound::Unbounded;
 use std::path::Path;
 
 /// Reserved address space. The file grows as needed.
 pub(crate) const MAP_SIZE: usize = 40 << 30;
+/// Rows in a transaction of the large sorted load. LMDB keeps the changed pages of a transaction in memory.
+const LOAD_GROUP: u64 = 100_000;
 
 /// One environment with its unnamed table.
 pub struct Lmdb {
@@ -21,8 +24,7 @@ pub struct Lmdb {
 }
 
 impl Lmdb {
-    fn open_in(dir: &Path, durability: Durability) -> Outcome<Self> {
-        let env = open(dir, MAP_SIZE, durability == Durability::Sync)?;
+    fn of(env: Env) -> Outcome<Self> {
         let created =
             env.create_databases_and_commit(env.write_txn()?, |opener, transaction| {
                 opener.create_database(transaction, None).map(CommitOrAbort::<_, ()>::Commit)
@@ -57,7 +59,11 @@ impl Engine for Lmdb {
     type Reader<'a> = (Table, RoTxn<'a, WithTls>);
 
     fn open(dir: &Path, setup: Setup) -> Outcome<Self> {
-        Self::open_in(dir, setup.durability)
+        let engine::Table::Large { bytes, is_sequential } = setup.table else {
+            return Self::of(open(dir, MAP_SIZE, setup.durability == Durability::Sync)?);
+        };
+        let map_size = (bytes * 4 + (1 << 30)).next_multiple_of(1 << 30);
+        Self::of(open_unsynced(dir, usize::try_from(map_size)?, is_sequential)?)
     }
 
     fn reader(&self) -> Outcome<Self::Reader<'_>> {
@@ -77,13 +83,9 @@ impl Engine for Lmdb {
         self.write(|transaction| Ok(self.table.put(transaction, key, value)?))
     }
 
-    fn fill(&self, size: Size, keys: u64) -> Outcome<()> {
+    fn put_all(&self, rows: impl FnOnce(Put<'_>) -> Outcome<()>) -> Outcome<()> {
         self.write(|transaction| {
-            (0..keys).try_for_each(|number| {
-                with_value(number, 0, size.len, |value| {
-                    Ok(self.table.put(transaction, &key(number), value)?)
-                })
-            })
+            rows(&mut |key, value| Ok(self.table.put(transaction, key, value)?))
         })
     }
 
@@ -159,6 +161,23 @@ impl Published for Lmdb {
         self.env.copy_to_path(&copy, CompactionOption::Enabled)?;
         self.env.prepare_for_closing().wait();
         std::fs::rename(copy, dir.join("data.mdb"))?;
-        Self::open_in(dir, Durability::Sync)
+        Self::of(open(dir, MAP_SIZE, true)?)
+    }
+}
+
+impl Large for Lmdb {
+    const LOADS_RANDOMLY: bool = false;
+
+    fn load_sorted(dir: &Path, setup: Setup, workload: &Workload) -> Outcome<Self> {
+        let (opened, mut generator) = (Self::open(dir, setup)?, workload.generator());
+        for first in (0..workload.rows).step_by(LOAD_GROUP as usize) {
+            opened.write(|transaction| {
+                (first..workload.rows.min(first + LOAD_GROUP)).try_for_each(|rank| {
+                    let (key, value) = generator.row(rank);
+                    Ok(opened.table.put_with_flags(transaction, PutFlags::APPEND, key, value)?)
+                })
+            })?;
+        }
+        Ok(opened)
     }
 }

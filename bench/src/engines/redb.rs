@@ -1,9 +1,11 @@
 //! redb 5: one table. Each put is one commit, with `Durability::None` in buffered rows; each phase of the published
 //! benchmark is one transaction.
 
-use crate::engine::{Bounds, Durability, Engine, LongKey, Outcome, Published, Scan, Setup};
-use crate::values::with_value;
-use crate::workload::{Key, Size, Value, key};
+use crate::engine::{
+    self, Bounds, Durability, Engine, Large, LongKey, Outcome, Published, Put, Scan, Setup,
+};
+use crate::large::workload::Workload;
+use crate::workload::{Key, Value};
 use redb::{
     CompactionMode, Database, Durability::Immediate, ReadOnlyTable, ReadableDatabase,
     ReadableTable, Table, TableDefinition,
@@ -17,13 +19,16 @@ use std::path::Path;
 pub type RedbFixed = Redb<&'static Key, &'static Value>;
 /// A table of values of any length.
 pub type RedbCask = Redb<&'static Key, &'static [u8]>;
-/// The table of the published benchmark.
+/// The table of the published benchmark, and the large table.
 pub type RedbPublished = Redb<&'static [u8], &'static [u8]>;
 
 /// One database with one table.
 pub struct Redb<K, V> {
     database: Database,
     durability: redb::Durability,
+    /// All commits of the large table are synced, and use quick repair. Without that, an opening after a kill would
+    /// read the whole file.
+    is_large: bool,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -38,6 +43,7 @@ impl<K: redb::Key + 'static, V: redb::Value + 'static> Redb<K, V> {
     ) -> Outcome<T> {
         let mut transaction = self.database.begin_write()?;
         transaction.set_durability(durability)?;
+        transaction.set_quick_repair(self.is_large);
         let done = change(&mut transaction.open_table(Self::TABLE)?)?;
         transaction.commit()?;
         Ok(done)
@@ -60,8 +66,9 @@ impl<K: redb::Key + 'static, V: redb::Value + 'static> Engine for Redb<K, V> {
             Durability::Buffered => redb::Durability::None,
             Durability::Sync => Immediate,
         };
-        let opened = Self { database, durability, types: PhantomData };
-        if opened.reader().is_err() {
+        let is_large = matches!(setup.table, engine::Table::Large { .. });
+        let opened = Self { database, durability, is_large, types: PhantomData };
+        if !is_large && opened.reader().is_err() {
             opened.write(Immediate, |_| Ok(()))?;
         }
         Ok(opened)
@@ -89,19 +96,16 @@ impl<K: redb::Key + 'static, V: redb::Value + 'static> Engine for Redb<K, V> {
         })
     }
 
-    fn fill(&self, size: Size, keys: u64) -> Outcome<()> {
+    fn put_all(&self, rows: impl FnOnce(Put<'_>) -> Outcome<()>) -> Outcome<()> {
         self.write(Immediate, |table| {
-            (0..keys).try_for_each(|number| {
-                with_value(number, 0, size.len, |value| {
-                    table.insert(K::from_bytes(&key(number)), V::from_bytes(value))?;
-                    Ok(())
-                })
+            rows(&mut |key, value| {
+                Ok(table.insert(K::from_bytes(key), V::from_bytes(value)).map(drop)?)
             })
         })
     }
 
     fn settle(&self) -> Outcome<()> {
-        self.write(Immediate, |_| Ok(()))
+        if self.is_large { Ok(()) } else { self.write(Immediate, |_| Ok(())) }
     }
 
     #[inline]
@@ -189,5 +193,19 @@ impl Published for RedbPublished {
     fn compact(mut self, _: &Path) -> Outcome<Self> {
         self.database.compact(CompactionMode::Maximum)?;
         Ok(self)
+    }
+}
+
+impl Large for RedbPublished {
+    const LOADS_RANDOMLY: bool = false;
+
+    fn load_sorted(dir: &Path, setup: Setup, workload: &Workload) -> Outcome<Self> {
+        let opened = Self::open(dir, setup)?;
+        opened.write(Immediate, |table| {
+            let mut cursor = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
+            workload.each_sorted(|key, value| Ok(cursor.insert_before(key, value)?))?;
+            Ok(cursor.close()?)
+        })?;
+        Ok(opened)
     }
 }

@@ -1,8 +1,10 @@
 //! RocksDB: the default column family.
 
-use crate::engine::{Durability, Engine, Outcome, Setup};
+use crate::engine::{Durability, Engine, Large, Outcome, Setup, Table};
+use crate::large::workload::Workload;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, Options, WaitForCompactOptions, WriteOptions,
+    BlockBasedOptions, Cache, DB, DBCompressionType, IngestExternalFileOptions, Options,
+    ReadOptions, SstFileWriter, WaitForCompactOptions, WriteOptions,
 };
 use std::path::Path;
 
@@ -12,10 +14,15 @@ const LOGS: usize = 2;
 const LOG_MIB: usize = 32;
 /// Longest wait for compactions, in microseconds.
 const COMPACTION_MICROS_MAX: u64 = 60_000_000;
+/// Bytes of rows in one file of the sorted load: the default size of RocksDB's own files.
+const FILE_SIZE: u64 = 64 << 20;
+/// Bytes that a scan reads ahead.
+const READ_AHEAD: usize = 2 << 20;
 
 /// One database.
 pub struct RocksDb {
     database: DB,
+    options: Options,
     writes: WriteOptions,
 }
 
@@ -28,6 +35,12 @@ fn tune(options: &mut Options, setup: Setup) -> Outcome<()> {
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::None);
     options.set_max_write_buffer_number(4);
+    if let Table::Large { is_sequential, .. } = setup.table {
+        options.increase_parallelism(2);
+        options.set_bytes_per_sync(1 << 20);
+        // This hint turns the kernel's read-ahead off.
+        options.set_advise_random_on_open(!is_sequential);
+    }
     match setup.durability {
         // Saves a system call per put, which slotcask's buffered puts do not make either.
         Durability::Buffered => options.set_manual_wal_flush(true),
@@ -53,7 +66,7 @@ fn write_logs(database: &DB) -> Outcome<()> {
 
 impl Engine for RocksDb {
     const NAME: &'static str = "rocksdb";
-    type Reader<'a> = &'a Self;
+    type Reader<'a> = (&'a DB, ReadOptions);
 
     fn open(dir: &Path, setup: Setup) -> Outcome<Self> {
         let mut options = Options::default();
@@ -66,16 +79,20 @@ impl Engine for RocksDb {
             writes.set_sync(true);
             write_logs(&database)?;
         }
-        Ok(Self { database, writes })
+        Ok(Self { database, options, writes })
     }
 
-    fn reader(&self) -> Outcome<&Self> {
-        Ok(self)
+    fn reader(&self) -> Outcome<Self::Reader<'_>> {
+        Ok((&self.database, ReadOptions::default()))
     }
 
     #[inline]
-    fn get<T>(reader: &&Self, key: &[u8], f: impl FnOnce(&[u8]) -> T) -> Outcome<Option<T>> {
-        Ok(reader.database.get_pinned(key)?.map(|found| f(&found)))
+    fn get<T>(
+        (database, reads): &Self::Reader<'_>,
+        key: &[u8],
+        f: impl FnOnce(&[u8]) -> T,
+    ) -> Outcome<Option<T>> {
+        Ok(database.get_pinned_opt(key, reads)?.map(|found| f(&found)))
     }
 
     #[inline]
@@ -97,5 +114,49 @@ impl Engine for RocksDb {
     fn close(self) -> Outcome<()> {
         // Otherwise the next opening would replay the log.
         Ok(self.database.flush()?)
+    }
+}
+
+impl Large for RocksDb {
+    const LOADS_RANDOMLY: bool = true;
+
+    fn load_sorted(dir: &Path, setup: Setup, workload: &Workload) -> Outcome<Self> {
+        let opened = Self::open(dir, setup)?;
+        let rows_per_file = FILE_SIZE / (workload.key_len + workload.value_len) as u64;
+        let (mut generator, mut paths) = (workload.generator(), Vec::new());
+        for first in (0..workload.rows).step_by(usize::try_from(rows_per_file)?) {
+            let path = dir.join(format!("load-{first}"));
+            let mut writer = SstFileWriter::create(&opened.options);
+            writer.open(&path)?;
+            for rank in first..workload.rows.min(first + rows_per_file) {
+                let (key, value) = generator.row(rank);
+                writer.put(key, value)?;
+            }
+            writer.finish()?;
+            paths.push(path);
+        }
+        let mut ingestion = IngestExternalFileOptions::default();
+        ingestion.set_move_files(true);
+        opened.database.ingest_external_file_opts(&ingestion, paths)?;
+        Ok(opened)
+    }
+
+    fn scan(&self, mut each: impl FnMut(&[u8], &[u8])) -> Outcome<()> {
+        let mut reads = ReadOptions::default();
+        reads.fill_cache(false);
+        reads.set_readahead_size(READ_AHEAD);
+        let mut rows = self.database.raw_iterator_opt(reads);
+        rows.seek_to_first();
+        while let Some((key, value)) = rows.item() {
+            each(key, value);
+            rows.next();
+        }
+        Ok(rows.status()?)
+    }
+
+    fn merge(&self) -> Outcome<()> {
+        self.database.flush()?;
+        self.database.compact_range(None::<&[u8]>, None::<&[u8]>);
+        Ok(())
     }
 }

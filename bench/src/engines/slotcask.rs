@@ -1,6 +1,5 @@
 //! slotcask: one table, with default options except those that the row names.
 
-use crate::bars::OURS;
 use crate::engine::{Bounds, Engine, LongKey, Outcome, Published, Scan, Setup};
 use crate::workload::{Key, Random, Size, Value};
 use slotcask::{
@@ -41,6 +40,8 @@ pub fn buffered() -> WriteOptions {
     WriteOptions::new().durability(Durability::Buffered)
 }
 
+/// Opens a store. The store stays locked until the kernel has completed the writes of the previous process, which can
+/// be shortly after its end. This wait is part of opening, and is measured with it.
 pub(super) fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
     let mut options = Options::new().durability(setup.durability);
     if let Some(count) = setup.shards {
@@ -49,12 +50,6 @@ pub(super) fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
     if let Some(bytes) = setup.cache {
         options = options.value_cache(bytes);
     }
-    open_with(dir, &options)
-}
-
-/// Opens a store. The store stays locked until the kernel has completed the writes of the previous process, which can
-/// be shortly after its end. This wait is part of opening, and is measured with it.
-pub(crate) fn open_with(dir: &Path, options: &Options) -> Outcome<Store> {
     let start = Instant::now();
     loop {
         match options.clone().open(dir) {
@@ -69,18 +64,14 @@ pub fn open_one_shard(dir: &Path, durability: Durability) -> Outcome<Store> {
     Ok(Options::new().durability(durability).shards(1).open(dir)?)
 }
 
-/// The common methods of both kinds of tables. `$table` contains the scans.
-macro_rules! common {
-    ($reader:ident => $table:expr) => {
-        const NAME: &'static str = OURS;
+/// The methods that need only the store, for every kind of table.
+macro_rules! of_store {
+    () => {
+        const NAME: &'static str = crate::bars::OURS;
         type Reader<'a> = &'a Self;
 
         fn reader(&self) -> Outcome<&Self> {
             Ok(self)
-        }
-
-        fn sync(&self) -> Outcome<()> {
-            Ok(self.store.sync()?)
         }
 
         fn settle(&self) -> Outcome<()> {
@@ -90,6 +81,18 @@ macro_rules! common {
 
         fn close(self) -> Outcome<()> {
             Ok(self.store.close()?)
+        }
+    };
+}
+pub(super) use of_store;
+
+/// The common methods of fixed and cask tables. `$table` contains the scans.
+macro_rules! common {
+    ($reader:ident => $table:expr) => {
+        of_store!();
+
+        fn sync(&self) -> Outcome<()> {
+            Ok(self.store.sync()?)
         }
 
         fn records_recovered(&self) -> u64 {

@@ -1,7 +1,6 @@
 //! slotcask's typed maps with default options, as the guide teaches them. A get returns a copy of the value.
 
-use super::slotcask::{Slotcask, TABLE, open};
-use crate::bars::OURS;
+use super::slotcask::{Slotcask, TABLE, of_store, open};
 use crate::engine::{Engine, Outcome, Setup};
 use crate::workload::Key;
 use slotcask::{LargeMap, Map};
@@ -15,16 +14,11 @@ pub type SlotcaskLargeMap = Slotcask<LargeMap<Key, Vec<u8>>>;
 macro_rules! engine {
     ($type:ty, $map:ident) => {
         impl Engine for $type {
-            const NAME: &'static str = OURS;
-            type Reader<'a> = &'a Self;
+            of_store!();
 
             fn open(dir: &Path, setup: Setup) -> Outcome<Self> {
                 let store = open(dir, setup)?;
                 Ok(Self { table: store.$map(TABLE)?, store })
-            }
-
-            fn reader(&self) -> Outcome<&Self> {
-                Ok(self)
             }
 
             #[inline]
@@ -38,15 +32,6 @@ macro_rules! engine {
 
             fn put(&self, key: &[u8], value: &[u8]) -> Outcome<()> {
                 Ok(self.table.put(<&Key>::try_from(key)?, value)?)
-            }
-
-            fn settle(&self) -> Outcome<()> {
-                self.store.sync()?;
-                Ok(self.store.checkpoint()?)
-            }
-
-            fn close(self) -> Outcome<()> {
-                Ok(self.store.close()?)
             }
         }
     };

@@ -1,16 +1,14 @@
 //! Starts and ends the child processes of the group `large`. `compare` starts itself again with [`CHILD`] as the first
 //! argument and a [`Task`] as the second.
 
-use super::engines::ENGINES;
-use super::limit;
 use super::workload::Workload;
+use super::{limit, phases};
+use crate::child;
 use crate::costs::Cost;
-use crate::engine::Outcome;
+use crate::engine::{Large, Outcome};
+use crate::engines;
 use serde::{Deserialize, Serialize};
-use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
-use std::sync::mpsc;
 use std::time::Duration;
 
 /// First argument of a child.
@@ -19,6 +17,33 @@ pub const CHILD: &str = "__large";
 const TIMEOUT_BASE: Duration = Duration::from_secs(600);
 /// A child that handles the table more slowly than this is ended.
 const BYTES_PER_SECOND_MIN: u64 = 1_000_000;
+
+/// An engine without its type.
+#[derive(Debug, Clone, Copy)]
+pub struct Entry {
+    /// Name of the engine in reports.
+    pub name: &'static str,
+    /// See [`Large::LOADS_RANDOMLY`].
+    pub loads_randomly: bool,
+    perform: fn(&Task) -> Outcome<Done>,
+}
+
+const fn entry<E: Large>() -> Entry {
+    Entry { name: E::NAME, loads_randomly: E::LOADS_RANDOMLY, perform: phases::perform::<E> }
+}
+
+/// The engines that are built in, in the order of the run.
+pub const ENGINES: &[Entry] = &[
+    entry::<engines::slotcask_large::SlotcaskLarge>(),
+    #[cfg(feature = "peers")]
+    entry::<engines::fjall::Fjall>(),
+    #[cfg(feature = "rocksdb")]
+    entry::<engines::rocksdb::RocksDb>(),
+    #[cfg(feature = "peers")]
+    entry::<engines::lmdb::Lmdb>(),
+    #[cfg(feature = "peers")]
+    entry::<engines::redb::RedbPublished>(),
+];
 
 /// The work of a child.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,41 +109,14 @@ pub struct Done {
     pub memory_peak: u64,
 }
 
-impl Done {
-    /// Sends the report to the parent.
-    pub fn print(&self) -> Outcome<()> {
-        let mut out = std::io::stdout().lock();
-        writeln!(out, "{}", serde_json::to_string(self)?)?;
-        Ok(out.flush()?)
-    }
-}
-
 impl Task {
     /// Starts a child and returns its report. Sends SIGKILL to a child that writes until it is killed.
     pub fn run(&self) -> Outcome<Done> {
-        let mut child = Command::new(std::env::current_exe()?)
-            .args([CHILD, &serde_json::to_string(self)?])
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let output = child.stdout.take().ok_or("a child has no output")?;
-        let (sender, receiver) = mpsc::channel();
-        std::thread::spawn(move || sender.send(BufReader::new(output).lines().next()));
         let timeout =
             TIMEOUT_BASE + Duration::from_secs(self.workload.bytes() / BYTES_PER_SECOND_MIN);
-        let line = receiver.recv_timeout(timeout);
         let is_killed = matches!(self.work, Work::WriteUntilKilled(_));
-        if is_killed || line.is_err() {
-            child.kill()?;
-        }
-        let status = child.wait()?;
-        // A writer that has an exit code ended before the signal.
-        let ended_well = if is_killed { status.code().is_none() } else { status.success() };
-        match line {
-            Ok(Some(line)) if ended_well => Ok(serde_json::from_str(&line?)?),
-            Ok(_) => Err(format!("{:?} ended with {status}", self.work).into()),
-            Err(_) => Err(format!("{:?} took more than {timeout:?}", self.work).into()),
-        }
+        child::report_of(&mut child::command(CHILD, self)?, is_killed, timeout)
+            .map_err(|error| format!("{:?} {error}", self.work).into())
     }
 }
 
@@ -132,9 +130,9 @@ pub fn run(task: &str) -> Outcome<()> {
         limit::join(group)?;
     }
     if task.work == Work::Join {
-        return Done::default().print();
+        return child::print(&Done::default());
     }
     let entry = ENGINES.iter().find(|entry| entry.name == task.engine).ok_or("unknown engine")?;
     let done = (entry.perform)(&task)?;
-    Done { memory_peak: crate::machine::memory_peak(), ..done }.print()
+    child::print(&Done { memory_peak: crate::machine::memory_peak(), ..done })
 }

@@ -1,12 +1,12 @@
 //! The measured loops of the group `large`. Each runs in a child process.
 
 use super::child::{Bound, Done, Task, Work};
-use super::engine::{LargeEngine, Setup};
 use super::workload::Workload;
+use crate::bars::OURS;
 use crate::costs::Meter;
-use crate::engine::Outcome;
-use crate::machine;
+use crate::engine::{Durability::Buffered, Large, Outcome, Setup, Table};
 use crate::workload::Random;
+use crate::{child, machine};
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
@@ -14,16 +14,20 @@ use std::time::{Duration, Instant};
 const KEYS_CHECKED: u64 = 1000;
 /// A peer's own cache gets 1/`CACHE_SHARE` of the memory. Memtables and the page cache share the rest.
 const CACHE_SHARE: u64 = 4;
+/// Rows in a commit of a B-tree that will be killed.
+const PUT_GROUP: u64 = 1000;
 /// Time for which a writer continues after it has asked to be killed.
 const KILL_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Does the work of a task with an engine.
-pub fn perform<E: LargeEngine>(task: &Task) -> Outcome<Done> {
+pub fn perform<E: Large>(task: &Task) -> Outcome<Done> {
     let workload = task.workload;
-    let sequential = matches!(task.work, Work::LoadSorted | Work::Scan);
-    let setup = Setup { workload, cache: task.memory / CACHE_SHARE, sequential };
+    let is_sequential = matches!(task.work, Work::LoadSorted | Work::Scan);
+    let table = Table::Large { bytes: workload.bytes(), is_sequential };
+    let cache = (E::NAME != OURS).then_some(task.memory / CACHE_SHARE);
+    let setup = Setup { cache, ..Setup::new(table, Buffered) };
     let open = || E::open(&task.dir, setup);
-    let sync = |mut engine: E| -> Outcome<E> {
+    let sync = |engine: E| -> Outcome<E> {
         engine.sync()?;
         machine::sync_files(&task.dir)?;
         Ok(engine)
@@ -34,16 +38,16 @@ pub fn perform<E: LargeEngine>(task: &Task) -> Outcome<Done> {
     let (engine, done) = match task.work {
         Work::Join => return Err("joining needs no engine".into()),
         Work::LoadRandom => {
-            let (mut engine, mut longest) = (open()?, Duration::ZERO);
+            let (engine, mut longest) = (open()?, Duration::ZERO);
             let (engine, done) = timed(task, || {
-                longest = load_random(&mut engine, &workload)?;
+                longest = load_random(&engine, &workload)?;
                 Ok((sync(engine)?, workload.rows))
             })?;
             (engine, Done { longest: longest.as_secs_f64(), ..done })
         }
-        Work::LoadSorted => {
-            timed(task, || Ok((sync(E::load_sorted(&task.dir, setup)?)?, workload.rows)))?
-        }
+        Work::LoadSorted => timed(task, || {
+            Ok((sync(E::load_sorted(&task.dir, setup, &workload)?)?, workload.rows))
+        })?,
         Work::Open => {
             let (engine, done) = timed(task, || {
                 let engine = open()?;
@@ -63,7 +67,7 @@ pub fn perform<E: LargeEngine>(task: &Task) -> Outcome<Done> {
             timed(task, || scan(&engine, &workload).map(|count| (engine, count)))?
         }
         Work::Merge => {
-            let mut engine = open()?;
+            let engine = open()?;
             let (engine, done) = timed(task, || engine.merge().map(|()| (engine, workload.rows)))?;
             check(&engine, KEYS_CHECKED, 3)?;
             (engine, done)
@@ -88,7 +92,7 @@ fn timed<E>(task: &Task, work: impl FnOnce() -> Outcome<(E, u64)>) -> Outcome<(E
 }
 
 /// Puts all rows. Returns the time of the longest put.
-fn load_random(engine: &mut impl LargeEngine, workload: &Workload) -> Outcome<Duration> {
+fn load_random(engine: &impl Large, workload: &Workload) -> Outcome<Duration> {
     let mut generator = workload.generator();
     let (mut longest, mut previous) = (Duration::ZERO, Instant::now());
     for position in 0..workload.rows {
@@ -102,13 +106,13 @@ fn load_random(engine: &mut impl LargeEngine, workload: &Workload) -> Outcome<Du
 }
 
 /// Gets random keys and compares their values. Returns their number.
-fn get(engine: &impl LargeEngine, workload: &Workload, bound: Bound, seed: u64) -> Outcome<u64> {
+fn get<E: Large>(engine: &E, workload: &Workload, bound: Bound, seed: u64) -> Outcome<u64> {
     let (mut generator, mut random) = (workload.generator(), Random::new(seed));
-    let (mut has, start) = (engine.checker()?, Instant::now());
+    let (reader, start) = (engine.reader()?, Instant::now());
     for count in 1..=bound.count {
         let rank = random.below(workload.rows);
         let (key, value) = generator.row(rank);
-        if !has(key, value)? {
+        if E::get(&reader, key, |found| found == value)? != Some(true) {
             return Err(format!("row {rank} is missing or has a wrong value").into());
         }
         if start.elapsed() >= bound.time {
@@ -119,7 +123,7 @@ fn get(engine: &impl LargeEngine, workload: &Workload, bound: Bound, seed: u64) 
 }
 
 /// Reads all rows, and checks their number and order.
-fn scan(engine: &impl LargeEngine, workload: &Workload) -> Outcome<u64> {
+fn scan(engine: &impl Large, workload: &Workload) -> Outcome<u64> {
     let (mut count, mut wrong) = (0, 0_u64);
     engine.scan(|key, value| {
         wrong += u64::from(!workload.is_at(count, key, value));
@@ -136,24 +140,24 @@ fn scan(engine: &impl LargeEngine, workload: &Workload) -> Outcome<u64> {
 }
 
 /// Writes rows again with their values, so that any outcome of the kill leaves the same table.
-fn write_until_killed(
-    mut engine: impl LargeEngine,
-    workload: &Workload,
-    bound: Bound,
-) -> Outcome<Done> {
+fn write_until_killed(engine: impl Large, workload: &Workload, bound: Bound) -> Outcome<Done> {
     let (mut generator, mut random) =
         (workload.generator(), Random::new(!workload.seed ^ bound.count));
     let mut write = |bound: Bound| -> Outcome<Done> {
         let (start, mut count) = (Instant::now(), 0);
         while count < bound.count && start.elapsed() < bound.time {
-            let (key, value) = generator.row(random.below(workload.rows));
-            engine.put(key, value)?;
-            count += 1;
+            engine.put_all(|put| {
+                (0..PUT_GROUP).try_for_each(|_| {
+                    let (key, value) = generator.row(random.below(workload.rows));
+                    put(key, value)
+                })
+            })?;
+            count += PUT_GROUP;
         }
         let (seconds, memory_peak) = (start.elapsed().as_secs_f64(), machine::memory_peak());
         Ok(Done { seconds, count, memory_peak, ..Done::default() })
     };
-    write(bound)?.print()?;
+    child::print(&write(bound)?)?;
     write(Bound { count: u64::MAX, time: KILL_WAIT_MAX })?;
     Err("the writer was not killed".into())
 }

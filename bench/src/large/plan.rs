@@ -1,8 +1,7 @@
 //! The order of the phases of the group `large`, and the rows that they give.
 
 use super::args::Phase;
-use super::child::{Bound, Done, Task, Work};
-use super::engines::{ENGINES, Entry};
+use super::child::{Bound, Done, ENGINES, Entry, Task, Work};
 use super::limit::{self, Group};
 use crate::args::Args;
 use crate::bars::RAW;

@@ -283,8 +283,8 @@ pub fn cold_scans<E: Published>(args: &Args, round: u64, report: &mut Report) ->
         let (meter, start) = (Meter::start(&place.store()), Instant::now());
         let engine = E::open(&place.store(), setup)?;
         let opened = start.elapsed();
-        let (all, mut seen) = (Scan { bounds: (Unbounded, Unbounded), count: usize::MAX }, 0);
-        E::pairs(&engine.reader()?, all, |_, value| {
+        let mut seen = 0;
+        E::pairs(&engine.reader()?, Scan::ALL, |_, value| {
             seen += u64::from(!read_all(value).is_empty());
         })?;
         let (elapsed, cost) = meter.stop();
