@@ -12,8 +12,8 @@ use std::time::Duration;
 #[command(name = "compare", args_override_self = true)]
 pub struct Args {
     /// Number of keys for the data, tickets, open, memory and ordered rows, and for cask rows without an option of
-    /// their own; the public and writers rows use half as many, the ycsb and app rows a tenth; the typed
-    /// rows grow with it too
+    /// their own; the public, writers, encryption and archive rows use half as many, the ycsb and app rows a tenth;
+    /// the other rows grow with it too
     #[arg(long, value_name = "N", default_value_t = KEYS, default_value_if("tiny", "true", "10000"),
         value_parser = clap::value_parser!(u64).range(1..=1 << 31))]
     pub keys: u64,
@@ -38,12 +38,13 @@ pub struct Args {
     /// defaults, lookups, loads, sync, overwrites, replication, public. Others: ycsb, writers, data,
     /// tickets, stalls, open, memory, cask-data, cask-sync, cask-disk, cask-merge, cask-memory,
     /// cask-open, ordered-scan, ordered-data, ordered-memory, ordered-cold,
-    /// beside-load, app-index, app-queue, app-async; `typed`, `cask`, `ordered` and `app` select all groups with that
-    /// prefix; `large` runs only if it is named [default: all others]
+    /// beside-load, app-index, app-queue, app-async, overhead, replicate, encryption, archive, and with the feature
+    /// raft-peers, raft; `typed`, `cask`, `ordered` and `app` select all groups with that prefix; `large` runs only if
+    /// it is named [default: all others]
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     pub only: Vec<String>,
     /// Engines: slotcask, armdb-const, armdb-fixed, armdb-varmap, armdb-vartree, armdb-fixedtree, armdb-typed,
-    /// armdb-zero, armdb-queue, armdb-varqueue, candystore, fjall, lmdb, redb, rocksdb, surrealkv
+    /// armdb-zero, armdb-queue, armdb-varqueue, candystore, fjall, lmdb, raft-engine, raft-log, redb, rocksdb, surrealkv
     /// [default: all that are built in]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub engines: Vec<String>,

@@ -5,7 +5,8 @@ use crate::raw::arena::LAYOUT;
 use Against::{BestOf, BestPeer, Column, Itself};
 
 /// Whether higher or lower figures are better.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Better {
     /// Lower is better: times and sizes.
     Lower,
@@ -241,6 +242,24 @@ pub const ROWS: &[Row] = rows! {
     "app-async" "ns/op" Lower "" [] "get beside async, fixed" "get beside async, cask";
     "app-async" "ns/op" Lower "" [(1.0 / 1.2, Against::Row("get beside async, fixed"))] "async get, fixed";
     "app-async" "ns/op" Lower "" [(1.0 / 1.2, Against::Row("get beside async, cask"))] "async get, cask";
+    "overhead" "ns/op" Lower "" [] "map get, fixed" "map get, cask";
+    "overhead" "ns/op" Lower "buffered" [] "map put, fixed" "map put, cask" "map update, fixed" "map update, cask"
+        "update_with, fixed" "update_with, cask" "transaction of 2 gets and 2 puts";
+    "replicate" "s" Lower "sync" [] "put_many before the copy";
+    "replicate" "s" Lower "sync" [(3.0, BestPeer), (0.5, Against::Row("put_many before the copy"))] "copy to a new follower";
+    "replicate" "k/s" Higher "sync" [(0.55, Column("no follower"))] "put with a follower";
+    "raft" "k/s" Higher "sync" [] "one at a time" "one a flush, many in flight" "100 a flush";
+    "raft" "bytes" Lower "" [(24.0, Itself)] "memory of an entry";
+    "raft" "us" Lower "buffered" [(10_000.0, Itself)] "longest append beside a purge";
+    "encryption" "k/s" Higher "buffered" [(0.8, Column("plain"))] "encrypted load by puts" "encrypted bulk load";
+    "encryption" "k/s" Higher "" [(0.9, Column("plain"))] "encrypted get from disk";
+    "encryption" "k/s" Higher "" [(0.98, Column("plain"))] "encrypted cached get";
+    "encryption" "k/s" Higher "sync" [(0.9, Column("plain"))] "encrypted sync put, 64 threads";
+    "archive" "k/s" Higher "sync" [(0.9, Column("no archive"))] "archived sync put, 1 thread" "archived sync put, 32 threads";
+    "archive" "k/s" Higher "buffered" [] "archived put";
+    "archive" "s" Lower "sync" [(3.0, Itself)] "archived sync put, 1 thread, age" "archived sync put, 32 threads, age";
+    "archive" "s" Lower "buffered" [(3.0, Itself)] "archived put, age";
+    "archive" "s" Lower "" [(1.0 / 1.5, Column("backup"))] "restore of a base" "restore of chunks";
     "large" "k/s" Higher "buffered" [(1.3, Column("fjall")), (1.3, Column("rocksdb"))] "large random load";
     "large" "ms" Lower "buffered" [(1.0, Column("fjall")), (1.0, Column("rocksdb"))] "large longest put";
     "large" "k/s" Higher "buffered" [(1.0, BestPeer)] "large sorted load";

@@ -152,10 +152,11 @@ pub fn report_of<D: DeserializeOwned>(
 /// Executes the work in the child process. `task` is the second argument.
 pub fn run(task: &str) -> Outcome<()> {
     let task: Task = serde_json::from_str(task)?;
-    if let Work::Typed(plan) = task.work {
-        return print(&typed::perform(&task, plan)?);
-    }
-    let group = if task.size().table() == Table::Fixed { "data" } else { "cask-data" };
+    let group = match task.work {
+        Work::Typed(plan) => typed::WORKLOADS.get(plan.workload).ok_or("unknown workload")?.group,
+        _ if task.size().table() == Table::Fixed => "data",
+        _ => "cask-data",
+    };
     let part = parts().into_iter().find(|part| part.group == group && part.engine == task.engine);
     (part.ok_or("unknown engine")?.child)(&task)
 }

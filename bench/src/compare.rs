@@ -23,7 +23,15 @@ pub fn run() -> Outcome<ExitCode> {
         run(&task.to_string_lossy())?;
         return Ok(ExitCode::SUCCESS);
     }
-    let args = Args::parse();
+    run_with(Args::parse())
+}
+
+/// Runs one group with further arguments, for the programs that name it by a verb.
+pub fn run_group(group: &str, arguments: &[&str]) -> Outcome<ExitCode> {
+    run_with(Args::parse_from(["compare", "--only", group].iter().chain(arguments)))
+}
+
+fn run_with(args: Args) -> Outcome<ExitCode> {
     let mut parts = parts();
     let is_built_in = |name: &str| {
         parts.iter().any(|part| part.engine == name)

@@ -129,12 +129,12 @@ pub trait Engine: Send + Sync + Sized + 'static {
         Self::pairs(reader, scan, |key, _| each(key))
     }
 
-    /// Stores all rows that `rows` passes on, in the fastest way: B-trees use one commit. Not measured.
+    /// Stores all rows that `rows` passes on, in the fastest way: B-trees use one commit.
     fn put_all(&self, rows: impl FnOnce(Put<'_>) -> Outcome<()>) -> Outcome<()> {
         rows(&mut |key, value| self.put(key, value))
     }
 
-    /// Stores the first `keys` rows of the workload with [`Engine::put_all`].
+    /// Stores the first `keys` rows of the workload with [`Engine::put_all`]. Not measured.
     fn fill(&self, size: Size, keys: u64) -> Outcome<()> {
         self.put_all(|put| {
             (0..keys).try_for_each(|at| with_value(at, 0, size.len, |value| put(&key(at), value)))

@@ -16,6 +16,8 @@ pub mod candystore;
 pub mod fjall;
 #[cfg(feature = "peers")]
 pub mod lmdb;
+#[cfg(feature = "raft-peers")]
+pub(crate) mod raft_logs;
 #[cfg(feature = "peers")]
 pub mod redb;
 #[cfg(feature = "rocksdb")]

@@ -2,7 +2,7 @@
 
 use crate::args::Args;
 use crate::bars::Against::{self, BestPeer, Row};
-use crate::bars::{Better, OURS, row};
+use crate::bars::{OURS, row};
 use crate::ratio::Ratio;
 use crate::report::Report;
 use crate::typed::WORKLOADS;
@@ -82,7 +82,7 @@ fn line(report: &Report, section: &str, label: &str, id: &str, against: Against)
         "label": label,
         "row": id,
         "unit": row.unit,
-        "better": if row.better == Better::Lower { "lower" } else { "higher" },
+        "better": row.better,
         "ours": ours,
         "against": name,
         "theirs": theirs,

@@ -21,7 +21,6 @@ pub mod measure;
 mod ratio;
 pub mod raw;
 mod report;
-pub mod results;
 pub mod rows;
 pub mod soak;
 pub mod typed;

@@ -70,6 +70,21 @@ pub fn each_within(
     Ok(done)
 }
 
+/// Calls `work` with the sides 0 and 1 in each turn, and with the turn's number. Returns the figures of each side. The
+/// order changes, because the second side finds warm caches.
+pub fn alternate(
+    turns: u64,
+    mut work: impl FnMut(usize, u64) -> Outcome<f64>,
+) -> Outcome<[Vec<f64>; 2]> {
+    let mut figures = [Vec::new(), Vec::new()];
+    for turn in 0..turns {
+        for side in if turn % 2 == 0 { [0, 1] } else { [1, 0] } {
+            figures[side].push(work(side, turn)?);
+        }
+    }
+    Ok(figures)
+}
+
 /// Runs `work` on `threads` concurrent threads, and passes each its number. Returns the results in order.
 pub fn by_threads<T: Send>(
     threads: u64,

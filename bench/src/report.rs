@@ -93,6 +93,13 @@ impl Report {
             .for_each(|(column, figure)| self.add(id, column, figure));
     }
 
+    /// Adds the turns of [`alternate`](crate::measure::alternate) to a row: side 0 in `column`, side 1 as slotcask's.
+    pub fn add_beside(&mut self, id: &str, column: &'static str, sides: [Vec<f64>; 2]) {
+        for (column, figures) in [column, OURS].into_iter().zip(sides) {
+            figures.into_iter().for_each(|figure| self.add(id, column, figure));
+        }
+    }
+
     /// The figure of each round.
     #[must_use]
     pub fn rounds(&self, id: &str, column: &str) -> &[f64] {
@@ -199,7 +206,7 @@ impl Report {
                 "group": row.group,
                 "row": row.id,
                 "unit": row.unit,
-                "better": if row.better == Better::Lower { "lower" } else { "higher" },
+                "better": row.better,
                 "durability": row.durability,
                 "figures": figures.collect::<serde_json::Map<_, _>>(),
                 "costs": self.costs_of(row.id),

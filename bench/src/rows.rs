@@ -3,17 +3,22 @@
 //!
 //! To add a row: name it in `bars.rs`, measure it in a function of the type [`Round`], and enter that in [`parts`].
 
+pub mod archive;
 mod awaited;
 mod beside_load;
 mod cask;
+mod encryption;
 mod fixed;
 mod indexes;
 mod loads;
 mod mixes;
 mod ordered;
+mod overhead;
 mod overwrites;
 mod published;
 mod queues;
+#[cfg(feature = "raft-peers")]
+mod raft;
 mod reads;
 mod replication;
 mod stalls;
@@ -26,6 +31,8 @@ use crate::args::Args;
 use crate::child::{self, Task};
 use crate::costs::Meter;
 use crate::engine::{Engine, Outcome, Setup};
+#[cfg(feature = "raft-peers")]
+use crate::engines::raft_logs::{self as logs, Log};
 #[cfg(feature = "rocksdb")]
 use crate::engines::rocksdb::RocksDb;
 use crate::engines::slotcask::{SlotcaskCask, SlotcaskFixed};
@@ -46,9 +53,7 @@ use std::rc::Rc;
 pub use fixed::{MANY, TICKETS};
 
 /// Measures some rows of one engine once. Receives the number of the round.
-pub type Round = fn(&Args, u64, &mut Report) -> Outcome<()>;
-/// Like [`Round`], but may capture the rows to measure.
-pub type SharedRound = Rc<dyn Fn(&Args, u64, &mut Report) -> Outcome<()>>;
+pub type Round = dyn Fn(&Args, u64, &mut Report) -> Outcome<()>;
 
 /// The measurements of one engine in a group of rows.
 #[derive(Clone)]
@@ -62,27 +67,21 @@ pub struct Part {
     /// True if the function performs all rounds itself.
     pub once: bool,
     /// Runs one round of the measurements.
-    pub round: SharedRound,
+    pub round: Rc<Round>,
     /// Does the work of a child process.
     pub child: fn(&Task) -> Outcome<()>,
 }
 
 impl Part {
-    /// The part of an engine that is no [`Engine`], and so cannot do the work of [`child::perform`].
-    pub(crate) fn plain(group: &'static str, engine: &'static str, round: SharedRound) -> Self {
+    /// A part that has all keys, and no child processes.
+    pub(crate) fn plain(group: &'static str, engine: &'static str, round: Rc<Round>) -> Self {
         let child = |_: &Task| Err("this engine has no child processes".into());
         Self { group, engine, share: 1, once: false, round, child }
     }
 }
 
-fn part<E: Engine>(group: &'static str, round: Round) -> Part {
-    let child = child::perform::<E>;
-    Part { group, engine: E::NAME, share: E::SHARE, once: false, round: Rc::new(round), child }
-}
-
-#[cfg(feature = "peers")]
-fn peer(group: &'static str, engine: &'static str, round: Round) -> Vec<Part> {
-    vec![Part::plain(group, engine, Rc::new(round))]
+fn part<E: Engine>(group: &'static str, round: Rc<Round>) -> Part {
+    Part { share: E::SHARE, child: child::perform::<E>, ..Part::plain(group, E::NAME, round) }
 }
 
 fn once(mut parts: Vec<Part>) -> Vec<Part> {
@@ -94,12 +93,15 @@ fn once(mut parts: Vec<Part>) -> Vec<Part> {
 macro_rules! each {
     ($group:literal, $module:ident::$round:ident: $($ours:ident),*; $($peer:ident),*) => {
         vec![
-            $(part::<$ours>($group, $module::$round::<$ours>),)*
-            $(#[cfg(feature = "peers")] part::<$peer>($group, $module::$round::<$peer>),)*
+            $(part::<$ours>($group, Rc::new($module::$round::<$ours>)),)*
+            $(#[cfg(feature = "peers")] part::<$peer>($group, Rc::new($module::$round::<$peer>)),)*
         ]
     };
     ($group:literal, $round:expr) => {
-        vec![part::<SlotcaskFixed>($group, $round)]
+        each!($group, crate::bars::OURS, $round)
+    };
+    ($group:literal, $engine:expr, $round:expr) => {
+        vec![Part::plain($group, $engine, Rc::new($round))]
     };
 }
 
@@ -108,6 +110,11 @@ macro_rules! each {
 #[rustfmt::skip]
 pub fn parts() -> Vec<Part> {
     [
+        // First, because its row of memory would miss what the allocator reuses from other groups.
+        #[cfg(feature = "raft-peers")] once(each!("raft", raft::many_entries)),
+        #[cfg(feature = "raft-peers")] each!("raft", raft::rates::<logs::Ours>),
+        #[cfg(feature = "raft-peers")] each!("raft", logs::Peer::NAME, raft::rates::<logs::Peer>),
+        #[cfg(feature = "raft-peers")] each!("raft", logs::Engine::NAME, raft::rates::<logs::Engine>),
         crate::typed::parts(),
         once(each!("defaults", reads::defaults)),
         once(each!("lookups", reads::lookups)),
@@ -119,7 +126,7 @@ pub fn parts() -> Vec<Part> {
         #[cfg(feature = "rocksdb")] each!("sync", fixed::sync: RocksDb;),
         each!("sync", fixed::sync: ; SurrealKv, ArmdbConst, ArmdbFixed, Fjall, RedbFixed),
         #[cfg(feature = "peers")] each!("sync", tasks::ours),
-        #[cfg(feature = "peers")] peer("sync", SurrealKv::NAME, tasks::surrealkv),
+        #[cfg(feature = "peers")] each!("sync", SurrealKv::NAME, tasks::surrealkv),
         once(each!("overwrites", overwrites::sustained)),
         each!("replication", replication::followed),
         each!("data", fixed::data: SlotcaskFixed; ArmdbConst, ArmdbFixed, Fjall, RedbFixed),
@@ -149,12 +156,19 @@ pub fn parts() -> Vec<Part> {
         each!("writers", writers::one_and_two),
         each!("beside-load", beside_load::synced_puts),
         each!("app-index", indexes::declared_beside_by_hand),
-        #[cfg(feature = "peers")] peer("app-index", ArmdbTypedMap::NAME, indexes::peer::<ArmdbTypedMap>),
-        #[cfg(feature = "peers")] peer("app-index", ArmdbZeroMap::NAME, indexes::peer::<ArmdbZeroMap>),
+        #[cfg(feature = "peers")] each!("app-index", ArmdbTypedMap::NAME, indexes::peer::<ArmdbTypedMap>),
+        #[cfg(feature = "peers")] each!("app-index", ArmdbZeroMap::NAME, indexes::peer::<ArmdbZeroMap>),
         each!("app-queue", queues::cycles::<SlotcaskQueue>),
-        #[cfg(feature = "peers")] peer("app-queue", ArmdbFixedQueue::NAME, queues::cycles::<ArmdbFixedQueue>),
-        #[cfg(feature = "peers")] peer("app-queue", ArmdbVarQueue::NAME, queues::cycles::<ArmdbVarQueue>),
+        #[cfg(feature = "peers")] each!("app-queue", ArmdbFixedQueue::NAME, queues::cycles::<ArmdbFixedQueue>),
+        #[cfg(feature = "peers")] each!("app-queue", ArmdbVarQueue::NAME, queues::cycles::<ArmdbVarQueue>),
         each!("app-async", awaited::gets),
+        each!("overhead", overhead::of_maps),
+        each!("replicate", replication::copy),
+        #[cfg(feature = "peers")] each!("replicate", ArmdbFixedTree::NAME, replication::armdb),
+        each!("replicate", replication::writers),
+        once(each!("encryption", encryption::beside_plain)),
+        once(each!("archive", archive::puts)),
+        once(each!("archive", archive::restores)),
     ]
     .concat()
 }
@@ -261,7 +275,8 @@ mod tests {
         }
         // The row of tasks needs the runtime that comes with the peers.
         let is_built = |id| cfg!(feature = "peers") || id != "sync put, 64 tasks";
-        for row in ROWS.iter().filter(|row| !has_children(row.group) && is_built(row.id)) {
+        let rows = ROWS.iter().filter(|row| cfg!(feature = "raft-peers") || row.group != "raft");
+        for row in rows.filter(|row| !has_children(row.group) && is_built(row.id)) {
             assert!(report.median(row.id, OURS).is_some(), "{}", row.id);
         }
     }

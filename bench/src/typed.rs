@@ -14,7 +14,7 @@ mod workloads;
 
 use crate::args::Args;
 use crate::bars::OURS;
-use crate::child::{Done, Task, Work};
+use crate::child::{self, Task, Work};
 use crate::engine::{Durability, Durability::*, Outcome};
 use crate::report::Report;
 use crate::rows::{Part, Place};
@@ -43,7 +43,8 @@ enum Kind {
 /// One group. `bars.rs` lists its rows.
 #[derive(Debug)]
 pub struct Workload {
-    group: &'static str,
+    /// Group, as `--only` names it.
+    pub group: &'static str,
     /// The name of its first row, with which the names of the others begin.
     pub name: &'static str,
     kind: Kind,
@@ -77,47 +78,34 @@ pub const WORKLOADS: &[Workload] = workloads! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// Index in [`WORKLOADS`].
-    workload: usize,
+    pub workload: usize,
     /// Duration of the measured operations.
     time: Duration,
     /// Shards of slotcask.
     shards: u32,
 }
 
-type Perform = fn(&Task, Plan) -> Outcome<Done>;
-
-const fn engine<T: Tables>() -> (&'static str, Perform) {
-    (T::NAME, workloads::perform::<T>)
+fn part<T: Tables>(workload: usize) -> Part {
+    let round = move |args: &Args, round, report: &mut Report| {
+        measure(args, round, report, workload, T::NAME)
+    };
+    let part = Part::plain(WORKLOADS[workload].group, T::NAME, Rc::new(round));
+    Part { child: |task| child::print(&workloads::perform::<T>(task)?), ..part }
 }
-
-const ENGINES: &[(&str, Perform)] = &[
-    engine::<slotcask::Maps>(),
-    #[cfg(feature = "peers")]
-    engine::<fjall::Keyspaces>(),
-    #[cfg(feature = "peers")]
-    engine::<lmdb::Databases>(),
-    #[cfg(feature = "peers")]
-    engine::<redb::Redb>(),
-];
 
 /// A part for each workload and engine.
 #[must_use]
 pub fn parts() -> Vec<Part> {
-    let of_workload = |workload: usize| {
-        ENGINES.iter().map(move |&(engine, _)| {
-            let round = move |args: &Args, round, report: &mut Report| {
-                measure(args, round, report, workload, engine)
-            };
-            Part::plain(WORKLOADS[workload].group, engine, Rc::new(round))
-        })
-    };
-    (0..WORKLOADS.len()).flat_map(of_workload).collect()
-}
-
-/// Does the work of a child process.
-pub fn perform(task: &Task, plan: Plan) -> Outcome<Done> {
-    let (_, perform) = ENGINES.iter().find(|it| it.0 == task.engine).ok_or("unknown engine")?;
-    perform(task, plan)
+    let engines: &[fn(usize) -> Part] = &[
+        part::<slotcask::Maps>,
+        #[cfg(feature = "peers")]
+        part::<fjall::Keyspaces>,
+        #[cfg(feature = "peers")]
+        part::<lmdb::Databases>,
+        #[cfg(feature = "peers")]
+        part::<redb::Redb>,
+    ];
+    (0..WORKLOADS.len()).flat_map(|at| engines.iter().map(move |part| part(at))).collect()
 }
 
 fn measure(

@@ -29,6 +29,15 @@ pub const fn mix(number: u64) -> u64 {
     z ^ (z >> 31)
 }
 
+/// Fills `bytes` with random ones that depend only on `seed`.
+#[inline]
+pub fn fill(seed: u64, bytes: &mut [u8]) {
+    for (at, chunk) in bytes.chunks_mut(8).enumerate() {
+        let word = mix(seed.wrapping_add(at as u64)).to_le_bytes();
+        chunk.copy_from_slice(&word[..chunk.len()]);
+    }
+}
+
 /// Key number `number`. Different numbers give different keys: each half is a bijection of it.
 #[must_use]
 #[inline]

@@ -1,15 +1,14 @@
 //! Measures a store with four shards: buffered and synced puts, a follower that catches up, and a synced transaction over
 //! two shards. The first argument is a new directory; further ones choose measurements by name.
 //!
-//! The program needs only the library, so that it also builds with an earlier release. Run two such builds in turns.
+//! The program uses nothing that 0.3.0 lacks, so that it also builds there. Run two such builds in turns.
 
 #![forbid(unsafe_code)]
 
 use slotcask::{Durability, Follower, FollowerOptions, Leader, LeaderOptions, Options, Store};
+use slotcask_bench::{Outcome, measure::by_threads};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-
-type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Measures in a new directory, and returns operations a second.
 type Measurement = fn(&Path) -> Outcome<f64>;
@@ -45,13 +44,8 @@ fn rate(count: u64, work: impl FnOnce() -> Outcome<()>) -> Outcome<f64> {
 /// Makes `count` puts on `threads` threads, and a final sync.
 fn put_all(store: &Store, (threads, count): (u64, u64)) -> Outcome<()> {
     let table = &store.cask("rows")?;
-    std::thread::scope(|scope| {
-        let own = |first| (first..count).step_by(threads as usize);
-        let put =
-            |first| scope.spawn(move || own(first).try_for_each(|n| table.put(key(n), VALUE)));
-        let threads = Vec::from_iter((0..threads).map(put));
-        threads.into_iter().try_for_each(|thread| thread.join().expect("a put does not panic"))
-    })?;
+    let own = |first| (first..count).step_by(threads as usize);
+    by_threads(threads, |first| Ok(own(first).try_for_each(|n| table.put(key(n), VALUE))?))?;
     Ok(store.sync()?)
 }
 

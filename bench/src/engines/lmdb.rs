@@ -23,6 +23,14 @@ pub struct Lmdb {
     table: Table,
 }
 
+/// Makes a change in one transaction.
+pub(crate) fn write<T>(env: &Env, change: impl FnOnce(&mut RwTxn<'_>) -> Outcome<T>) -> Outcome<T> {
+    let mut transaction = env.write_txn()?;
+    let done = change(&mut transaction)?;
+    transaction.commit()?;
+    Ok(done)
+}
+
 impl Lmdb {
     fn of(env: Env) -> Outcome<Self> {
         let created =
@@ -33,19 +41,12 @@ impl Lmdb {
         Ok(Self { env, table })
     }
 
-    fn write<T>(&self, change: impl FnOnce(&mut RwTxn<'_>) -> Outcome<T>) -> Outcome<T> {
-        let mut transaction = self.env.write_txn()?;
-        let done = change(&mut transaction)?;
-        transaction.commit()?;
-        Ok(done)
-    }
-
     fn load_with(
         &self,
         flags: PutFlags,
         mut pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>,
     ) -> Outcome<()> {
-        self.write(|transaction| {
+        write(&self.env, |transaction| {
             pairs.try_for_each(|(key, value)| {
                 Ok(self.table.put_with_flags(transaction, flags, &key, value.as_ref())?)
             })
@@ -80,11 +81,11 @@ impl Engine for Lmdb {
     }
 
     fn put(&self, key: &[u8], value: &[u8]) -> Outcome<()> {
-        self.write(|transaction| Ok(self.table.put(transaction, key, value)?))
+        write(&self.env, |transaction| Ok(self.table.put(transaction, key, value)?))
     }
 
     fn put_all(&self, rows: impl FnOnce(Put<'_>) -> Outcome<()>) -> Outcome<()> {
-        self.write(|transaction| {
+        write(&self.env, |transaction| {
             rows(&mut |key, value| Ok(self.table.put(transaction, key, value)?))
         })
     }
@@ -123,7 +124,7 @@ impl Published for Lmdb {
     }
 
     fn remove(&self, mut keys: impl Iterator<Item = LongKey>) -> Outcome<()> {
-        self.write(|transaction| {
+        write(&self.env, |transaction| {
             keys.try_for_each(|key| {
                 self.table.delete(transaction, &key)?;
                 Ok(())
@@ -136,11 +137,11 @@ impl Published for Lmdb {
     }
 
     fn extract(&self, bounds: Bounds<'_>, take: impl FnMut(&[u8], &[u8]) -> bool) -> Outcome<u64> {
-        self.write(|transaction| Ok(remove_if(self.table, transaction, bounds, take)?))
+        write(&self.env, |transaction| Ok(remove_if(self.table, transaction, bounds, take)?))
     }
 
     fn pop(&self, count: u64, mut each: impl FnMut(&[u8], &[u8])) -> Outcome<()> {
-        self.write(|transaction| {
+        write(&self.env, |transaction| {
             for number in 0..count {
                 let end = match number % 2 {
                     0 => self.table.first(transaction)?,
@@ -171,7 +172,7 @@ impl Large for Lmdb {
     fn load_sorted(dir: &Path, setup: Setup, workload: &Workload) -> Outcome<Self> {
         let (opened, mut generator) = (Self::open(dir, setup)?, workload.generator());
         for first in (0..workload.rows).step_by(LOAD_GROUP as usize) {
-            opened.write(|transaction| {
+            write(&opened.env, |transaction| {
                 (first..workload.rows.min(first + LOAD_GROUP)).try_for_each(|rank| {
                     let (key, value) = generator.row(rank);
                     Ok(opened.table.put_with_flags(transaction, PutFlags::APPEND, key, value)?)

@@ -43,7 +43,9 @@ impl<K: redb::Key + 'static, V: redb::Value + 'static> Redb<K, V> {
     ) -> Outcome<T> {
         let mut transaction = self.database.begin_write()?;
         transaction.set_durability(durability)?;
-        transaction.set_quick_repair(self.is_large);
+        if self.is_large {
+            transaction.set_quick_repair(true);
+        }
         let done = change(&mut transaction.open_table(Self::TABLE)?)?;
         transaction.commit()?;
         Ok(done)
@@ -125,12 +127,7 @@ impl<K: redb::Key + 'static, V: redb::Value + 'static> Engine for Redb<K, V> {
 
 impl Published for RedbPublished {
     fn load(&self, mut pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {
-        self.write(Immediate, |table| {
-            pairs.try_for_each(|(key, value)| {
-                table.insert(key.as_slice(), value.as_ref())?;
-                Ok(())
-            })
-        })
+        self.put_all(|put| pairs.try_for_each(|(key, value)| put(&key, value.as_ref())))
     }
 
     fn append(&self, pairs: impl Iterator<Item = (LongKey, impl AsRef<[u8]>)>) -> Outcome<()> {

@@ -3,9 +3,11 @@
 use crate::engine::{Bounds, Engine, LongKey, Outcome, Published, Scan, Setup};
 use crate::workload::{Key, Random, Size, Value};
 use slotcask::{
-    CaskOptions, CaskTable, Durability, Error, FixedMap, Options, Store, TableOptions, WriteOptions,
+    CaskOptions, CaskTable, Durability, Error, FixedMap, Follower, FollowerOptions, Leader,
+    LeaderOptions, Options, Store, TableOptions, WriteOptions,
 };
 use std::hint::black_box;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -14,6 +16,8 @@ use std::time::{Duration, Instant};
 pub const TABLE: &str = "bench";
 /// Bytes of log of a store with default options.
 pub const LOG_SIZE: u64 = slotcask::LOG_SIZE_DEFAULT;
+/// Longest wait for a follower.
+pub const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Number of rows in a group, if the published benchmark requires no transaction.
 const GROUP: usize = 1024;
 /// Maximum time to wait for a store that another process has open.
@@ -62,6 +66,21 @@ pub(super) fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
 /// Opens a store with one shard, which transactions over arbitrary keys require. All other options are the defaults.
 pub fn open_one_shard(dir: &Path, durability: Durability) -> Outcome<Store> {
     Ok(Options::new().durability(durability).shards(1).open(dir)?)
+}
+
+/// Starts a leader on loopback, whose synced writes wait for `replicas` followers.
+pub fn lead(store: &Store, replicas: usize) -> Outcome<Leader> {
+    let options = LeaderOptions::new(([127, 0, 0, 1], 0).into());
+    Ok(Leader::start(store, options.sync_replicas(replicas, FOLLOWER_TIMEOUT))?)
+}
+
+/// Starts a follower, and waits until it has all rows.
+pub fn follow(dir: &Path, leader: SocketAddr) -> Outcome<Follower> {
+    let follower = Follower::start(dir, leader.to_string(), FollowerOptions::new())?;
+    if !follower.wait_until_current(FOLLOWER_TIMEOUT) {
+        return Err("the follower did not catch up".into());
+    }
+    Ok(follower)
 }
 
 /// The methods that need only the store, for every kind of table.

@@ -2,7 +2,7 @@
 
 use crate::engine::Outcome;
 use crate::measure::{by_threads, rate_by_threads};
-use crate::workload::mix;
+use crate::workload::fill;
 use slotcask_io::AlignedBuf;
 use std::cell::RefCell;
 use std::fs::{File, OpenOptions};
@@ -43,9 +43,7 @@ impl RawFile {
     pub fn create(path: &Path, size: u64) -> Outcome<Self> {
         let file = open_direct(path)?;
         let mut chunk = AlignedBuf::zeroed(CHUNK);
-        for (number, word) in chunk.as_chunks_mut::<8>().0.iter_mut().enumerate() {
-            word.copy_from_slice(&mix(number as u64).to_le_bytes());
-        }
+        fill(0, &mut chunk);
         let mut offset = 0;
         while offset < size {
             chunk[..8].copy_from_slice(&offset.to_le_bytes());

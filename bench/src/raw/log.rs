@@ -3,7 +3,7 @@
 
 use super::disk::{BLOCK, open_direct};
 use crate::engine::Outcome;
-use crate::workload::mix;
+use crate::workload::fill;
 use slotcask_io::AlignedBuf;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -83,9 +83,7 @@ impl RawLog {
     pub fn load(&self, bytes: u64) -> Outcome<f64> {
         let mut flush = AlignedBuf::on_huge_pages(FLUSH);
         flush.set_len(FLUSH);
-        for (word, number) in flush.as_chunks_mut::<8>().0.iter_mut().zip(0..) {
-            word.copy_from_slice(&mix(number).to_le_bytes());
-        }
+        fill(0, &mut flush);
         let (flushes, start) = (bytes.div_ceil(FLUSH as u64), Instant::now());
         (0..flushes).try_for_each(|_| self.append(&flush))?;
         Ok(start.elapsed().as_secs_f64() * 1e9 / (flushes * FLUSH as u64) as f64)

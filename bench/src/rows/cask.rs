@@ -1,5 +1,6 @@
 //! Rows of cask tables: load, puts and gets.
 
+use super::fixed::SYNC_KEYS_MAX;
 use super::{Place, in_turns};
 use crate::args::Args;
 use crate::bars::OURS;
@@ -13,8 +14,6 @@ use crate::workload::Size;
 
 /// Threads of the sync rows.
 const SYNC_THREADS: u64 = 64;
-/// Maximum number of keys in the sync rows, which measure the log and not the table.
-const SYNC_KEYS_MAX: u64 = 100_000;
 /// Number of threads that fill an engine's cache. A single thread would wait for the device.
 const WARMING: u64 = 16;
 /// Size of the value cache in the disk rows: tiny compared to the table.

@@ -9,7 +9,7 @@ use crate::machine;
 use crate::measure::by_threads;
 use crate::report::Report;
 use crate::values::read_all;
-use crate::workload::mix;
+use crate::workload::{fill, mix};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -39,14 +39,6 @@ fn random<const N: usize>(seed: u64) -> [u8; N] {
     let mut bytes = [0; N];
     fill(seed, &mut bytes);
     bytes
-}
-
-#[inline]
-fn fill(seed: u64, bytes: &mut [u8]) {
-    for (at, chunk) in bytes.chunks_mut(8).enumerate() {
-        let word = mix(seed.wrapping_add(at as u64)).to_le_bytes();
-        chunk.copy_from_slice(&word[..chunk.len()]);
-    }
 }
 
 #[inline]

@@ -22,40 +22,38 @@ fn task<E: Engine>(args: &Args, place: &Place, work: Work, size: Size, keys: u64
     Task { work, engine, dir, keys, value_len: size.len, ordered: false, seed: args.seed }
 }
 
-/// Bytes of the slots of `keys` keys, and a file of that size to read.
-fn raw_slots(args: &Args, place: &Place) -> Outcome<(f64, RawFile)> {
-    let slots = (SLOT_PACKED * args.keys as f64) as u64;
-    Ok((slots as f64, RawFile::create(&place.file("raw"), slots)?))
-}
-
-/// Opening after a clean close. Engines without bars are measured once.
-pub fn open<E: Engine>(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
-    let place = Place::new(args, E::NAME)?;
-    let (slots, raw) = raw_slots(args, &place)?;
-    let mut task = task::<E>(args, &place, Work::Dirty, Size::FIXED, (args.keys / E::SHARE).max(1));
+/// Lets a child do `work`, and then measures `count` openings. Raw reads of as many bytes as the slots take follow each
+/// of slotcask's.
+fn openings<E: Engine>(
+    args: &Args,
+    report: &mut Report,
+    id: &str,
+    work: Work,
+    count: u64,
+) -> Outcome<()> {
+    let (place, slots) = (Place::new(args, E::NAME)?, (SLOT_PACKED * args.keys as f64) as u64);
+    let raw = RawFile::create(&place.file("raw"), slots)?;
+    let mut task = task::<E>(args, &place, work, Size::FIXED, (args.keys / E::SHARE).max(1));
     task.run()?;
     task.work = Work::Open;
-    for _ in 0..if [OURS, "armdb-fixed"].contains(&E::NAME) { args.rounds } else { 1 } {
-        report.add("open after close", E::NAME, task.run()?.seconds);
+    for _ in 0..count {
+        report.add(id, E::NAME, task.run()?.seconds);
         if E::NAME == OURS {
-            report.add("open after close", RAW, slots / raw.read_sequential()?);
+            report.add(id, RAW, slots as f64 / raw.read_sequential()?);
         }
     }
     Ok(())
 }
 
+/// Opening after a clean close. Engines without bars are measured once.
+pub fn open<E: Engine>(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
+    let count = if [OURS, "armdb-fixed"].contains(&E::NAME) { args.rounds } else { 1 };
+    openings::<E>(args, report, "open after close", Work::Dirty, count)
+}
+
 /// Opening after the writing process was killed.
 pub fn open_killed<E: Engine>(args: &Args, _: u64, report: &mut Report) -> Outcome<()> {
-    let place = Place::new(args, E::NAME)?;
-    let (slots, raw) = raw_slots(args, &place)?;
-    let mut task = task::<E>(args, &place, Work::DirtyAndWait, Size::FIXED, args.keys);
-    task.run()?;
-    task.work = Work::Open;
-    report.add("open after kill -9", E::NAME, task.run()?.seconds);
-    if E::NAME == OURS {
-        report.add("open after kill -9", RAW, slots / raw.read_sequential()?);
-    }
-    Ok(())
+    openings::<E>(args, report, "open after kill -9", Work::DirtyAndWait, 1)
 }
 
 /// Measures memory and disk usage at the standard number of keys, and at 1.55 times as many so that no power of two is

@@ -2,8 +2,8 @@
 
 use super::tables::{DUPLICATE, EMAIL, Id, NEWEST, Setup, Tables, bytes, found, id};
 use crate::engine::{Durability, Outcome};
-use crate::engines::lmdb::MAP_SIZE;
-use slotcask_bench_lmdb::heed::{self, CommitOrAbort, Env, RwTxn};
+use crate::engines::lmdb::{MAP_SIZE, write};
+use slotcask_bench_lmdb::heed::{self, CommitOrAbort, Env};
 use slotcask_bench_lmdb::{Table, open};
 use std::ops::Bound::{Excluded, Included};
 use std::path::Path;
@@ -22,14 +22,8 @@ impl Databases {
         self.second.ok_or_else(|| "the store has one table".into())
     }
 
-    fn write(&self, change: impl FnOnce(&mut RwTxn<'_>) -> Outcome<()>) -> Outcome<()> {
-        let mut tx = self.env.write_txn()?;
-        change(&mut tx)?;
-        Ok(tx.commit()?)
-    }
-
     fn load_into(&self, table: Table, rows: &[(Id, Vec<u8>)]) -> Outcome<()> {
-        self.write(|tx| {
+        write(&self.env, |tx| {
             rows.iter().try_for_each(|(id, value)| Ok(table.put(tx, &bytes(*id), value)?))
         })
     }
@@ -62,7 +56,7 @@ impl Tables for Databases {
 
     fn put_users(&self, users: &[(Id, Vec<u8>)]) -> Outcome<()> {
         let emails = self.second()?;
-        self.write(|tx| {
+        write(&self.env, |tx| {
             for (id, user) in users {
                 let old = self.rows.get(tx, &bytes(*id))?;
                 if old.is_none_or(|old| old[EMAIL] != user[EMAIL]) {
@@ -80,7 +74,7 @@ impl Tables for Databases {
     }
 
     fn put(&self, id: Id, value: &[u8]) -> Outcome<()> {
-        self.write(|tx| Ok(self.rows.put(tx, &bytes(id), value)?))
+        write(&self.env, |tx| Ok(self.rows.put(tx, &bytes(id), value)?))
     }
 
     fn get(&self, id: Id, check: impl FnOnce(&[u8]) -> Outcome<()>) -> Outcome<()> {
@@ -89,7 +83,7 @@ impl Tables for Databases {
     }
 
     fn pop(&self, _: Id, check: impl FnOnce(&[u8]) -> Outcome<()>) -> Outcome<()> {
-        self.write(|tx| {
+        write(&self.env, |tx| {
             let (key, job) = found(self.rows.first(tx)?)?;
             let key: [u8; size_of::<Id>()] = key.try_into()?;
             check(job)?;
@@ -112,7 +106,7 @@ impl Tables for Databases {
     }
 
     fn transfer(&self, ids: [Id; 2], change: impl Fn(Id, &mut [u8]) -> Outcome<()>) -> Outcome<()> {
-        self.write(|tx| {
+        write(&self.env, |tx| {
             for id in ids {
                 let mut account = found(self.rows.get(tx, &bytes(id))?)?.to_vec();
                 change(id, &mut account)?;

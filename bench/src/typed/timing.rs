@@ -1,5 +1,6 @@
 //! The loops that time the typed workloads.
 
+use crate::child::Done;
 use crate::engine::Outcome;
 use crate::measure::by_threads;
 use crate::workload::{Random, mix};
@@ -8,24 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// The speed of a workload.
-#[derive(Debug, Default)]
-pub struct Timing {
-    /// Operations a second, of all threads.
-    pub rate: f64,
-    /// The p99.9 of their times, in seconds.
-    pub tail: f64,
-    /// Commits a second of the writer beside them.
-    pub writer_rate: f64,
-}
-
 /// Repeats `operation` on each thread for `time`, and at least once. Passes it the number of the thread's earlier calls.
 pub fn timed(
     threads: u64,
     seed: u64,
     time: Duration,
     operation: impl Fn(u64, &mut Random) -> Outcome<()> + Sync,
-) -> Outcome<Timing> {
+) -> Outcome<Done> {
     let each = by_threads(threads, |thread| {
         let (mut times, mut random) =
             (Histogram::<u64>::new(2)?, Random::new(mix(seed) ^ thread << 48));
@@ -46,7 +36,7 @@ pub fn timed(
         longest = longest.max(elapsed);
     }
     let (rate, tail) = (all.len() as f64 / longest.as_secs_f64(), all.value_at_quantile(0.999));
-    Ok(Timing { rate, tail: tail as f64 / 1e9, writer_rate: 0.0 })
+    Ok(Done { rate, tail: tail as f64 / 1e9, ..Done::default() })
 }
 
 /// Calls `operation` once for each `period` until `stop` is set, and makes up for late calls. Returns the calls a second.

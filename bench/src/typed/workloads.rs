@@ -1,9 +1,9 @@
 //! The typed workloads, as a child process runs them: load, measure, close, reopen and check.
 
 use super::tables::{EMAIL, FIXED_LEN, Id, Layout, NEWEST, Setup, Tables, id};
-use super::timing::{Timing, paced, timed};
-use super::{Kind, Plan, WORKLOADS};
-use crate::child::{Done, Task};
+use super::timing::{paced, timed};
+use super::{Kind, WORKLOADS};
+use crate::child::{Done, Task, Work};
 use crate::engine::{Durability::Buffered, Outcome};
 use crate::machine;
 use crate::measure::beside;
@@ -41,7 +41,8 @@ struct Run<'a> {
 }
 
 /// Runs a workload on one engine.
-pub fn perform<T: Tables>(task: &Task, plan: Plan) -> Outcome<Done> {
+pub fn perform<T: Tables>(task: &Task) -> Outcome<Done> {
+    let Work::Typed(plan) = task.work else { return Err("the work is not typed".into()) };
     let workload = WORKLOADS.get(plan.workload).ok_or("unknown workload")?;
     let (kind, layout, durability) = (workload.kind, workload.layout, workload.durability);
     let part = match kind {
@@ -84,8 +85,7 @@ pub fn perform<T: Tables>(task: &Task, plan: Plan) -> Outcome<Done> {
     let seconds = start.elapsed().as_secs_f64();
     run.check(&tables).map_err(|error| format!("after reopening: {error}"))?;
     tables.close()?;
-    let (Timing { rate, tail, writer_rate }, live) = (timing, run.live_bytes() as f64);
-    Ok(Done { seconds, memory, disk, rate, tail, writer_rate, live, ..Done::default() })
+    Ok(Done { seconds, memory, disk, live: run.live_bytes() as f64, ..timing })
 }
 
 impl Run<'_> {
@@ -144,7 +144,7 @@ impl Run<'_> {
         }
     }
 
-    fn measure(&self, tables: &impl Tables) -> Outcome<Timing> {
+    fn measure(&self, tables: &impl Tables) -> Outcome<Done> {
         let (count, seed, time) = (self.count, self.task.seed, self.time);
         match self.kind {
             Kind::Feed => {
@@ -189,7 +189,7 @@ impl Run<'_> {
         }
     }
 
-    fn tiny<T: Tables>(&self) -> Outcome<Timing> {
+    fn tiny<T: Tables>(&self) -> Outcome<Done> {
         timed(1, self.task.seed, self.time, |_, random| {
             let (tables, id) = (self.open::<T>()?, random.below(self.count));
             self.get(&tables, id, self.changes(id))?;
@@ -202,13 +202,13 @@ impl Run<'_> {
         &self,
         write: impl Fn(&mut Random) -> Outcome<()> + Sync,
         read: impl Fn(&mut Random) -> Outcome<()> + Sync,
-    ) -> Outcome<Timing> {
+    ) -> Outcome<Done> {
         let mut random = Random::new(mix(!self.task.seed));
         let (timing, writer_rate) = beside(
             |stop| paced(stop, WRITE_PERIOD, || write(&mut random)),
             || timed(1, self.task.seed, self.time, |_, random| read(random)),
         )?;
-        Ok(Timing { writer_rate, ..timing })
+        Ok(Done { writer_rate, ..timing })
     }
 
     fn put(&self, tables: &impl Tables, id: Id, version: u64) -> Outcome<()> {

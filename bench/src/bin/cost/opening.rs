@@ -8,8 +8,10 @@
 //! of an opening alone may exceed the bound.
 #![forbid(unsafe_code)]
 
-use slotcask::{CaskOptions, Durability, Options, Result, Store, TableOptions, WriteOptions};
-use std::process::{Command, ExitCode};
+use slotcask::{CaskOptions, Durability, Options, Store, TableOptions, WriteOptions};
+use slotcask_bench::machine::{memory, memory_peak};
+use slotcask_bench::{Outcome, child};
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 const RATIO_MAX: f64 = 1.15;
@@ -17,13 +19,13 @@ const KINDS: [&str; 4] = ["fixed", "ordered-fixed", "cask", "ordered-cask"];
 /// `changed` overwrites a third of the keys and then deletes another third. `expiring` gives every key a time to live.
 const HISTORIES: [&str; 3] = ["plain", "changed", "expiring"];
 
-pub fn main(args: &[String]) -> Result<ExitCode> {
+pub fn main(args: &[String]) -> Outcome<ExitCode> {
     let number = |text: &str| text.parse().expect("the number of keys is a number");
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["write", path, kind, history, keys] => write(path, kind, history, number(keys))?,
         ["open", path, kind] => open(path, kind)?,
-        [keys] => return Ok(compare(number(keys), "")),
-        [keys, filter] => return Ok(compare(number(keys), filter)),
+        [keys] => return compare(number(keys), ""),
+        [keys, filter] => return compare(number(keys), filter),
         _ => {
             eprintln!("usage: cost opening KEYS [FILTER]");
             return Ok(ExitCode::from(2));
@@ -32,16 +34,7 @@ pub fn main(args: &[String]) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn compare(keys: u64, filter: &str) -> ExitCode {
-    let run = |args: &[&str]| {
-        let output = Command::new(std::env::current_exe().unwrap())
-            .arg("opening")
-            .args(args)
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
-    };
+fn compare(keys: u64, filter: &str) -> Outcome<ExitCode> {
     let (mut rows, mut failed) = (0, 0);
     println!(
         "{:32} {:>9} {:>9} {:>6} {:>8}",
@@ -56,12 +49,10 @@ fn compare(keys: u64, filter: &str) -> ExitCode {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("store");
         let path = path.to_str().unwrap();
-        run(&["write", path, kind, history, &keys.to_string()]);
+        super::figures(&["opening", "write", path, kind, history, &keys.to_string()])?;
         let expected = if history == "changed" { keys - keys / 3 } else { keys };
         for ending in ["killed", "closed"] {
-            let figures = run(&["open", path, kind]);
-            let figures: Vec<f64> =
-                figures.split_whitespace().map(|x| x.parse().unwrap()).collect();
+            let figures = super::figures(&["opening", "open", path, kind])?;
             let [peak, after, seconds, len] = figures[..] else { panic!("{figures:?}") };
             assert_eq!(len as u64, expected, "rows of {kind} {history}");
             let (name, ratio) = (format!("{kind} {history} {ending}"), peak / after);
@@ -71,7 +62,7 @@ fn compare(keys: u64, filter: &str) -> ExitCode {
         }
     }
     println!("{failed} of {rows} openings exceed {RATIO_MAX}");
-    if failed == 0 && rows > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    Ok(if failed == 0 && rows > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Spreads numbers over the whole range of keys.
@@ -94,7 +85,7 @@ macro_rules! with_table {
     }};
 }
 
-fn write(path: &str, kind: &str, history: &str, keys: u64) -> Result<()> {
+fn write(path: &str, kind: &str, history: &str, keys: u64) -> Outcome<()> {
     let store = Options::new().durability(Durability::Buffered).open(path)?;
     let options = |number: u64| match history {
         "expiring" => WriteOptions::new().ttl(Duration::from_secs(86_400 + number % 86_400)),
@@ -113,23 +104,21 @@ fn write(path: &str, kind: &str, history: &str, keys: u64) -> Result<()> {
         }
     });
     store.sync()?;
+    child::print(&[0.0; 0])?;
     // End as a killed process does, without closing the store.
     std::process::exit(0)
 }
 
-fn open(path: &str, kind: &str) -> Result<()> {
+fn open(path: &str, kind: &str) -> Outcome<()> {
     let started = Instant::now();
     let store = Store::open(path)?;
     let seconds = started.elapsed().as_secs_f64();
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let [peak, after] = ["VmHWM:", "VmRSS:"].map(|field| {
-        let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
-        line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1024.0
-    });
+    let [peak, after] = [memory_peak(), memory()].map(|bytes| bytes as f64 / f64::from(1 << 20));
+    assert!(after > 0.0, "this system reports no memory");
     with_table!(store, kind, |table| {
-        println!("{peak} {after} {seconds} {}", table.len());
+        child::print(&[peak, after, seconds, table.len() as f64])?;
         // A close takes a checkpoint only after a write.
         table.put(key(0), [2; 8])?;
     });
-    store.close()
+    Ok(store.close()?)
 }

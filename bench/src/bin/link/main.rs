@@ -7,17 +7,17 @@ mod relay;
 
 use relay::Link;
 use slotcask::{
-    Durability, Follower, FollowerOptions, Leader, LeaderOptions, Options, Store, SyncLevel,
-    TableOptions, WriteOptions,
+    Durability, Follower, Leader, Options, Store, SyncLevel, TableOptions, WriteOptions,
 };
 use slotcask_bench::Outcome;
+use slotcask_bench::engines::slotcask::{self as ours, FOLLOWER_TIMEOUT, lead};
+use slotcask_bench::machine::memory;
 use slotcask_bench::measure::{median, rate_by_threads};
 use slotcask_bench::workload::{SEED, row};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 const ROUNDS: usize = 5;
-const PATIENCE: Duration = Duration::from_secs(120);
 const SECOND: Duration = Duration::from_secs(1);
 const KEYS: u64 = 100_000;
 /// Bytes of a value that fills a link.
@@ -41,19 +41,10 @@ const MEASUREMENTS: [(&str, Measurement); 9] = [
     ("puts", only_waiting_puts),
 ];
 
-fn lead(store: &Store, replicas: usize) -> Outcome<Leader> {
-    let options = LeaderOptions::new(([127, 0, 0, 1], 0).into());
-    Ok(Leader::start(store, options.sync_replicas(replicas, PATIENCE))?)
-}
-
 /// Starts a follower, and waits until it has all rows.
 fn follow(dir: &Path, leader: &Leader, link: Option<Link>) -> Outcome<Follower> {
     let address = link.map_or(Ok(leader.address()), |link| link.to(leader.address()))?;
-    let follower = Follower::start(dir.join("copy"), address.to_string(), FollowerOptions::new())?;
-    if !follower.wait_until_current(PATIENCE) {
-        return Err("the follower did not catch up".into());
-    }
-    Ok(follower)
+    ours::follow(&dir.join("copy"), address)
 }
 
 /// Thousands of synced puts a second.
@@ -98,7 +89,7 @@ fn trips_of_puts(dir: &Path) -> Outcome<String> {
     puts(&store, 1, Duration::ZERO)?;
     let leader = lead(&store, 1)?;
     let _follower = follow(dir, &leader, Some(WIDE))?;
-    leader.wait_replicas(1, PATIENCE)?;
+    leader.wait_replicas(1, FOLLOWER_TIMEOUT)?;
     let trips = |threads: u64| {
         Outcome::Ok(
             threads as f64 / (puts(&store, threads, 6 * SECOND)? * 1e3) / WIDE.trip.as_secs_f64(),
@@ -135,7 +126,7 @@ fn stream(dir: &Path, link: Link, bytes: usize) -> Outcome<String> {
     let _follower = follow(dir, &leader, Some(link))?;
     let began = Instant::now();
     fill(&store, bytes)?;
-    leader.wait_replicas(1, PATIENCE)?;
+    leader.wait_replicas(1, FOLLOWER_TIMEOUT)?;
     let (rate, limit) = (bytes as f64 / 1e6 / began.elapsed().as_secs_f64(), link.rate / 1e6);
     Ok(format!("one shard carries {rate:.1} MB/s over a link of {:?} and {limit} MB/s", link.trip))
 }
@@ -165,13 +156,6 @@ fn idle(dir: &Path) -> Outcome<String> {
     ))
 }
 
-/// Resident memory of this process in MB. Linux only.
-fn resident() -> Outcome<f64> {
-    let status = std::fs::read_to_string("/proc/self/status")?;
-    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
-    Ok(size.ok_or("the kernel counts no memory")?.trim().parse::<f64>()? / 1e3)
-}
-
 /// What a follower that no longer reads costs a burst of writes that do not wait for it.
 fn stopped(dir: &Path) -> Outcome<String> {
     let burst = |name: &str, has_follower: bool| -> Outcome<(f64, f64)> {
@@ -181,9 +165,9 @@ fn stopped(dir: &Path) -> Outcome<String> {
         let link = Link { trip: Duration::ZERO, rate: 2e3 };
         let _follower =
             has_follower.then(|| follow(&dir.join("far"), &leader, Some(link))).transpose()?;
-        let (began, before) = (Instant::now(), resident()?);
+        let (began, before) = (Instant::now(), memory() as f64);
         fill(&store, 400_000_000)?;
-        Ok((400.0 / began.elapsed().as_secs_f64(), resident()? - before))
+        Ok((400.0 / began.elapsed().as_secs_f64(), (memory() as f64 - before) / 1e6))
     };
     burst("warm", false)?;
     let (alone, beside) = (burst("alone", false)?, burst("leader", true)?);

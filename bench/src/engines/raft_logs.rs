@@ -1,10 +1,8 @@
-//! The compared logs.
+//! The compared Raft logs.
 
-#![forbid(unsafe_code)]
-
+use crate::engine::Outcome;
 use raft_engine::LogBatch;
 use raft_log::api::raft_log_writer::RaftLogWriter;
-use slotcask_bench::Outcome;
 use slotcask_raft::{Entry, Group, GroupId, LogId, RaftLog, RaftLogConfig};
 use std::io;
 use std::ops::RangeInclusive;
@@ -18,6 +16,9 @@ const SIZE: usize = 256;
 
 /// One group of a log.
 pub trait Log: Sized {
+    /// Name of the log in reports.
+    const NAME: &'static str;
+
     /// Creates a log in an empty directory.
     fn open(dir: &Path) -> Outcome<Self>;
     /// Appends entries with these indexes.
@@ -85,6 +86,8 @@ pub struct Ours {
 }
 
 impl Log for Ours {
+    const NAME: &'static str = crate::bars::OURS;
+
     fn open(dir: &Path) -> Outcome<Self> {
         let log = RaftLog::open(dir.join("log"), RaftLogConfig::default())?;
         let group = log.group(GroupId(1));
@@ -127,7 +130,12 @@ impl raft_log::Types for Kinds {
     }
 }
 
-impl Log for raft_log::RaftLog<Kinds> {
+/// raft-log.
+pub type Peer = raft_log::RaftLog<Kinds>;
+
+impl Log for Peer {
+    const NAME: &'static str = "raft-log";
+
     fn open(dir: &Path) -> Outcome<Self> {
         Ok(Self::open(Arc::new(raft_log::Config::new(dir.display())))?)
     }
@@ -150,6 +158,8 @@ pub struct Engine {
 }
 
 impl Log for Engine {
+    const NAME: &'static str = "raft-engine";
+
     fn open(dir: &Path) -> Outcome<Self> {
         let dir = dir.display().to_string();
         let config = raft_engine::Config { dir, ..raft_engine::Config::default() };
