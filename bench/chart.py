@@ -1,5 +1,5 @@
-#!/usr/bin/env python3
-"""Writes the chart, the table of BENCHMARKS.md and the figures of the README from bench/results/headline.json."""
+#!/usr/bin/env -S python3 -B
+"""Writes the chart, RESULTS.md, the table of BENCHMARKS.md and the figures of the README from bench/results."""
 
 import argparse
 import json
@@ -12,15 +12,15 @@ from html import escape
 from itertools import groupby
 from pathlib import Path
 from statistics import median
-from typing import Any
+
+import tables
+from figures import PEERS, UNITS, Run, build_and_machine, is_level, short
 
 ROOT = Path(__file__).resolve().parent.parent
-RESULTS = ROOT / "bench/results/headline.json"
+RESULTS = ROOT / "bench/results"
 ROUNDS_MIN, LINES_MIN = 5, 30
 # The part of a page that this script writes.
 GENERATED = re.compile(r"(?<=<!-- bench/chart.py -->\n).*?(?=<!-- end -->)", re.DOTALL)
-UNITS = {"ns/op": "ns", "us": "µs", "bytes/op": "bytes"}
-PEERS = {"lmdb": "LMDB", "rocksdb": "RocksDB", "surrealkv": "SurrealKV"}
 # Names of the figures that are no peer's, by their beginning.
 OTHERS = {
     "raw": "raw loop",
@@ -32,13 +32,6 @@ OTHERS = {
 # Sizes in pixels. A bar has the length DOUBLING for each factor of 2, and ends after DOUBLINGS of them.
 WIDTH, LINE, TOP, AXIS, DOUBLING, DOUBLINGS = 720, 17, 80, 350, 50, 3
 AHEAD, LEVEL, BEHIND = "#0072b2", "#999999", "#d55e00"
-
-
-def short(figure: float) -> str:
-    """Three significant digits."""
-    rounded = float(f"{figure:.3g}")
-    decimals = 2 - math.floor(math.log10(rounded)) if rounded else 0
-    return f"{rounded:,.{max(decimals, 0)}f}"
 
 
 def with_range(rounds: list[float]) -> str:
@@ -69,8 +62,7 @@ class Line:
 
     @property
     def is_level(self) -> bool:
-        """The rounds disagree about the better side. One disturbed round must not hide a large difference."""
-        return self.level and 0.5 < self.ratio["of_medians"] < 2
+        return is_level(self.ratio["of_medians"], self.ratio["low"], self.ratio["high"])
 
     @property
     def colour(self) -> str:
@@ -133,14 +125,9 @@ def chart(lines: list[Line]) -> Iterator[str]:
     yield "</svg>"
 
 
-def table(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
-    machine, build = run["machine"], run["build"]
-    yield (
-        f"Build: commit {build['commit']}, profile `{build['profile']}`, Rust {build['compiler'].split()[1]}."
-        f" Machine: {machine['cores']} cores of {machine['processor']},"
-        f" {int(machine['memory'].split()[0]) / 2**20:.0f} GiB of memory, Linux {machine['kernel'].split('-')[0]},"
-        f" {machine['file_system']}. Rounds: {run['parameters']['rounds']}, in {run['seconds'] / 60:.0f} minutes."
-    )
+def table(run: Run, lines: list[Line]) -> Iterator[str]:
+    profile, rounds = run["build"]["profile"], run["parameters"]["rounds"]
+    yield f"{build_and_machine(run)} Profile: `{profile}`. Rounds: {rounds}, in {run['seconds'] / 60:.0f} minutes."
     yield ""
     yield "| row | unit | slotcask | compared with | its figure | ratio |"
     yield "| --- | --- | ---: | --- | ---: | ---: |"
@@ -151,32 +138,9 @@ def table(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
             unit = UNITS.get(line.unit, line.unit)
             cells = line.label, unit, with_range(line.ours), line.name, with_range(line.theirs), ratio
             yield f"| {' | '.join(cells)} |"
-    yield from footprint_table(run)
 
 
-def footprints(run: dict[str, Any]) -> list[Line]:
-    return [Line(**line) for line in run.get("footprints", [])]
-
-
-def footprint_table(run: dict[str, Any]) -> Iterator[str]:
-    def cell(line: Line) -> str:
-        ours = short(median(line.ours))
-        return f"{f'**{ours}**' if line.colour == BEHIND else ours} / {short(median(line.theirs))} {line.name}"
-
-    if not footprints(run):
-        return
-    figures = {row["row"]: row["figures"] for row in run["rows"]}
-    yield ""
-    yield "The applications' other figures are slotcask's median, then the best peer's. Losses are bold."
-    yield ""
-    yield "| application | p99.9, µs | disk after closing, MiB | peak memory, MiB | reopening, ms | live records, MiB |"
-    yield "| --- | --- | --- | --- | --- | ---: |"
-    for name, members in groupby(footprints(run), lambda line: line.section):
-        live = figures[f"{name}, live records"]["slotcask"]["median"]
-        yield f"| {name} | {' | '.join(map(cell, members))} | {short(live)} |"
-
-
-def summary(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
+def summary(run: Run, lines: list[Line]) -> Iterator[str]:
     ours = {line.row: median(line.ours) for line in lines}
     yield (
         f"On {run['machine']['cores']} cores, a get of a fixed row takes {ours['fixed get'] / 1e3:.2f} µs,"
@@ -184,7 +148,7 @@ def summary(run: dict[str, Any], lines: list[Line]) -> Iterator[str]:
         f" 64 threads together write {short(ours['sync put, 64 threads'] * 1e3)} rows per second."
     )
     yield score(lines)
-    if others := footprints(run):
+    if others := [Line(**line) for line in run.get("footprints", [])]:
         yield (
             f"The applications among these rows have {len(others)} more figures, for tail latency, disk space,"
             f" memory and reopening. There, it is {counts(others)}."
@@ -196,11 +160,12 @@ def joined(lines: Iterator[str]) -> str:
 
 
 def outputs() -> Iterator[tuple[Path, str]]:
-    run = json.loads(RESULTS.read_text())
+    run = json.loads((RESULTS / "headline.json").read_text())
     lines = [Line(**line) for line in run["headline"]]
     if any(len(line.ours) < ROUNDS_MIN for line in lines) or len(lines) < LINES_MIN:
         raise ValueError(f"fewer than {ROUNDS_MIN} rounds or {LINES_MIN} lines")
     yield ROOT / "bench/results/ratios.svg", joined(chart(lines))
+    yield ROOT / "bench/RESULTS.md", tables.page(RESULTS)
     for name, write in ("docs/reference/BENCHMARKS.md", table), ("README.md", summary):
         before, after = GENERATED.split((ROOT / name).read_text())
         yield ROOT / name, before + joined(write(run, lines)) + after
@@ -212,8 +177,8 @@ def main() -> None:
     checks = parser.parse_args().check
     try:
         files = dict(outputs())
-    except (OSError, ValueError, LookupError, TypeError) as error:
-        sys.exit(f"cannot use {RESULTS}: {error!r}. Write it with a complete run of .ci/compare")
+    except (OSError, ValueError, LookupError, TypeError, ZeroDivisionError) as error:
+        sys.exit(f"cannot use {RESULTS}: {error!r}. Write its files with bench/record.py")
     for path, content in files.items():
         if not checks:
             path.write_text(content)

@@ -31,8 +31,8 @@ WORKLOADS = {
     "range of 1,000 keys": ("range", 1),
     "10,000 watchers": ("watch", 10_000),
 }
-# The clients and requests of each row.
-SETS = {"SET, 1 client": (1, 3_000), "SET, 256 clients": (256, 80_000)}
+# The clients of each row, and their share of --sets.
+SETS = {"SET, 1 client": (1, 3 / 80), "SET, 256 clients": (256, 1)}
 
 
 def slotcask_arguments(at: int, client: str, peers: list[str]) -> list[str]:
@@ -112,12 +112,12 @@ def rows() -> Iterator[dict[str, Any]]:
             with started("slotcask", members) as ours, started("etcd", members) as theirs:
                 servers = {"slotcask": ours, "etcd": theirs}
                 yield report(f"{prefix}: {label}", alternate(servers, options.rounds, lambda name: etcd_rate(servers[name], *workload)))
-    for label, (clients, requests) in SETS.items():
+    for label, (clients, share) in SETS.items():
         with tempfile.TemporaryDirectory(dir=options.dir) as place, started("etcd", 3) as theirs:
             with Cluster(options.slotcask, Path(place).resolve() / "cluster") as cluster:
 
                 def rate(name: str) -> float:
-                    return etcd_rate(theirs, "put", clients) if name == "etcd" else set_rate(cluster, clients, requests)
+                    return etcd_rate(theirs, "put", clients) if name == "etcd" else set_rate(cluster, clients, max(round(share * options.sets), 1))
 
                 yield report(f"3 members: {label}", alternate(["slotcask", "etcd"], options.rounds, rate))
 
@@ -128,6 +128,7 @@ parser.add_argument("--etcd", type=program, default="etcd", help="the server to 
 parser.add_argument("--redis-benchmark", type=program, default="redis-benchmark", help="the client of the rows SET")
 parser.add_argument("--rounds", type=int, default=3, help="runs of each server in a row")
 parser.add_argument("--time", default="2s", help="duration of a run of `slotcask etcd bench`")
+parser.add_argument("--sets", type=int, default=80_000, help="requests of 256 clients in a run of SET; one client sends fewer")
 parser.add_argument("--dir", default=".", help="a directory on the device to measure")
 parser.add_argument("--json", help="a file for the figures of all rounds")
 options = parser.parse_args()
