@@ -9,7 +9,6 @@
 #![forbid(unsafe_code)]
 
 use slotcask::{CaskOptions, Durability, Options, Store, TableOptions, WriteOptions};
-use slotcask_bench::machine::{memory, memory_peak};
 use slotcask_bench::{Outcome, child};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -113,8 +112,11 @@ fn open(path: &str, kind: &str) -> Outcome<()> {
     let started = Instant::now();
     let store = Store::open(path)?;
     let seconds = started.elapsed().as_secs_f64();
-    let [peak, after] = [memory_peak(), memory()].map(|bytes| bytes as f64 / f64::from(1 << 20));
-    assert!(after > 0.0, "this system reports no memory");
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let [peak, after] = ["VmHWM:", "VmRSS:"].map(|field| {
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
+        line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1024.0
+    });
     with_table!(store, kind, |table| {
         child::print(&[peak, after, seconds, table.len() as f64])?;
         // A close takes a checkpoint only after a write.
