@@ -1,12 +1,13 @@
 //! slotcask: one table, with default options except those that the row names.
 
-use crate::bars::OURS;
 use crate::engine::{Bounds, Engine, LongKey, Outcome, Published, Scan, Setup};
 use crate::workload::{Key, Random, Size, Value};
 use slotcask::{
-    CaskOptions, CaskTable, Durability, Error, FixedMap, Options, Store, TableOptions, WriteOptions,
+    CaskOptions, CaskTable, Durability, Error, FixedMap, Follower, FollowerOptions, Leader,
+    LeaderOptions, Options, Store, TableOptions, WriteOptions,
 };
 use std::hint::black_box;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -15,6 +16,8 @@ use std::time::{Duration, Instant};
 pub const TABLE: &str = "bench";
 /// Bytes of log of a store with default options.
 pub const LOG_SIZE: u64 = slotcask::LOG_SIZE_DEFAULT;
+/// Longest wait for a follower.
+pub const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Number of rows in a group, if the published benchmark requires no transaction.
 const GROUP: usize = 1024;
 /// Maximum time to wait for a store that another process has open.
@@ -41,6 +44,8 @@ pub fn buffered() -> WriteOptions {
     WriteOptions::new().durability(Durability::Buffered)
 }
 
+/// Opens a store. The store stays locked until the kernel has completed the writes of the previous process, which can
+/// be shortly after its end. This wait is part of opening, and is measured with it.
 pub(super) fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
     let mut options = Options::new().durability(setup.durability);
     if let Some(count) = setup.shards {
@@ -49,12 +54,6 @@ pub(super) fn open(dir: &Path, setup: Setup) -> Outcome<Store> {
     if let Some(bytes) = setup.cache {
         options = options.value_cache(bytes);
     }
-    open_with(dir, &options)
-}
-
-/// Opens a store. The store stays locked until the kernel has completed the writes of the previous process, which can
-/// be shortly after its end. This wait is part of opening, and is measured with it.
-pub(crate) fn open_with(dir: &Path, options: &Options) -> Outcome<Store> {
     let start = Instant::now();
     loop {
         match options.clone().open(dir) {
@@ -69,18 +68,29 @@ pub fn open_one_shard(dir: &Path, durability: Durability) -> Outcome<Store> {
     Ok(Options::new().durability(durability).shards(1).open(dir)?)
 }
 
-/// The common methods of both kinds of tables. `$table` contains the scans.
-macro_rules! common {
-    ($reader:ident => $table:expr) => {
-        const NAME: &'static str = OURS;
+/// Starts a leader on loopback, whose synced writes wait for `replicas` followers.
+pub fn lead(store: &Store, replicas: usize) -> Outcome<Leader> {
+    let options = LeaderOptions::new(([127, 0, 0, 1], 0).into());
+    Ok(Leader::start(store, options.sync_replicas(replicas, FOLLOWER_TIMEOUT))?)
+}
+
+/// Starts a follower, and waits until it has all rows.
+pub fn follow(dir: &Path, leader: SocketAddr) -> Outcome<Follower> {
+    let follower = Follower::start(dir, leader.to_string(), FollowerOptions::new())?;
+    if !follower.wait_until_current(FOLLOWER_TIMEOUT) {
+        return Err("the follower did not catch up".into());
+    }
+    Ok(follower)
+}
+
+/// The methods that need only the store, for every kind of table.
+macro_rules! of_store {
+    () => {
+        const NAME: &'static str = crate::bars::OURS;
         type Reader<'a> = &'a Self;
 
         fn reader(&self) -> Outcome<&Self> {
             Ok(self)
-        }
-
-        fn sync(&self) -> Outcome<()> {
-            Ok(self.store.sync()?)
         }
 
         fn settle(&self) -> Outcome<()> {
@@ -90,6 +100,18 @@ macro_rules! common {
 
         fn close(self) -> Outcome<()> {
             Ok(self.store.close()?)
+        }
+    };
+}
+pub(super) use of_store;
+
+/// The common methods of fixed and cask tables. `$table` contains the scans.
+macro_rules! common {
+    ($reader:ident => $table:expr) => {
+        of_store!();
+
+        fn sync(&self) -> Outcome<()> {
+            Ok(self.store.sync()?)
         }
 
         fn records_recovered(&self) -> u64 {
