@@ -3,14 +3,17 @@
 
 use crate::alone::test_name;
 use slotcask::{CaskTable, FencingToken, Held, Lock, Options, Store};
+use slotcask_io::{Env, sim::SimClock};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_millis(800);
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Renewals at intervals of an eighth of [`TTL`], so that the lock lasts only because of them.
+const RENEWALS: i32 = 10;
 /// Environment variable with the role of a child process.
 const ROLE: &str = "SLOTCASK_LOCK_ROLE";
 const DIR: &str = "SLOTCASK_LOCK_DIR";
@@ -21,8 +24,27 @@ fn locks(store: &Store) -> CaskTable {
     store.cask("locks").unwrap()
 }
 
+fn options() -> Options {
+    Options::new().shards(2).log_size(4 << 20)
+}
+
 fn open(dir: &Path) -> Store {
-    Options::new().shards(2).log_size(4 << 20).open(dir).unwrap()
+    options().open(dir).unwrap()
+}
+
+/// Opens a store with a simulated clock, so that no lock ends because a process or the disk is slow.
+fn open_with_clock(dir: &Path) -> (Store, Arc<SimClock>) {
+    let clock = Arc::new(SimClock::new());
+    let env = Env { clock: clock.clone(), ..options().env() };
+    (options().open_in(env, dir).unwrap(), clock)
+}
+
+/// Lets the holder's time pass, and acquires the lock.
+fn take_over(lock: &Lock, clock: &SimClock) -> Held {
+    assert!(lock.try_acquire("test").unwrap().is_none(), "the holder has lost the lock early");
+    clock.advance(TTL);
+    crate::layers::until("the end of the lock", || lock.holder().unwrap().is_none());
+    lock.try_acquire("test").unwrap().unwrap()
 }
 
 fn lock(store: &Store) -> Lock {
@@ -59,12 +81,10 @@ impl Process {
         Self(child.unwrap())
     }
 
-    /// Starts a client, and waits for its first question. A start can take longer than a lock lasts.
+    /// Starts a client.
     fn client(dir: &Path) -> (Self, impl Iterator<Item = String> + Send + use<>, ChildStdin) {
         let mut process = Self::start("client", dir);
-        let (mut questions, answers) =
-            (process.lines().peekable(), process.0.stdin.take().unwrap());
-        assert!(questions.peek().is_some(), "the client has ended");
+        let (questions, answers) = (process.lines(), process.0.stdin.take().unwrap());
         (process, questions, answers)
     }
 
@@ -119,9 +139,7 @@ fn client() {
         say(question);
         answers.next()
     };
-    while ask("alive").as_deref() == Some("held") {
-        std::thread::sleep(TTL / 8);
-    }
+    while ask("alive").as_deref() == Some("held") {}
     let _ = ask("write");
 }
 
@@ -151,50 +169,51 @@ fn serve(
 #[test]
 fn a_holder_that_hangs_loses_the_lock_and_its_late_write_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let store = open(dir.path());
+    let (store, clock) = open_with_clock(dir.path());
     let lock = lock(&store);
-    let protected = std::sync::Arc::new(Protected::default());
+    let protected = Protected::default();
     let (mut process, questions, answers) = Process::client(dir.path());
     let held = lock.acquire("client", PATIENCE).unwrap();
     let first = held.token();
     assert!(protected.write(first));
-    let (renewed, renewals) = std::sync::mpsc::channel();
-    let theirs = protected.clone();
-    let session = std::thread::Builder::new().spawn(move || {
-        // The test only waits for the first renewals, so the channel may be closed.
-        serve(&held, &theirs, questions, answers, || renewed.send(()).unwrap_or_default())
+    let (mut left, mut second) = (RENEWALS, None);
+    let written = serve(&held, &protected, questions, answers, || {
+        clock.advance(TTL / 8);
+        left -= 1;
+        if left == 0 {
+            process.signal("-STOP");
+            let next = second.insert(take_over(&lock, &clock));
+            assert!(next.token() > first);
+            assert_eq!(lock.holder().unwrap().unwrap(), b"test");
+            assert!(protected.write(next.token()));
+            process.signal("-CONT");
+        }
     });
-    let session = session.unwrap();
-    (0..10).for_each(|_| renewals.recv().unwrap());
-    process.signal("-STOP");
-    let next = lock.acquire("test", PATIENCE).unwrap();
-    assert!(next.token() > first);
-    assert_eq!(lock.holder().unwrap().unwrap(), b"test");
-    assert!(protected.write(next.token()));
-    process.signal("-CONT");
-    assert_eq!(session.join().unwrap(), Some(false), "a write of a former holder was taken");
+    assert_eq!(written, Some(false), "a write of a former holder was taken");
     assert!(process.0.wait().unwrap().success());
 }
 
 #[test]
 fn a_holder_that_is_killed_leaves_the_lock_to_the_next() {
     let dir = tempfile::tempdir().unwrap();
-    let store = open(dir.path());
+    let (store, clock) = open_with_clock(dir.path());
     let lock = lock(&store);
     let protected = Protected::default();
     let (mut process, questions, answers) = Process::client(dir.path());
     let held = lock.acquire("client", PATIENCE).unwrap();
     let first = held.token();
-    let mut left = 10;
+    let mut left = RENEWALS;
     let written = serve(&held, &protected, questions, answers, || {
+        clock.advance(TTL / 8);
         left -= 1;
         if left == 0 {
             process.0.kill().unwrap();
         }
     });
+    assert!(left <= 0, "the client has ended");
     assert_eq!(written, None);
     // The server does not release the lock, as if it had not noticed the loss of the connection.
-    let next = lock.acquire("test", PATIENCE).unwrap();
+    let next = take_over(&lock, &clock);
     assert!(next.token() > first);
     assert!(held.keep_alive().is_err());
     drop(held);
