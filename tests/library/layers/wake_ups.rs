@@ -1,7 +1,8 @@
 //! One job or one free lock wakes a few waiters, however many there are, and none is forgotten.
 
 use super::open;
-use slotcask::{Lock, Retry, Store};
+use slotcask::{Lock, Options, Retry, Store};
+use slotcask_io::{Env, SimDisk, SimOptions, sim::env_of};
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -62,9 +63,15 @@ impl<'a, T> Tasks<'a, T> {
 }
 
 /// A pause of the test's own thread looks like a blocked executor, which wakes all waiters. So one
-/// of several rounds must succeed.
+/// of several rounds must succeed. The disk is simulated, because a slow sync is such a pause, and a busy disk has them in
+/// every round.
 fn assert_wakes_few(round: impl Fn(&Store) -> usize) {
-    let mut woken = (0..5).map(|_| open()).map(|(store, _dir)| round(&store));
+    let options = Options::new().log_size(16 << 20);
+    let mut woken = (0..5).map(|_| {
+        let env =
+            Env { disk: env_of(1, &SimDisk::new(SimOptions::default())).disk, ..options.env() };
+        round(&options.clone().open_in(env, "/store").unwrap())
+    });
     assert!(woken.any(|woken| woken <= WAITERS / 4));
 }
 
