@@ -97,8 +97,14 @@ fn exec_runs_nothing_after_a_watched_key_changed() {
     check(&mut client, &[("DEL k", ":1"), ("WATCH k", "OK")]);
     check(&mut other, &[("MSET k 1 l 1", "OK"), ("DEL k", ":1")]);
     check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
-    // An expiry is a change, too.
-    check(&mut client, &[("SET k 1 PX 300", "OK"), ("WATCH k", "OK")]);
+    // An expiry is a change, too, if it comes after the WATCH.
+    let mut ttl_ms = 50;
+    wait_for("a watch of a living key", || {
+        ttl_ms *= 2;
+        let set = format!("SET k 1 PX {ttl_ms}");
+        check(&mut client, &[("UNWATCH", "OK"), (&set, "OK"), ("WATCH k", "OK")]);
+        (other.ask("GET k") == "'1'").then_some(())
+    });
     wait_for("the key to expire", || (other.ask("GET k") == "nil").then_some(()));
     check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
     // Changes to other keys, or to keys that are no longer watched, do not abort the transaction.
