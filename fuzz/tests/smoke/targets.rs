@@ -1,8 +1,9 @@
 //! Runs all targets on a few thousand mutated inputs, and on the unchanged seeds.
 
-use slotcask_fuzz::{CANARIES, Outcome, TARGETS, find, replay, smoke};
+use slotcask_fuzz::{CANARIES, Outcome, TARGETS, Target, find, replay, smoke};
 use std::collections::HashSet;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 #[test]
 fn seeds_are_accepted() {
@@ -44,23 +45,34 @@ fn sealing_takes_any_bytes() {
     }
 }
 
-#[test]
-fn targets_hold() {
+/// Runs a target on mutated inputs. Returns the description of its failure, if it fails.
+fn failure_of(target: &Target) -> Option<String> {
     const EXECUTIONS: u64 = 5_000;
-    let mut failures = Vec::new();
-    for target in TARGETS {
-        match smoke(target, 7, EXECUTIONS) {
-            Ok(accepted) => {
-                // A target that accepts no mutated input tests only its checksum.
-                assert!(accepted > 0, "{} accepted nothing", target.name);
-                assert!(accepted < EXECUTIONS || target.name == "reader", "{}", target.name);
-            }
-            Err(failure) => {
-                let input = failure.input.escape_ascii();
-                failures.push(format!("{}: {}\n{input}", target.name, failure.message));
-            }
+    match smoke(target, 7, EXECUTIONS) {
+        Ok(accepted) => {
+            // A target that accepts no mutated input tests only its checksum.
+            assert!(accepted > 0, "{} accepted nothing", target.name);
+            assert!(accepted < EXECUTIONS || target.name == "reader", "{}", target.name);
+            None
+        }
+        Err(failure) => {
+            Some(format!("{}: {}\n{}", target.name, failure.message, failure.input.escape_ascii()))
         }
     }
+}
+
+#[test]
+fn targets_hold() {
+    // This test outlasts the others of its binary, so a second thread shares its work.
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let targets = std::iter::from_fn(|| TARGETS.get(next.fetch_add(1, Relaxed)));
+        targets.filter_map(failure_of).collect::<Vec<_>>()
+    };
+    let failures = std::thread::scope(|scope| {
+        let other = scope.spawn(work);
+        [work(), other.join().unwrap()].concat()
+    });
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 

@@ -44,12 +44,12 @@ fn a_closed_store_keeps_no_file_no_ring_and_no_memory() {
             let cask = store.create_cask("c", &CaskOptions::new());
             let cask = cask.or_else(|_| store.open_cask("c")).unwrap();
             let tickets: Vec<Ticket> = (0..1000_u64)
-                .map(|number| {
-                    cask.put(number.to_le_bytes(), &value).map(drop).unwrap();
-                    fixed.write(number.to_le_bytes(), &value).unwrap()
-                })
+                .map(u64::to_le_bytes)
+                .flat_map(|key| [cask.write(key, &value), fixed.write(key, &value)])
+                .map(Result::unwrap)
                 .collect();
             tickets.into_iter().for_each(|ticket| ticket.wait().unwrap());
+            cask.put("waits for its own sync", &value).unwrap();
             assert!(!open_in(&path).is_empty(), "the files of an open store are seen");
             if cycle % 2 == 0 {
                 store.close().unwrap();

@@ -165,6 +165,23 @@ pub async fn try_method(caller: &Caller<'_>, path: &'static str) -> Vec<(Need, V
     tried
 }
 
+/// Tries each method, and returns the number of refusals. Each must have the reason `expected`.
+async fn count_refusals(caller: Caller<'_>, expected: &str) -> usize {
+    let (is_json, mut refusals) = (caller.is_json, 0);
+    for (path, _) in slotcask_etcd::methods().filter(|it| !is_json || !it.1.is_empty()) {
+        for (at, (need, response)) in try_method(&caller, path).await.iter().enumerate() {
+            let is_refused =
+                *need == Need::Permission || *need == Need::Login && expected != DENIED;
+            // Some methods put other words before the reason.
+            let reason = error_of(response).and_then(|error| error.rsplit(": ").next());
+            let expected = expected.rsplit(": ").next().filter(|_| is_refused);
+            assert_eq!(reason, expected, "{path}, request {at}, JSON: {is_json}: {response}");
+            refusals += usize::from(is_refused);
+        }
+    }
+    refusals
+}
+
 async fn try_all(members: usize) {
     // On a busy machine, this test outlasts a token with the default life.
     let options = [quick(members), &["--etcd-auth-token-ttl", "1h"]].concat();
@@ -185,27 +202,20 @@ async fn try_all(members: usize) {
     let forged = format!("{}726f6f74", ann.strip_suffix("616e6e").unwrap());
     let state = async || root.call::<_, AuthStatusResponse>(AUTH_STATUS, Empty {}).await.unwrap();
     let (before, mut refusals) = (state().await, 0);
-    for (address, is_json) in servers.addresses.iter().flat_map(|it| [(it, false), (it, true)]) {
+    // Callers run at once, because each request to a member waits for a round trip to the others.
+    let try_tokens = async |anonymous: Caller<'_>| {
+        let counts = tokio::join!(
+            count_refusals(anonymous, ANONYMOUS),
+            count_refusals(Caller { token: Some(&forged), ..anonymous }, INVALID),
+            count_refusals(Caller { token: Some(&ann), ..anonymous }, DENIED),
+        );
+        counts.0 + counts.1 + counts.2
+    };
+    for address in &servers.addresses {
         let client = &anonymous(address).await;
-        for (token, expected) in
-            [(None, ANONYMOUS), (Some(&*forged), INVALID), (Some(&*ann), DENIED)]
-        {
-            let caller = Caller { address, client, token, is_json };
-            for (path, _) in slotcask_etcd::methods().filter(|it| !is_json || !it.1.is_empty()) {
-                for (at, (need, response)) in try_method(&caller, path).await.iter().enumerate() {
-                    let is_refused =
-                        *need == Need::Permission || *need == Need::Login && expected != DENIED;
-                    // Some methods put other words before the reason.
-                    let reason = error_of(response).and_then(|error| error.rsplit(": ").next());
-                    let expected = expected.rsplit(": ").next().filter(|_| is_refused);
-                    assert_eq!(
-                        reason, expected,
-                        "{path}, request {at}, JSON: {is_json}: {response}"
-                    );
-                    refusals += usize::from(is_refused);
-                }
-            }
-        }
+        let caller = |is_json| Caller { address, client, token: None, is_json };
+        let counts = tokio::join!(try_tokens(caller(false)), try_tokens(caller(true)));
+        refusals += counts.0 + counts.1;
     }
     let revisions =
         |it: AuthStatusResponse| (it.header.unwrap().revision, it.auth_revision, it.enabled);
