@@ -75,7 +75,7 @@ fn a_scan_misses_no_key_when_the_leader_changes() {
 
 #[test]
 fn watch_notices_a_key_that_was_created_and_deleted() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let (mut watcher, mut writer) = (trio.client(0), trio.client(1));
     for (writes, expected) in [(&["SET a 1", "DEL a"][..], "nil"), (&["SET b 1"], "[nil]")] {
         assert_eq!(watcher.ask("WATCH a"), "OK");
@@ -134,7 +134,7 @@ fn the_data_of_a_killed_member_has_all_its_writes() {
 
 #[test]
 fn published_messages_reach_all_members() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let mut subscribers: Vec<Client> = (0..3).map(|at| trio.client(at)).collect();
     for subscriber in &mut subscribers {
         subscriber.ask("SUBSCRIBE news");

@@ -46,7 +46,7 @@ fn long_scripts_delay_no_reader_and_long_reads_no_writer() {
 
 #[test]
 fn reads_see_transactions_whole_and_no_expired_value() {
-    let (trio, stop) = (Trio::new(), AtomicBool::new(false));
+    let (trio, stop) = (Trio::steady(), AtomicBool::new(false));
     let mut writer = trio.client(0);
     assert_eq!(writer.ask("MSET a 0 b 0"), "OK");
     std::thread::scope(|scope| {

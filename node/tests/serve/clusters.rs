@@ -37,6 +37,12 @@ impl Trio {
         Self::with(&[])
     }
 
+    /// Members for a test that plans no election. With the default heartbeat, a leader that a busy machine pauses for 1.2 s
+    /// is replaced, and the commands in flight get errors.
+    pub fn steady() -> Self {
+        Self::with(&["--cluster-heartbeat", "500ms"])
+    }
+
     pub fn with(options: &[&str]) -> Self {
         let mut trio = Self::unstarted();
         trio.options = options.iter().map(|option| (*option).to_owned()).collect();
@@ -140,7 +146,7 @@ impl Trio {
 
 #[test]
 fn any_member_takes_any_command() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let (mut first, mut second, mut third) = (trio.client(0), trio.client(1), trio.client(2));
     assert_eq!(first.ask("SET greeting hello"), "OK");
     assert_eq!(second.ask("GET greeting"), "'hello'");
@@ -199,7 +205,7 @@ fn the_leader_and_the_members_change_by_command() {
 
 #[test]
 fn transactions_are_watched_over_all_members() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let (mut one, mut other) = (trio.client(0), trio.client(1));
     assert_eq!(one.ask("SET balance 5"), "OK");
     for (change, expected) in [(None, "['5' :6]"), (Some("SET balance 9"), "nil")] {

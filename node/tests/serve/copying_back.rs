@@ -65,7 +65,7 @@ fn keys_return_through_any_member() {
     server.signal("TERM");
     assert!(server.ended().success());
     // An election ends a copy, and a busy machine misses the default heartbeats.
-    let trio = Trio::with(&["--cluster-heartbeat", "500ms"]);
+    let trio = Trio::steady();
     let follower = &trio.servers[(trio.leader(0) + 1) % 3];
     run(&["redis", "copy", &place.db(), &follower.address.to_string(), "--match", "*"], 0);
     let answers =

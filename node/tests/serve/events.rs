@@ -117,7 +117,7 @@ fn a_follower_has_the_events_of_a_leader_without_subscribers() {
 
 #[test]
 fn every_member_has_the_events() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let writer = &trio.servers[(trio.leader(0) + 1) % 3];
     run_script(writer, &Vec::from_iter(&trio.servers));
 }

@@ -76,7 +76,7 @@ fn neither_leader_nor_follower_shows_the_flush_without_the_writes() {
 
 #[test]
 fn no_member_shows_the_flush_without_the_writes() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let at = trio.leader(0);
     let mut writer = trio.client(at);
     assert_eq!(writer.ask(&fill(0)), "OK");

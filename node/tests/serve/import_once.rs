@@ -13,7 +13,7 @@ fn words<'a>(from: &'a str, to: &'a str, options: &'a str) -> Vec<&'a str> {
 
 #[test]
 fn a_second_import_is_refused_through_any_member() {
-    let trio = Trio::with(&["--cluster-heartbeat", "500ms"]);
+    let trio = Trio::steady();
     let Some(redis) = Redis::start(&trio.place) else { return };
     let (from, mut source) = (redis.address.to_string(), Client::to(redis.address));
     assert_eq!(source.ask("SET balance 100"), "OK");

@@ -74,7 +74,7 @@ fn waiters_get_items_in_the_order_of_their_arrival() {
 
 #[test]
 fn a_push_on_one_member_reaches_a_waiter_on_another() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let leader = trio.leader(0);
     let (mut waiter, mut pusher) = (trio.client((leader + 1) % 3), trio.client((leader + 2) % 3));
     assert_eq!(waiter.ask("BLPOP l 0.05"), "nil");
@@ -85,7 +85,7 @@ fn a_push_on_one_member_reaches_a_waiter_on_another() {
 
 #[test]
 fn an_import_into_a_cluster_keeps_lists() {
-    let (place, trio) = (Place::new(), Trio::new());
+    let (place, trio) = (Place::new(), Trio::steady());
     let mut server = Server::start(&place.db(), &[]);
     assert_eq!(server.client().ask("RPUSH l a b"), ":2");
     server.signal("TERM");
@@ -96,7 +96,7 @@ fn an_import_into_a_cluster_keeps_lists() {
 
 #[test]
 fn an_import_into_a_cluster_warns_of_the_users_that_it_leaves() {
-    let (place, trio) = (Place::new(), Trio::new());
+    let (place, trio) = (Place::new(), Trio::steady());
     let address = trio.servers[0].address.to_string();
     for (line, warnings) in [("SET k v", 0), ("ACL SETUSER default >password", 1)] {
         let mut server = Server::start(&place.db(), &[]);
@@ -114,7 +114,7 @@ fn an_import_into_a_cluster_warns_of_the_users_that_it_leaves() {
 
 #[test]
 fn an_import_into_a_cluster_writes_nothing_if_it_cannot_take_all_keys() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let (address, strings) = (
         trio.servers[trio.leader(0)].address.to_string(),
         "for~i=1,3000~do~redis.call('set',i,i)~end",
@@ -123,7 +123,7 @@ fn an_import_into_a_cluster_writes_nothing_if_it_cannot_take_all_keys() {
         [("HSET h f v", "holds a hash"), ("SWAPDB 0 1", "only a part"), ("MOVE 1 1", "only a part")]
     {
         let place = Place::new();
-        let mut server = Server::start(&place.db(), &[]);
+        let mut server = Server::start(&place.db(), &["--script-time", "10m"]);
         assert_eq!(server.client().ask(&format!("EVAL {strings} 0")), "nil");
         assert!(!server.client().ask(last).starts_with('-'));
         server.signal("TERM");

@@ -131,7 +131,7 @@ fn a_dump_goes_into_a_directory_and_back_to_redis() {
 fn a_server_without_psync_goes_through_a_cluster_and_its_export() {
     let place = Place::new();
     let Some(redis) = filled(&place) else { return };
-    let (source, trio) = (redis.address.to_string(), Trio::new());
+    let (source, trio) = (redis.address.to_string(), Trio::steady());
     assert_eq!(
         Client::to(redis.address).ask("ACL SETUSER reader on >word allkeys +@all -psync"),
         "OK"

@@ -75,7 +75,7 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
 
 #[test]
 fn a_member_shows_its_own_clients_and_the_leader_the_commands_of_scripts() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let (leader, other) = (trio.leader(0), (trio.leader(0) + 1) % 3);
     let [mut on_leader, mut on_other] = [leader, other].map(|at| monitor(trio.client(at)));
     let mut client = trio.client(other);

@@ -14,7 +14,7 @@ fn a_server_answers_as_redis_and_valkey_do() {
 
 #[test]
 fn a_member_of_a_cluster_answers_as_redis_and_valkey_do() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     check_table(TABLE, &mut trio.client((trio.leader(0) + 1) % 3));
 }
 

@@ -22,7 +22,7 @@ fn a_server_answers_as_redis_does() {
 
 #[test]
 fn a_member_of_a_cluster_answers_as_redis_does() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let leader = trio.leader(0);
     assert_eq!(trio.client(leader).ask("CONFIG SET stream-node-max-entries 2"), "OK");
     check_table(TABLE, &mut trio.client((leader + 1) % 3));

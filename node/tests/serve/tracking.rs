@@ -112,7 +112,7 @@ fn a_follower_invalidates_and_ends_tracking_with_its_role() {
 
 #[test]
 fn a_member_invalidates_before_it_answers_the_next_command() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let leader = trio.leader(0);
     let (first, second) = (&trio.servers[(leader + 1) % 3], &trio.servers[(leader + 2) % 3]);
     each_change_invalidates(first, second);

@@ -42,7 +42,7 @@ fn answer(client: &mut Client) -> String {
 fn everywhere(scenario: impl Fn([&Server; 3])) {
     let place = Place::new();
     scenario([&Server::start(&place.db(), &[]); 3]);
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let leader = trio.leader(0);
     scenario([1, 2, 0].map(|offset| &trio.servers[(leader + offset) % 3]));
 }
@@ -272,7 +272,7 @@ fn a_short_timeout_does_not_hide_an_item_from_a_new_leader() {
 
 #[test]
 fn the_waiters_of_a_dead_member_take_no_job() {
-    let mut trio = Trio::new();
+    let mut trio = Trio::steady();
     let leader = trio.leader(0);
     let (dead, living) = ((leader + 1) % 3, (leader + 2) % 3);
     let _lost: Vec<_> = (0..3).map(|_| block(&trio.servers[dead], "BLPOP l 0")).collect();

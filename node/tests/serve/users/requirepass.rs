@@ -7,7 +7,7 @@ use crate::common::{Place, Server};
 #[test]
 fn it_replaces_the_password_on_a_server_and_on_all_members() {
     let place = Place::new();
-    let (server, trio) = (Server::start(&place.db(), &[]), Trio::new());
+    let (server, trio) = (Server::start(&place.db(), &[]), Trio::steady());
     let leader = trio.leader(0);
     for (near, far) in
         [(&server, &server), (&trio.servers[(leader + 1) % 3], &trio.servers[leader])]

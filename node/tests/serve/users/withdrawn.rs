@@ -67,7 +67,7 @@ fn on_a_single_server() {
 
 #[test]
 fn on_another_member() {
-    let trio = Trio::new();
+    let trio = Trio::steady();
     let leader = trio.leader(0);
     withdraw(&mut trio.client((leader + 1) % 3), trio.servers[(leader + 2) % 3].address);
 }

@@ -95,11 +95,17 @@ pub struct Trio {
     #[cfg(feature = "archive")]
     pub archive: Option<slotcask::archive::ArchiveOptions>,
     relays: Option<Arc<Relays>>,
+    is_steady: bool,
 }
 
 impl Trio {
     pub fn new() -> Self {
         Self::unstarted().started()
+    }
+
+    /// Members that do not replace a paused leader, for tests whose calls cannot be repeated after an election.
+    pub fn steady() -> Self {
+        Self { is_steady: true, ..Self::unstarted() }.started()
     }
 
     pub fn unstarted() -> Self {
@@ -114,6 +120,7 @@ impl Trio {
             #[cfg(feature = "archive")]
             archive: None,
             relays: None,
+            is_steady: false,
         }
     }
 
@@ -143,6 +150,9 @@ impl Trio {
         #[cfg(feature = "archive")]
         if let Some(archive) = &self.archive {
             options = options.archive(archive.clone());
+        }
+        if self.is_steady {
+            options = options.timing(Duration::from_millis(100), PATIENCE);
         }
         if let Some(relays) = &self.relays {
             options = options.listen(relays.addresses[at].1);

@@ -48,7 +48,7 @@ fn indexes_and_their_guards_survive_both_conversions() {
 
 #[test]
 fn a_member_that_was_away_applies_renames_and_drops() {
-    let mut trio = Trio::new();
+    let mut trio = Trio::steady();
     let [leader, other, away] = trio.roles();
     let live = settled(|| trio.member(other).map::<u32, u32>("live")).unwrap();
     settled(|| trio.member(leader).clear_table("live")).unwrap();
