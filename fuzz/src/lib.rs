@@ -19,7 +19,6 @@ mod mutate;
 mod packed;
 mod panics;
 mod place;
-mod rng;
 mod run;
 mod target;
 pub mod targets;

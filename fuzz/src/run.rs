@@ -3,8 +3,8 @@
 
 use crate::mutate::mutate;
 use crate::panics::catch;
-use crate::rng::Rng;
 use crate::target::{Outcome, Target};
+use fastrand::Rng;
 
 /// Number of accepted inputs to keep besides the seeds, so that mutations accumulate.
 const POOL: usize = 64;
@@ -23,15 +23,15 @@ pub struct Failure {
 /// # Errors
 /// The first input that caused a panic.
 pub fn smoke(target: &Target, seed: u64, executions: u64) -> Result<u64, Failure> {
-    let mut rng = Rng::new(seed);
+    let mut rng = Rng::with_seed(seed);
     let mut pool = (target.seeds)();
     let (seeds, mut accepted) = (pool.len(), 0);
     for _ in 0..executions {
-        let mut input = pool[rng.below(pool.len())].clone();
-        let other = rng.below(pool.len());
+        let mut input = pool[rng.usize(..pool.len())].clone();
+        let other = rng.usize(..pool.len());
         mutate(&mut rng, &mut input, &pool[other], target.layout.as_ref());
         if let Some(reseal) = target.reseal
-            && rng.next() & 7 != 0
+            && rng.u8(..8) != 0
         {
             reseal(&mut input);
         }
@@ -40,13 +40,13 @@ pub fn smoke(target: &Target, seed: u64, executions: u64) -> Result<u64, Failure
             Ok(Outcome::Accepted) => accepted += 1,
             Err(message) => return Err(Failure { message, input }),
         }
-        if rng.next() & 15 != 0 {
+        if rng.u8(..16) != 0 {
             continue;
         }
         if pool.len() < seeds + POOL {
             pool.push(input);
         } else {
-            pool[seeds + rng.below(POOL)] = input;
+            pool[seeds + rng.usize(..POOL)] = input;
         }
     }
     Ok(accepted)

@@ -1,17 +1,8 @@
 //! The library, as a program uses it.
 
-#[path = "../common/alone.rs"]
-mod alone;
-#[path = "../common/mod.rs"]
-mod common;
-#[path = "../common/planted.rs"]
-mod planted;
-#[cfg(unix)]
-#[path = "../common/skip.rs"]
-mod skip;
-
 mod calls;
 mod cask;
+mod common;
 #[cfg(feature = "replication")]
 mod copies;
 #[cfg(feature = "encryption")]
@@ -24,3 +15,7 @@ mod models;
 mod pairs;
 mod processes;
 mod searches;
+
+#[cfg(unix)]
+use slotcask_testing::skip;
+use slotcask_testing::{alone, planted};

@@ -1,10 +1,5 @@
 //! Tests on the simulated disk. Each planted bug names the test that must reveal it.
 
-#[path = "../../../tests/common/alone.rs"]
-mod alone;
-#[path = "../../../tests/common/planted.rs"]
-mod planted;
-
 mod cipher;
 mod crashes;
 mod files;
@@ -13,6 +8,7 @@ mod rotation;
 use crate::EncryptionKeys;
 use slotcask_io::sim::{CrashPlan, Profile, SimEntropy};
 use slotcask_io::{AlignedBuf, Env, OpenMode, Result, SimDisk, SimOptions};
+use slotcask_testing::planted;
 use std::path::Path;
 use std::sync::Arc;
 

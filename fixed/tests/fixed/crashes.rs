@@ -1,10 +1,11 @@
 //! Random writes and checkpoints with power failures at any call, keeping any subset of the unsynced sectors. After
 //! each recovery the table matches the surviving log and can be used.
 
-use crate::common::{Rig, Rng, Wreck, options, schema};
+use crate::common::{Rig, Wreck, options, schema};
 use slotcask_fixed::{Checkpoint, FixedError, FixedOptions, Result};
 use slotcask_format::schema::TableSchema;
 use slotcask_io::sim::{CrashPlan, NamePlan, Profile, SizePlan, WritePlan};
+use slotcask_testing::random::{Random, seed_count};
 
 struct Work {
     rig: Rig,
@@ -12,10 +13,10 @@ struct Work {
 }
 
 impl Work {
-    fn step(&mut self, rng: &mut Rng, keys: u64) -> Result<()> {
+    fn step(&mut self, rng: &mut Random, keys: u64) -> Result<()> {
         let rig = &mut self.rig;
         match rng.below(200) {
-            0..90 => match rig.put(rng.below(keys), rng.next()) {
+            0..90 => match rig.put(rng.below(keys), rng.word()) {
                 Err(FixedError::SlotsExhausted { .. }) => {
                     rig.delete(rng.below(keys));
                 }
@@ -63,8 +64,8 @@ impl Work {
     }
 }
 
-fn plan(rng: &mut Rng) -> CrashPlan {
-    let seed = rng.next();
+fn plan(rng: &mut Random) -> CrashPlan {
+    let seed = rng.word();
     match rng.below(8) {
         0 => CrashPlan::keep_none(),
         1 => CrashPlan::keep_all(),
@@ -73,7 +74,7 @@ fn plan(rng: &mut Rng) -> CrashPlan {
     }
 }
 
-fn crash(rig: Rig, rng: &mut Rng) -> Wreck {
+fn crash(rig: Rig, rng: &mut Random) -> Wreck {
     let (durable, last) = (rig.durable, rig.last());
     let log_end = durable + rng.below(last - durable + 1);
     let disk = rig.disk.crash(&mut plan(rng));
@@ -81,7 +82,7 @@ fn crash(rig: Rig, rng: &mut Rng) -> Wreck {
 }
 
 fn explore(seed: u64, profile: Profile, schema: TableSchema, options: FixedOptions, keys: u64) {
-    let mut rng = Rng(seed);
+    let mut rng = Random(seed);
     let mut work = Work { rig: Rig::new(profile, schema, options), running: None };
     for life in 0..6 {
         let context = format!("seed {seed}, life {life}");
@@ -118,27 +119,23 @@ fn explore(seed: u64, profile: Profile, schema: TableSchema, options: FixedOptio
     }
 }
 
-fn seeds() -> u64 {
-    std::env::var("SLOTCASK_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(60)
-}
-
 #[test]
 fn small_slots() {
-    for seed in 0..seeds() {
+    for seed in 0..seed_count(60) {
         explore(seed, Profile::Sector512, schema(16, 64, 2000), options(), 150);
     }
 }
 
 #[test]
 fn slots_that_straddle_sectors() {
-    for seed in 0..seeds() {
+    for seed in 0..seed_count(60) {
         explore(seed, Profile::Sector512, schema(5, 900, 400), options(), 40);
     }
 }
 
 #[test]
 fn slots_of_several_blocks_without_values_and_odd_keys() {
-    for seed in 0..seeds() / 3 {
+    for seed in 0..seed_count(60) / 3 {
         explore(seed, Profile::Sector512, schema(16, 9000, 60), options(), 20);
         explore(seed, Profile::Sector512, schema(13, 0, 3000), options(), 400);
         explore(seed, Profile::Sector512, schema(1, 1, 50), options(), 80);
@@ -149,7 +146,7 @@ fn slots_of_several_blocks_without_values_and_odd_keys() {
 fn protected_against_torn_pages() {
     // Batches of one page, so that most checkpoints use the area several times.
     let options = FixedOptions { torn_page_protection: true, batch_bytes: 4096, ..options() };
-    for seed in 0..seeds() {
+    for seed in 0..seed_count(60) {
         explore(seed, Profile::Block4k, schema(16, 64, 2000), options, 150);
         explore(seed, Profile::Block4k, schema(16, 9000, 60), options, 20);
     }

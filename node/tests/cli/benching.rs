@@ -1,6 +1,7 @@
 //! `bench` runs its measurements and removes its files.
 
-use crate::common::{Place, finish, slotcask, spawn, wait_until};
+use crate::common::{Place, finish, slotcask, spawn};
+use slotcask_testing::wait::until;
 use std::path::Path;
 use std::process::Command;
 
@@ -39,7 +40,7 @@ fn an_interrupted_run_reports_no_unfinished_phase() {
     let place = Place::new();
     let dir = place.path("bench");
     let child = spawn(&["--json", "bench", &dir, "--seconds", "300", "--log-size", "16M"]);
-    wait_until("the run has begun", || Path::new(&dir).exists());
+    until("the run has begun", || Path::new(&dir).exists());
     assert!(
         Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success()
     );

@@ -1,6 +1,7 @@
 //! Ctrl-C during an export leaves no file, not even a temporary one.
 
-use crate::common::{Place, finish, slotcask, slotcask_with_input, spawn, tsv, wait_until};
+use crate::common::{Place, finish, slotcask, slotcask_with_input, spawn, tsv};
+use slotcask_testing::wait::until;
 use std::path::Path;
 use std::process::Command;
 
@@ -15,7 +16,7 @@ fn leaves_no_part_of_a_file() {
     // Retry if the export ends before the signal arrives.
     for _ in 0..100 {
         let child = spawn(&["export", &db, "t", "--output", &file]);
-        wait_until("the export has begun", || found() > 0);
+        until("the export has begun", || found() > 0);
         let pid = child.id().to_string();
         assert!(Command::new("kill").args(["-INT", &pid]).status().unwrap().success());
         let run = finish(child);

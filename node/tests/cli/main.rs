@@ -47,10 +47,10 @@ mod read_only_directory;
 mod resharded;
 mod round_trip;
 mod salvaged;
-#[path = "../../../tests/common/skip.rs"]
-mod skip;
 mod slow_input;
 mod stated_limit;
 mod table_changes;
 mod ttl;
 mod typed_maps;
+
+use slotcask_testing::skip;

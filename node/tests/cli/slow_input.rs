@@ -1,6 +1,7 @@
 //! Slow input. Rows are written as they arrive, and Ctrl-C ends the wait for more.
 
-use crate::common::{Place, files_ending, finish, slotcask, spawn, wait_until};
+use crate::common::{Place, files_ending, finish, slotcask, spawn};
+use slotcask_testing::wait::until;
 use std::io::Write;
 use std::path::Path;
 use std::process::Command;
@@ -26,7 +27,7 @@ fn rows_are_written_while_more_is_awaited() {
         let mut stdin = child.stdin.take().unwrap();
         // The second row is incomplete.
         write!(stdin, "key1\t{VALUE}\nkey2\tand").unwrap();
-        wait_until("the row is in the log", || is_logged(&db));
+        until("the row is in the log", || is_logged(&db));
 
         let pid = child.id().to_string();
         assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());

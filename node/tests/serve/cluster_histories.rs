@@ -3,13 +3,10 @@
 //!
 //! `SLOTCASK_TEST_FAULTS=N` sets the number of faults, and `SLOTCASK_TEST_FAULT_MS=N` the minimum duration of each.
 
-#[path = "../../../raft/tests/raft/simulation/history.rs"]
-mod history;
-
 use crate::clusters::{Stop, Trio};
 use crate::common::{Client, times, wait_for};
 use crate::relays::Link;
-use history::{Action, Event, is_linearizable};
+use slotcask_testing::history::{Action, Event, is_linearizable};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -69,7 +66,7 @@ fn client(number: u64, address: SocketAddr, shared: &Shared) -> Vec<(u64, Event)
         let returned = if answer.is_empty() { u64::MAX } else { shared.tick() };
         let action = match (kind, answer.as_str()) {
             (0, "OK" | "") => Some(Action::Write(called)),
-            (1, ":1") => Some(Action::Swap(expected, called)),
+            (1, ":1") => Some(Action::Swap(expected, Some(called))),
             (1, "") => Some(Action::MaybeSwap(expected, called)),
             (1, ":0") | (_, "") => None,
             (_, error) if error.starts_with("-TRYAGAIN") || error.starts_with("-LOADING") => None,

@@ -1,9 +1,5 @@
 //! Tests of `slotcask serve` over sockets on 127.0.0.1, one scenario per file.
 
-#[path = "../../../raft/tests/raft/clusters/addresses.rs"]
-mod addresses;
-#[path = "../../../tests/common/alone.rs"]
-mod alone;
 mod answer_memory;
 mod archive_by_hand;
 mod archive_missing;
@@ -64,8 +60,6 @@ mod options;
 mod pages;
 mod pairs;
 mod pipelines;
-#[path = "../../../tests/common/planted.rs"]
-mod planted;
 mod ports;
 mod power_cuts;
 mod promotion;
@@ -73,9 +67,6 @@ mod protocol;
 mod random_commands;
 mod receipts;
 mod redis_types_feature;
-#[expect(dead_code, reason = "the tests of the Raft library use the rest")]
-#[path = "../../../raft/tests/raft/clusters/relays.rs"]
-mod relays;
 mod replicated;
 mod replies;
 mod resting_copy;
@@ -92,8 +83,6 @@ mod several_shards;
 mod shards;
 mod shared_rounds;
 mod shutdown;
-#[path = "../../../tests/common/skip.rs"]
-mod skip;
 mod soak;
 mod sockets;
 mod status;
@@ -119,3 +108,5 @@ mod users;
 mod waiters;
 mod waiting;
 mod watching;
+
+use slotcask_testing::{addresses, alone, planted, relays, skip};

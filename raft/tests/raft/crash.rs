@@ -2,14 +2,14 @@
 //! `SLOTCASK_RAFT_STATES` sets the number of states, `SLOTCASK_RAFT_SEED` the first seed.
 
 use crate::common::explore::explore_with;
-
-fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).ok().map_or(default, |value| value.parse().expect("a number"))
-}
+use slotcask_testing::random::number_in;
 
 #[test]
 pub fn a_log_is_one_of_its_states_after_every_power_loss() {
-    let (seed, states) = (number("SLOTCASK_RAFT_SEED", 1), number("SLOTCASK_RAFT_STATES", 3000));
+    let (seed, states) = (
+        number_in("SLOTCASK_RAFT_SEED").unwrap_or(1),
+        number_in("SLOTCASK_RAFT_STATES").unwrap_or(3000),
+    );
     match explore_with(seed, states, crate::planted::begin_case) {
         Ok(tally) => {
             assert!(tally.states >= states && tally.second > 0, "{tally:?}");

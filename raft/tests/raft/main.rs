@@ -1,11 +1,7 @@
 //! The Raft log, its state machines, and clusters.
 
-#[path = "../../../tests/common/alone.rs"]
-mod alone;
 #[path = "../common/mod.rs"]
 mod common;
-#[path = "../../../tests/common/planted.rs"]
-mod planted;
 
 #[cfg(feature = "cluster")]
 mod clusters;
@@ -26,3 +22,5 @@ mod refusals;
 #[cfg(feature = "cluster")]
 mod simulation;
 mod space;
+
+use slotcask_testing::{alone, planted};

@@ -14,6 +14,7 @@ use slotcask_raft::store::{Command, Operation, Payload, Reply};
 use slotcask_raft::{
     ENTRY_LEN_MAX, Entry, Error, GroupId, LogId, RaftLog, RaftLogConfig, Result, Vote,
 };
+use slotcask_testing::files::copy_dir;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -39,10 +40,7 @@ fn payload(len: usize) -> Bytes {
 /// Copies the files in the state that `kill -9` leaves.
 fn copy_of(dir: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
-    for file in std::fs::read_dir(dir).unwrap() {
-        let file = file.unwrap();
-        std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
-    }
+    copy_dir(dir, copy.path());
     copy
 }
 

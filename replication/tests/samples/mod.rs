@@ -4,10 +4,6 @@
 
 #![allow(dead_code, reason = "each user of this module needs a part of it")]
 
-#[path = "../../../base/format/tests/samples/dump.rs"]
-pub mod dump;
-#[path = "../../../base/format/tests/samples/markers.rs"]
-pub mod markers;
 pub mod page;
 
 use slotcask_format::StoreId;
@@ -21,24 +17,13 @@ use slotcask_replication::wire::{
     InfoHeader, ResumePayload, ShardInfo, SlotBatch, SyncPayload, SyncRequest, Upstream,
     UpstreamHeader, Verdict,
 };
+use slotcask_testing::golden::Golden;
 
 const STORE: StoreId = StoreId(*b"golden-store-id!");
 /// Shard of all samples.
 const SHARD: u8 = 2;
 /// 2026-01-01 in milliseconds since 1970.
 const TIME_MS: u64 = 1_767_225_600_000;
-
-/// One golden file.
-pub struct Golden {
-    /// Name without version and file extension.
-    pub name: &'static str,
-    /// Description of the file's content.
-    pub about: &'static str,
-    /// Its bytes.
-    pub bytes: Vec<u8>,
-    /// Layouts in it, with their offsets.
-    pub parts: Vec<(usize, Layout)>,
-}
 
 /// All golden files of this version.
 pub fn all() -> Vec<Golden> {

@@ -1,18 +1,16 @@
 //! Renders the parts of `docs/internals/PROTOCOL.md` that are generated from the code.
 
-use super::{Golden, dump, markers};
 use slotcask_replication::decision::{CASES, Decision};
 use slotcask_replication::follower::FollowerLimits;
 use slotcask_replication::leader::LeaderLimits;
 use slotcask_replication::reconnect::{RECONNECT_MAX, RECONNECT_MIN};
 use slotcask_replication::wire::{ErrorCode, FrameKind, Verdict, tables};
+use slotcask_testing::golden::{Goldens, dump};
 use std::fmt::Write;
 
-/// Returns `page` with all generated parts updated.
-///
-/// # Errors
-/// A description of the problem if the markers are invalid.
-pub fn render(page: &str, goldens: &[Golden]) -> Result<String, String> {
+/// Returns the samples, and the generated parts of the page.
+pub fn goldens() -> Goldens {
+    let samples = super::all();
     let mut parts = vec![
         ("decisions".to_owned(), decisions()),
         ("errors".to_owned(), errors()),
@@ -22,8 +20,9 @@ pub fn render(page: &str, goldens: &[Golden]) -> Result<String, String> {
     for layout in tables() {
         parts.push((format!("layout:{}", layout.name), layout.markdown()));
     }
-    parts.push(("goldens".to_owned(), dump::links(goldens, "replication/golden")));
-    markers::render(page, parts)
+    parts.push(("goldens".to_owned(), dump::links(&samples, "replication/golden")));
+    let (root, page) = (env!("CARGO_MANIFEST_DIR"), "../docs/internals/PROTOCOL.md");
+    Goldens { root, page, example: "protocol", samples, parts }
 }
 
 fn table(head: &str, rows: impl Iterator<Item = String>) -> String {

@@ -24,7 +24,6 @@ pub mod mutants;
 pub mod op;
 pub mod pairs;
 pub mod race;
-pub mod random;
 pub mod reader;
 pub mod replicate;
 pub mod resurrect;
@@ -33,3 +32,5 @@ pub mod suite;
 pub mod tables;
 pub mod verdict;
 pub mod waves;
+
+pub use slotcask_testing::random;

@@ -1,8 +1,10 @@
 //! Batches are atomic, for all kinds of changes and at every power loss.
 
-use crate::common::{ROOT, b, crash, crash_keeping_all, reopen, store, table, tiny, world};
+use crate::common::{
+    ROOT, b, crash, crash_keeping_all, reopen, store, table, timed_world, tiny, world,
+};
 use slotcask::{Error, TableOptions, WriteOptions};
-use slotcask_io::sim::{CrashPlan, SimClock, env_of};
+use slotcask_io::sim::{CrashPlan, env_of};
 use std::time::Duration;
 
 #[test]
@@ -167,9 +169,7 @@ fn a_batch_knows_nothing_of_other_stores() {
 
 #[test]
 fn a_batch_with_a_time_to_live_puts_values_that_vanish() {
-    let (mut env, disk) = world(40);
-    let clock = std::sync::Arc::new(SimClock::new());
-    env.clock = clock.clone();
+    let (env, disk, clock) = timed_world(40);
     let store = tiny(1).open_in(env.clone(), ROOT).unwrap();
     let slots = store.create_table("slots", TableOptions::fixed(8, 8).deadlines(true)).unwrap();
     let plain = table(&store, "plain");

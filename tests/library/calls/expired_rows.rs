@@ -1,35 +1,20 @@
 //! Expired rows are removed as fast as they were written: expiry records list them by hash, so the removal reads no
 //! row.
 
-use crate::common::{ROOT, tiny};
+use crate::common::{World, calls_of, seal, settle, tiny};
 use slotcask::changes::{Action, Next};
-use slotcask::{CaskOptions, CaskTable, Durability, Store, WriteOptions};
-use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::Arc;
+use slotcask::{CaskOptions, CaskTable, Durability, Options, WriteOptions};
+use slotcask_io::sim::OpKind;
 use std::time::Duration;
 
 const ROWS: u32 = 3000;
 
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
+fn options() -> Options {
+    tiny(1).segment_size(1 << 20).log_size(8 << 20).value_cache(0).durability(Durability::Buffered)
 }
 
-impl World {
-    fn new() -> Self {
-        Self { disk: SimDisk::new(SimOptions::default()), clock: Arc::new(SimClock::new()) }
-    }
-
-    fn open(&self) -> Store {
-        let env = Env { clock: self.clock.clone(), ..env_of(1, &self.disk) };
-        let options = tiny(1).segment_size(1 << 20).log_size(8 << 20).value_cache(0);
-        options.durability(Durability::Buffered).open_in(env, ROOT).unwrap()
-    }
-
-    fn reads(&self) -> u64 {
-        self.disk.op_count(OpFilter::Kind(OpKind::Read))
-    }
+fn reads(world: &World) -> u64 {
+    calls_of(&world.disk, OpKind::Read)
 }
 
 fn fill(table: &CaskTable, keys: std::ops::Range<u32>, ttl: Option<Duration>) {
@@ -39,27 +24,22 @@ fn fill(table: &CaskTable, keys: std::ops::Range<u32>, ttl: Option<Duration>) {
     }
 }
 
-fn settle(store: &Store) {
-    while store.poll().unwrap() {}
-}
-
 #[test]
 fn expired_rows_leave_without_being_read() {
     for ordered in [false, true] {
-        let world = World::new();
+        let world = World::new(options());
         let store = world.open();
         let table = store.create_cask("c", &CaskOptions::new().ordered(ordered)).unwrap();
         fill(&table, 0..ROWS, Some(Duration::from_secs(2)));
         fill(&table, ROWS..ROWS + 10, None);
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
-        let before = world.reads();
+        seal(&store);
+        let before = reads(&world);
         world.clock.advance(Duration::from_secs(4));
         settle(&store);
         assert_eq!(table.len(), 10);
         assert_eq!(store.stats().unwrap().shards[0].expired, u64::from(ROWS));
         // Merges read files in large pieces, so the number of reads is small.
-        let reads = world.reads() - before;
+        let reads = reads(&world) - before;
         assert!(reads < u64::from(ROWS) / 50, "{reads} reads for {ROWS} rows");
         if ordered {
             let left: Vec<_> = table.scan().unwrap().keys().map(|key| key.unwrap()).collect();
@@ -75,7 +55,7 @@ fn expired_rows_leave_without_being_read() {
 
 #[test]
 fn a_row_that_was_written_again_does_not_leave_with_the_old_one() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let table = store.cask("c").unwrap();
     fill(&table, 0..200, Some(Duration::from_secs(2)));
@@ -93,7 +73,7 @@ fn a_row_that_was_written_again_does_not_leave_with_the_old_one() {
 
 #[test]
 fn readers_of_the_log_are_told_which_keys_expired() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let table = store.cask("c").unwrap();
     fill(&table, 0..300, Some(Duration::from_secs(2)));
@@ -118,23 +98,22 @@ fn readers_of_the_log_are_told_which_keys_expired() {
 
 #[test]
 fn a_table_of_expired_rows_is_empty_without_reading_them_all() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let table = store.cask("c").unwrap();
     fill(&table, 0..ROWS, Some(Duration::from_secs(2)));
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     world.clock.advance(Duration::from_secs(4));
-    let before = world.reads();
+    let before = reads(&world);
     assert!(table.is_empty());
-    assert!(world.reads() - before <= 20, "{} reads", world.reads() - before);
+    assert!(reads(&world) - before <= 20, "{} reads", reads(&world) - before);
     fill(&table, ROWS..ROWS + 1, None);
     assert!(!table.is_empty());
 }
 
 #[test]
 fn expired_rows_do_not_count() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let (numbers, texts) =
         (store.map::<u64, u64>("numbers").unwrap(), store.map::<String, String>("texts").unwrap());
@@ -166,7 +145,7 @@ fn expired_rows_do_not_count() {
 
 #[test]
 fn catalogue_changes_go_on_between_the_steps_of_a_merge() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let table = store.cask("c").unwrap();
     let merges = || store.stats().unwrap().shards[0].merges;
@@ -177,21 +156,20 @@ fn catalogue_changes_go_on_between_the_steps_of_a_merge() {
         for key in (0..20_000).chain((0..80_000_u32).map(key)) {
             table.put(key.to_le_bytes(), [7; 300]).unwrap();
         }
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
-        let (before, first, mut spans) = (merges(), world.reads(), Vec::new());
+        seal(&store);
+        let (before, first, mut spans) = (merges(), reads(&world), Vec::new());
         std::thread::scope(|scope| {
             let merging = scope.spawn(|| store.merge().unwrap());
             while !merging.is_finished() {
-                let began = world.reads();
+                let began = reads(&world);
                 store.create_cask("d", &CaskOptions::new()).unwrap();
-                spans.push((began, world.reads()));
+                spans.push((began, reads(&world)));
                 store.drop_table("d").unwrap();
             }
             assert!(merging.join().unwrap());
         });
         assert!(merges() > before);
-        spans.iter().any(|(began, ended)| first < *began && *ended < world.reads())
+        spans.iter().any(|(began, ended)| first < *began && *ended < reads(&world))
     };
     // On a busy machine, a merge can end while this thread waits for a processor.
     assert!((0..20).any(|_| changes_within_merge()), "no change within any merge");

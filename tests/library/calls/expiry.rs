@@ -2,8 +2,8 @@
 //! them. Expiry is exact across openings, crashes and changes of the clock. Expiry times can be read, changed and
 //! removed.
 
-use crate::common::{ROOT, crash, tiny};
-use slotcask::{CaskOptions, CaskTable, Error, Expiry, Options, Result, Store, Table};
+use crate::common::{ROOT, Running, World, both_kinds, first_shard, settle, tiny};
+use slotcask::{CaskOptions, CaskTable, Error, Expiry, Options, Result, Table};
 use slotcask::{FixedMap, TableOptions, WriteOptions};
 use slotcask_io::sim::{SimClock, env_of};
 use slotcask_io::{Clock, Env, SimDisk, SimOptions, SystemClock};
@@ -77,51 +77,13 @@ impl Any {
     }
 }
 
-/// A store with a simulated clock, and a table of each kind.
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
-    store: Store,
+fn tables(world: &Running) -> [Any; 2] {
+    let (fixed, cask) = (world.store.open_table("f"), world.store.open_cask("c"));
+    [Any::Fixed(fixed.unwrap()), Any::Cask(cask.unwrap())]
 }
 
-impl World {
-    fn new() -> Self {
-        let disk = SimDisk::new(SimOptions::default());
-        let clock = Arc::new(SimClock::new());
-        let store = open(&disk, &clock);
-        store.create_table("f", TableOptions::fixed(4, 4).deadlines(true)).unwrap();
-        store.create_cask("c", &CaskOptions::new()).unwrap();
-        Self { disk, clock, store }
-    }
-    fn tables(&self) -> [Any; 2] {
-        let (fixed, cask) = (self.store.open_table("f"), self.store.open_cask("c"));
-        [Any::Fixed(fixed.unwrap()), Any::Cask(cask.unwrap())]
-    }
-    fn reopen(self) -> Self {
-        self.store.close().unwrap();
-        let store = open(&self.disk, &self.clock);
-        Self { store, ..self }
-    }
-    /// Simulates a power loss that keeps only synced writes.
-    fn crash(self) -> Self {
-        let disk = crash(&self.disk);
-        let store = open(&disk, &self.clock);
-        Self { disk, clock: self.clock, store }
-    }
-    fn settle(&self) {
-        while self.store.poll().unwrap() {}
-    }
-    fn expired(&self) -> u64 {
-        self.store.stats().unwrap().shards[0].expired
-    }
-    fn advance(&self, ms: u64) {
-        self.clock.advance(Duration::from_millis(ms));
-    }
-}
-
-fn open(disk: &SimDisk, clock: &Arc<SimClock>) -> Store {
-    let env = Env { clock: clock.clone(), ..env_of(1, disk) };
-    tiny(1).open_in(env, ROOT).unwrap()
+fn advance(world: &World, ms: u64) {
+    world.clock.advance(Duration::from_millis(ms));
 }
 
 fn ttl(ms: u64) -> WriteOptions {
@@ -134,19 +96,19 @@ fn stay() -> WriteOptions {
 
 #[test]
 fn a_value_is_there_until_its_deadline_and_for_nobody_after_it() {
-    let world = World::new();
-    for table in world.tables() {
+    let world = both_kinds(4);
+    for table in tables(&world) {
         for key in 0..20 {
             table.put(key, b"soon", &ttl(10_000)).unwrap();
         }
         table.put(20, b"stay", &stay()).unwrap();
         table.put(21, b"soon", &ttl(10_000)).unwrap();
         table.put(21, b"stay", &stay()).unwrap();
-        world.advance(9_990);
+        advance(&world, 9_990);
         assert_eq!(table.get(7).as_deref(), Some(&b"soon"[..]));
         let left = table.expiry(7).unwrap().left().unwrap();
         assert!(left <= Duration::from_millis(10) && left > Duration::ZERO, "{left:?}");
-        world.advance(11);
+        advance(&world, 11);
         for key in 0..20 {
             table.assert_gone(key);
         }
@@ -161,13 +123,13 @@ fn a_value_is_there_until_its_deadline_and_for_nobody_after_it() {
             assert_eq!(table.compare_and_swap(1_u32.to_le_bytes(), None, Some(b"more")).unwrap(), Ok(()));
             assert_eq!(table.update(2_u32.to_le_bytes(), |_| Some(b"more".to_vec())).unwrap(), Some(b"more".to_vec()));
         });
-        world.advance(2_000);
-        world.settle();
+        advance(&world, 2_000);
+        settle(&world.store);
         assert_eq!(table.len(), 5);
     }
-    assert_eq!(world.expired(), 34);
+    assert_eq!(first_shard(&world.store).expired, 34);
     let world = world.crash();
-    for table in world.tables() {
+    for table in tables(&world) {
         assert_eq!(table.len(), 5);
         for key in [0, 1, 2, 20, 21] {
             assert!(table.get(key).is_some());
@@ -178,8 +140,8 @@ fn a_value_is_there_until_its_deadline_and_for_nobody_after_it() {
 
 #[test]
 fn deadlines_are_read_moved_and_cleared() {
-    let world = World::new();
-    for table in world.tables() {
+    let world = both_kinds(4);
+    for table in tables(&world) {
         assert_eq!(table.expiry(1), None);
         assert_eq!(table.expire_in(1, Duration::from_secs(1)).unwrap(), None);
         assert_eq!(table.get(1), None);
@@ -194,19 +156,19 @@ fn deadlines_are_read_moved_and_cleared() {
         // Set a later expiry time, an earlier one, none, and a near one.
         let moved = table.expire_at(1, deadline_ms + 50_000).unwrap().unwrap();
         assert_eq!(moved.deadline_ms(), Some(deadline_ms));
-        world.advance(20_000);
-        world.settle();
+        advance(&world, 20_000);
+        settle(&world.store);
         assert_eq!(table.get(1).as_deref(), Some(&b"some"[..]));
         table.expire_in(1, Duration::from_secs(5)).unwrap().unwrap();
         assert!(table.persist(1).unwrap().left().unwrap() <= Duration::from_secs(5));
-        world.advance(90_000);
-        world.settle();
+        advance(&world, 90_000);
+        settle(&world.store);
         assert_eq!(table.expiry(1), Some(Expiry::Never));
         table.expire_in(1, Duration::from_secs(1)).unwrap().unwrap();
-        world.advance(1_001);
+        advance(&world, 1_001);
         table.assert_gone(1);
-        world.advance(2_000);
-        world.settle();
+        advance(&world, 2_000);
+        settle(&world.store);
         assert_eq!(table.len(), 0);
         for (name, wrong) in [
             ("zero", table.expire_in(1, Duration::ZERO)),
@@ -225,13 +187,13 @@ fn deadlines_are_read_moved_and_cleared() {
 /// Expiry times and remaining times are both computed from the machine's clock.
 #[test]
 fn the_store_does_not_lag_behind_the_clock_by_a_fraction_of_a_millisecond() {
-    let world = World::new();
+    let world = both_kinds(4);
     world.clock.advance(Duration::from_micros(900));
     let world = world.reopen();
     for step in 0..10 {
         world.clock.advance(Duration::from_micros(170));
         let deadline_ms = world.clock.wall_ms() + 10_000;
-        for table in world.tables() {
+        for table in tables(&world) {
             table.put(step, b"soon", &WriteOptions::new().deadline_ms(deadline_ms)).unwrap();
             let left = table.expiry(step).and_then(|expiry| expiry.left()).unwrap();
             assert!(left <= Duration::from_secs(10), "{left:?}");
@@ -241,63 +203,63 @@ fn the_store_does_not_lag_behind_the_clock_by_a_fraction_of_a_millisecond() {
 
 #[test]
 fn reopenings_and_crashes_keep_deadlines() {
-    let mut world = World::new();
-    for table in world.tables() {
+    let mut world = both_kinds(4);
+    for table in tables(&world) {
         table.put(1, b"slot", &ttl(100_000)).unwrap();
         table.put(2, b"slot", &ttl(10_000)).unwrap();
     }
     world.store.checkpoint().unwrap();
-    for table in world.tables() {
+    for table in tables(&world) {
         table.put(3, b"log ", &ttl(100_000)).unwrap();
         table.put(4, b"log ", &ttl(10_000)).unwrap();
         table.expire_in(1, Duration::from_secs(200)).unwrap();
     }
-    let before: Vec<_> = world.tables().iter().map(|table| table.expiry(1)).collect();
-    let deadlines = |world: &World| -> Vec<_> {
-        world.tables().iter().map(|table| table.expiry(1).unwrap().deadline_ms()).collect()
+    let before: Vec<_> = tables(&world).iter().map(|table| table.expiry(1)).collect();
+    let deadlines = |world: &Running| -> Vec<_> {
+        tables(&world).iter().map(|table| table.expiry(1).unwrap().deadline_ms()).collect()
     };
     for round in 0..4 {
         world = if round % 2 == 0 { world.crash() } else { world.reopen() };
         let expected: Vec<_> = before.iter().map(|expiry| expiry.unwrap().deadline_ms()).collect();
         assert_eq!(deadlines(&world), expected);
-        for table in world.tables() {
+        for table in tables(&world) {
             assert!(table.get(2).is_some() && table.get(4).is_some());
         }
     }
-    world.advance(12_000);
+    advance(&world, 12_000);
     // After an opening, expiry continues with the first write.
-    for table in world.tables() {
+    for table in tables(&world) {
         table.assert_gone(2);
         table.assert_gone(4);
         table.put(9, b"here", &stay()).unwrap();
     }
-    world.settle();
-    assert_eq!(world.expired(), 4);
-    for table in world.tables() {
+    settle(&world.store);
+    assert_eq!(first_shard(&world.store).expired, 4);
+    for table in tables(&world) {
         assert_eq!(table.len(), 3);
     }
 }
 
 #[test]
 fn a_clock_that_is_set_moves_no_deadline_and_brings_nothing_back() {
-    let mut world = World::new();
+    let mut world = both_kinds(4);
     let start = world.clock.wall_ms();
-    for table in world.tables() {
+    for table in tables(&world) {
         table.put(1, b"soon", &ttl(10_000)).unwrap();
         table.put(2, b"late", &ttl(1_000_000)).unwrap();
     }
     // Set the wall clock back and forth. The time of an open store follows the monotonic clock.
     world.clock.set_wall_ms(start - 86_400_000);
-    world.advance(9_000);
+    advance(&world, 9_000);
     world.clock.set_wall_ms(start + 86_400_000);
-    for table in world.tables() {
+    for table in tables(&world) {
         assert!(table.get(1).is_some());
         table.put(3, b"soon", &ttl(500)).unwrap();
     }
     world.store.checkpoint().unwrap();
     world.clock.set_wall_ms(start - 86_400_000);
-    world.advance(1_001);
-    for table in world.tables() {
+    advance(&world, 1_001);
+    for table in tables(&world) {
         table.assert_gone(1);
         table.assert_gone(3);
         // The record of this put has the current time of the store.
@@ -306,7 +268,7 @@ fn a_clock_that_is_set_moves_no_deadline_and_brings_nothing_back() {
     for round in 0..4 {
         // The expired keys are not removed yet, and the wall clock is a day behind.
         world = if round % 2 == 0 { world.crash() } else { world.reopen() };
-        for table in world.tables() {
+        for table in tables(&world) {
             table.assert_gone(1);
             table.assert_gone(3);
             assert!(table.expiry(2).unwrap().left().unwrap() > Duration::from_secs(900));
@@ -358,8 +320,8 @@ fn what_vanishes_is_taken_out_soon_after_an_opening_whose_clock_is_behind() {
 
 #[test]
 fn slots_that_vanished_are_used_again_and_many_are_taken_out_in_a_few_rounds() {
-    let world = World::new();
-    let [fixed, _] = world.tables();
+    let world = both_kinds(4);
+    let [fixed, _] = tables(&world);
     let Any::Fixed(table) = &fixed else { unreachable!("the first is fixed") };
     for round in 0..5_u32 {
         for chunk in 0..20_u32 {
@@ -368,10 +330,10 @@ fn slots_that_vanished_are_used_again_and_many_are_taken_out_in_a_few_rounds() {
                 .collect();
             table.put_many_with(&pairs, &ttl(1000)).unwrap();
         }
-        world.advance(5000);
-        world.settle();
+        advance(&world, 5000);
+        settle(&world.store);
         assert_eq!(table.len(), 0);
-        assert_eq!(world.expired(), u64::from(round + 1) * 10_000);
+        assert_eq!(first_shard(&world.store).expired, u64::from(round + 1) * 10_000);
     }
     let stats = world.store.stats().unwrap();
     assert_eq!(stats.shards[0].expiry_bytes, 0);
@@ -380,8 +342,8 @@ fn slots_that_vanished_are_used_again_and_many_are_taken_out_in_a_few_rounds() {
 
 #[test]
 fn clearing_and_dropping_tables_leaves_deadlines_of_nothing() {
-    let world = World::new();
-    let [fixed, cask] = world.tables();
+    let world = both_kinds(4);
+    let [fixed, cask] = tables(&world);
     for key in 0..100 {
         fixed.put(key, b"soon", &ttl(1000)).unwrap();
         cask.put(key, b"soon", &ttl(1000)).unwrap();
@@ -390,9 +352,9 @@ fn clearing_and_dropping_tables_leaves_deadlines_of_nothing() {
     world.store.drop_table("c").unwrap();
     fixed.put(5, b"stay", &stay()).unwrap();
     fixed.put(6, b"late", &ttl(60_000)).unwrap();
-    world.advance(5000);
-    world.settle();
-    assert_eq!((fixed.len(), world.expired()), (2, 0));
+    advance(&world, 5000);
+    settle(&world.store);
+    assert_eq!((fixed.len(), first_shard(&world.store).expired), (2, 0));
     assert!(world.store.stats().unwrap().shards[0].expiry_bytes > 0);
 }
 
@@ -420,7 +382,7 @@ fn memory_of_deadlines_is_bounded_however_often_values_are_put() {
 
 #[test]
 fn a_table_without_deadlines_says_so_and_answers_never() {
-    let world = World::new();
+    let world = both_kinds(4);
     let table = world.store.create_table("plain", TableOptions::fixed(4, 4)).unwrap();
     let key = 1_u32.to_le_bytes();
     table.put(key, b"stay").unwrap();
@@ -442,7 +404,7 @@ fn a_table_without_deadlines_says_so_and_answers_never() {
 
 #[test]
 fn typed_maps_have_deadlines_too() {
-    let world = World::new();
+    let world = both_kinds(4);
     let map: FixedMap<u32, u32> = FixedMap::of(world.store.open_table("f").unwrap()).unwrap();
     map.put_with(&1, &10, &ttl(1000)).unwrap();
     map.put(&2, &20).unwrap();
@@ -450,7 +412,7 @@ fn typed_maps_have_deadlines_too() {
     assert!(map.persist(&2).unwrap().unwrap().left().is_some());
     let far = world.clock.wall_ms() + 100_000;
     assert_eq!(map.expire_at(&2, far).unwrap(), Some(Expiry::Never));
-    world.advance(1001);
+    advance(&world, 1001);
     assert_eq!((map.get(&1).unwrap(), map.get(&2).unwrap()), (None, Some(20)));
     assert_eq!((map.get_durable(&1).unwrap(), map.contains(&1).unwrap()), (None, false));
     assert_eq!(map.get_many(&[1, 2]).unwrap(), [None, Some(20)]);

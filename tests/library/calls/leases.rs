@@ -1,7 +1,7 @@
 //! Guarantees of leases for their holders, for writers and for readers. `docs/library/LEASES.md` has the rules. Most tests
 //! describe a mistake that other implementations of time to live make.
 
-use crate::common::{ROOT, assert_says, b, crash, files_named, tiny};
+use crate::common::{ROOT, assert_says, b, crash, files_named, seal, tiny};
 use crate::planted;
 use slotcask::changes::{Action, Next};
 use slotcask::{
@@ -269,8 +269,7 @@ fn leases_that_cannot_be_read_are_an_error_and_nothing_goes() {
     let world = World::new();
     let id = world.granted(1);
     // Move the record out of the log, which an opening reads.
-    world.store.rotate().unwrap();
-    world.store.checkpoint().unwrap();
+    seal(&world.store);
     world.store.close().unwrap();
     // Find the row of the lease by its key and its time to live.
     let row = [&id.get().to_le_bytes()[..], &10_000_u64.to_le_bytes()].concat();

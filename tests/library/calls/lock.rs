@@ -1,20 +1,15 @@
 //! `Lock`: one holder at a time, with ascending tokens.
 
-use crate::common::{ROOT, reopen, tiny};
+use crate::common::{World, reopen, tiny};
 use slotcask::{CaskOptions, Error, Lock, Options, WriteOptions};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::Arc;
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(10);
 
 #[test]
 fn one_holds_it_and_tokens_rise_over_releases_losses_and_restarts() {
-    let disk = SimDisk::new(SimOptions::default());
-    let clock = Arc::new(SimClock::new());
-    let env = Env { clock: clock.clone(), ..env_of(1, &disk) };
-    let store = tiny(2).open_in(env, ROOT).unwrap();
+    let world = World::new(tiny(2));
+    let (store, disk, clock) = (world.open(), world.disk, world.clock);
     let table = store.create_cask("locks", &CaskOptions::new()).unwrap();
     let lock = Lock::new(&table, "job", TTL);
     let first = lock.try_acquire("a").unwrap().unwrap();

@@ -1,9 +1,9 @@
 //! Opening a store that is open elsewhere waits for the configured timeout.
 
-use crate::common::{ROOT, b, table, tiny, world};
+use crate::common::{ROOT, b, calls_of, table, tiny, world};
 use slotcask::tools;
 use slotcask::{Error, Store};
-use slotcask_io::sim::{OpFilter, OpKind, env_of};
+use slotcask_io::sim::{OpKind, env_of};
 use slotcask_io::{Env, SimDisk, SystemClock};
 use std::path::Path;
 use std::sync::Arc;
@@ -18,18 +18,14 @@ fn open_store() -> (Store, SimDisk, Env) {
     (store, disk, env)
 }
 
-fn attempts(disk: &SimDisk) -> u64 {
-    disk.op_count(OpFilter::Kind(OpKind::Lock))
-}
-
 #[test]
 fn a_store_that_is_closed_in_time_is_opened() {
     let (store, disk, env) = open_store();
-    let before = attempts(&disk);
+    let before = calls_of(&disk, OpKind::Lock);
     std::thread::scope(|scope| {
         let opener = scope
             .spawn(|| tiny(1).lock_timeout(Duration::from_secs(3600)).open_in(env.clone(), ROOT));
-        while attempts(&disk) == before {
+        while calls_of(&disk, OpKind::Lock) == before {
             std::thread::yield_now();
         }
         store.close().unwrap();
@@ -43,20 +39,20 @@ fn without_a_timeout_it_is_refused_at_the_first_attempt() {
     let (_store, disk, env) = open_store();
     // A writer also tests whether the holder is only a reader that looks at the lock.
     for (options, calls) in [(tiny(1), 2), (tiny(1).lock_out_writers(), 1)] {
-        let before = attempts(&disk);
+        let before = calls_of(&disk, OpKind::Lock);
         let answer = options.lock_timeout(Duration::ZERO).open_in(env.clone(), ROOT);
         assert!(matches!(answer, Err(Error::Locked { .. })));
-        assert_eq!(attempts(&disk), before + calls);
+        assert_eq!(calls_of(&disk, OpKind::Lock), before + calls);
     }
 }
 
 #[test]
 fn a_timeout_ends() {
     let (_store, disk, env) = open_store();
-    let before = attempts(&disk);
+    let before = calls_of(&disk, OpKind::Lock);
     let answer = tiny(1).lock_timeout(Duration::from_millis(300)).open_in(env, ROOT);
     assert!(matches!(answer, Err(Error::Locked { .. })));
-    assert!(attempts(&disk) > before + 1);
+    assert!(calls_of(&disk, OpKind::Lock) > before + 1);
 }
 
 #[test]
@@ -103,9 +99,9 @@ fn a_repair_holds_the_lock_from_its_first_look() {
     let env = env_of(7, &image);
     let plan = tools::repair(&env, Path::new(ROOT), true).unwrap();
     assert_eq!((plan.actions.len(), plan.beyond_repair.len()), (2, 0), "{plan:?}");
-    let before = attempts(&image);
+    let before = calls_of(&image, OpKind::Lock);
     assert_eq!(tools::repair(&env, Path::new(ROOT), false).unwrap().actions, plan.actions);
-    assert_eq!(attempts(&image), before + 1, "locked once, for all of it");
+    assert_eq!(calls_of(&image, OpKind::Lock), before + 1, "locked once, for all of it");
     assert!(tools::repair(&env, Path::new(ROOT), true).unwrap().actions.is_empty());
     // The lock was released.
     drop(tiny(1).open_in(env, ROOT).unwrap());

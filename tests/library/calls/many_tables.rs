@@ -1,9 +1,9 @@
 //! Thousands of tables with one row each need no files, and no syncs beyond those of their rows. Reopening the store
 //! takes few reads. A table gets files only when it grows.
 
-use crate::common::{ROOT, b, files_named, tiny};
+use crate::common::{ROOT, b, calls_of, files_named, tiny};
 use slotcask::{Durability, Options, Store, TableOptions, WriteOptions, tools};
-use slotcask_io::sim::{OpFilter, OpKind, env_of};
+use slotcask_io::sim::{OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
 
 const TABLES: u64 = 1000;
@@ -14,10 +14,6 @@ fn options(shards: u32) -> Options {
 
 fn open(disk: &SimDisk, shards: u32) -> Store {
     options(shards).open_in(env_of(1, disk), ROOT).unwrap()
-}
-
-fn count(disk: &SimDisk, kind: OpKind) -> u64 {
-    disk.op_count(OpFilter::Kind(kind))
 }
 
 /// Creates two maps with one row each: numbers in a fixed table, and texts in a cask table.
@@ -44,9 +40,9 @@ fn many_maps_cost_as_much_as_their_rows() {
         let disk = SimDisk::new(SimOptions::default());
         let store = open(&disk, shards);
         put(&store, 0, &WriteOptions::new());
-        let (files, syncs) = (disk.files().len(), count(&disk, OpKind::Sync));
+        let (files, syncs) = (disk.files().len(), calls_of(&disk, OpKind::Sync));
         (1..TABLES).for_each(|number| put(&store, number, &WriteOptions::new()));
-        let syncs = count(&disk, OpKind::Sync) - syncs;
+        let syncs = calls_of(&disk, OpKind::Sync) - syncs;
         // One sync per row. With several shards, creating a table also syncs each shard.
         let each = if shards == 1 { 1 } else { 1 + u64::from(shards) };
         assert!(
@@ -58,13 +54,13 @@ fn many_maps_cost_as_much_as_their_rows() {
         let memory: u64 = store.tables().unwrap().iter().map(|table| table.memory_bytes).sum();
         assert!(memory / (2 * TABLES) < 6000, "{memory} bytes with {shards} shards");
 
-        let syncs = count(&disk, OpKind::Sync);
+        let syncs = calls_of(&disk, OpKind::Sync);
         store.close().unwrap();
-        let syncs = count(&disk, OpKind::Sync) - syncs;
+        let syncs = calls_of(&disk, OpKind::Sync) - syncs;
         assert!(syncs < 50 * u64::from(shards), "{syncs} syncs of a close");
-        let reads = count(&disk, OpKind::Read);
+        let reads = calls_of(&disk, OpKind::Read);
         let store = open(&disk, shards);
-        let reads = count(&disk, OpKind::Read) - reads;
+        let reads = calls_of(&disk, OpKind::Read) - reads;
         assert!(reads < 200 * u64::from(shards), "{reads} reads of an opening");
         compare(&store);
         store.close().unwrap();
@@ -127,9 +123,9 @@ fn a_small_table_that_was_cleared_or_dropped_stays_so() {
         (0..10).for_each(|row| table.put(b(row), b(row)).unwrap());
     }
     store.checkpoint().unwrap();
-    let manifests = count(&disk, OpKind::Sync);
+    let manifests = calls_of(&disk, OpKind::Sync);
     store.drop_table("dropped").unwrap();
-    assert!(count(&disk, OpKind::Sync) - manifests <= 2, "the log alone has the drop");
+    assert!(calls_of(&disk, OpKind::Sync) - manifests <= 2, "the log alone has the drop");
     store.clear_table("cleared").unwrap();
     store.open_table("cleared").unwrap().put(b(7), b(8)).unwrap();
     let check = |store: &Store| {

@@ -1,11 +1,11 @@
 //! `docs/reference/METRICS.md` lists exactly the recorded metrics. Metrics of merges count the bytes that merges read and write.
 
-use crate::common::{ROOT, b, tiny};
+use crate::common::{ROOT, b, first_shard, seal, tiny};
 use metrics::{
     Counter, CounterFn, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
-use slotcask::{CaskOptions, Durability, ShardStats, Store, TableOptions};
+use slotcask::{CaskOptions, Durability, Store, TableOptions};
 use slotcask_io::{SimOptions, sim_env};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -75,10 +75,6 @@ fn documented() -> Vec<(String, String)> {
     all
 }
 
-fn shard(store: &Store) -> ShardStats {
-    store.stats().unwrap().shards.remove(0)
-}
-
 fn buffered(seed: u64) -> Store {
     let (env, _disk) = sim_env(seed, SimOptions::default());
     tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap()
@@ -97,8 +93,7 @@ fn the_page_names_what_is_recorded() {
                 fixed.put(b(key), b(key)).unwrap();
             }
         }
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
         store.scrub().unwrap();
         while store.merge().unwrap() {}
     });
@@ -133,17 +128,16 @@ fn what_leaves_the_log_and_what_is_merged_is_counted() {
         store.rotate().unwrap();
     }
     store.checkpoint().unwrap();
-    let left = shard(&store);
+    let left = first_shard(&store);
     assert_eq!(left.merges, 0);
     assert!(left.merge_bytes_read > left.merge_bytes_written, "{left:?}");
     assert!(left.merge_bytes_written > 0, "{left:?}");
     for key in 0..30 {
         table.delete(b(key)).unwrap();
     }
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     while store.merge().unwrap() {}
-    let merged = shard(&store);
+    let merged = first_shard(&store);
     assert!(merged.merges > 0 && merged.tombstones_dropped >= 30, "{merged:?}");
     assert!(merged.merge_bytes_read > left.merge_bytes_read, "{merged:?}");
     assert_eq!((merged.cask_dead_bytes, merged.cask_pinned_bytes), (0, 0));

@@ -39,7 +39,7 @@ mod snapshot_costs;
 mod snapshots;
 mod test_targets;
 mod thread_end;
-pub mod tickets;
+mod tickets;
 mod transaction_costs;
 mod transactions;
 mod unsafe_code;

@@ -1,50 +1,16 @@
 //! Each put of a batch or transaction can have its own options: a time to live, an expiry time, `keep_ttl`, or a lease.
 
-use crate::common::{ROOT, tiny};
-use slotcask::{CaskOptions, Durability, Error, Expiry, Store, TableOptions, WriteOptions};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::Arc;
+use crate::common::{both_kinds, for_both, ttl};
+use slotcask::{Durability, Error, Expiry, TableOptions, WriteOptions};
 use std::time::Duration;
-
-struct World {
-    clock: Arc<SimClock>,
-    store: Store,
-}
-
-impl World {
-    fn new() -> Self {
-        let disk = SimDisk::new(SimOptions::default());
-        let clock = Arc::new(SimClock::new());
-        let env = Env { clock: clock.clone(), ..env_of(1, &disk) };
-        let store = tiny(1).open_in(env, ROOT).unwrap();
-        store.create_table("f", TableOptions::fixed(1, 1).deadlines(true)).unwrap();
-        store.create_cask("c", &CaskOptions::new()).unwrap();
-        Self { clock, store }
-    }
-}
-
-fn ttl(seconds: u64) -> WriteOptions {
-    WriteOptions::new().ttl(Duration::from_secs(seconds))
-}
 
 fn left(expiry: Option<Expiry>) -> Option<u64> {
     Some(expiry?.left().map_or(0, |left| left.as_secs()))
 }
 
-/// Runs the test with a table of each kind.
-macro_rules! for_both {
-    ($world:ident, $table:ident => $body:block) => {
-        let $table = $world.store.open_table("f").unwrap();
-        $body
-        let $table = $world.store.open_cask("c").unwrap();
-        $body
-    };
-}
-
 #[test]
 fn puts_of_a_batch_expire_each_by_itself() {
-    let world = World::new();
+    let world = both_kinds(1);
     let keep = WriteOptions::new().keep_ttl();
     for_both!(world, table => {
         table.put_with([3], [0], &ttl(30)).unwrap();
@@ -78,7 +44,7 @@ fn puts_of_a_batch_expire_each_by_itself() {
 
 #[test]
 fn a_transaction_reads_and_sets_expiry_times() {
-    let world = World::new();
+    let world = both_kinds(1);
     let keep = WriteOptions::new().keep_ttl();
     for_both!(world, table => {
         table.put_with([1], [0], &ttl(30)).unwrap();
@@ -110,7 +76,7 @@ fn a_transaction_reads_and_sets_expiry_times() {
 /// Each put with `keep_ttl` inherits the expiry time of the previous put, unless a delete came in between.
 #[test]
 fn a_transaction_keeps_expiry_times_over_several_puts() {
-    let world = World::new();
+    let world = both_kinds(1);
     let (keep, keep_or) = (WriteOptions::new().keep_ttl(), ttl(40).keep_ttl());
     for_both!(world, table => {
         table.put_with([1], [0], &ttl(30)).unwrap();
@@ -133,7 +99,7 @@ fn a_transaction_keeps_expiry_times_over_several_puts() {
 
 #[test]
 fn typed_maps_take_them_too() {
-    let world = World::new();
+    let world = both_kinds(1);
     let (numbers, texts) = (
         world.store.map::<u64, u64>("numbers").unwrap(),
         world.store.map::<String, String>("texts").unwrap(),
@@ -155,7 +121,7 @@ fn typed_maps_take_them_too() {
 
 #[test]
 fn puts_go_with_their_leases() {
-    let world = World::new();
+    let world = both_kinds(1);
     let leases = world.store.leases();
     for_both!(world, table => {
         let (first, second) = (leases.grant(Duration::from_secs(60)).unwrap(), leases.grant(Duration::from_secs(60)).unwrap());
@@ -178,7 +144,7 @@ fn puts_go_with_their_leases() {
 
 #[test]
 fn options_that_a_put_cannot_have_are_refused_at_once() {
-    let world = World::new();
+    let world = both_kinds(1);
     let plain = world.store.create_table("plain", TableOptions::fixed(1, 1)).unwrap();
     let cask = world.store.open_cask("c").unwrap();
     let mut batch = world.store.batch();
@@ -199,7 +165,7 @@ fn options_that_a_put_cannot_have_are_refused_at_once() {
 /// A value may expire before its transaction commits.
 #[test]
 fn a_value_whose_time_passes_before_the_commit_expires_with_it() {
-    let world = World::new();
+    let world = both_kinds(1);
     for_both!(world, table => {
         table.put_with([0], [0], &ttl(1)).unwrap();
         let soon = table.expiry([0]).unwrap().and_then(|expiry| expiry.deadline_ms()).unwrap();
@@ -215,7 +181,7 @@ fn a_value_whose_time_passes_before_the_commit_expires_with_it() {
 /// A large transaction finds its own writes through an index, a small one by linear search.
 #[test]
 fn large_transactions_read_what_they_wrote() {
-    let world = World::new();
+    let world = both_kinds(1);
     let map = world.store.map::<u64, u64>("m").unwrap();
     let sum = world.store.transact(|tx| {
         for round in 1..4 {

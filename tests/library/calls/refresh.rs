@@ -1,6 +1,6 @@
 //! A read-only store beside a writer: its handles, its snapshots, and the files that the writer keeps for it.
 
-use crate::common::{ROOT, assert_says, picture, tiny, world};
+use crate::common::{ROOT, assert_says, picture, timed_world, tiny};
 use slotcask::{CaskOptions, Error, Options, Store};
 use slotcask_io::sim::{OpFilter, OpKind, SimClock};
 use slotcask_io::{Disk, Env, SimDisk};
@@ -17,8 +17,7 @@ struct Scene {
 
 impl Scene {
     fn new(shards: u32) -> Self {
-        let ((env, disk), clock) = (world(1), Arc::new(SimClock::new()));
-        let env = Env { clock: clock.clone(), ..env };
+        let (env, disk, clock) = timed_world(1);
         Self { writer: tiny(shards).open_in(env.clone(), ROOT).unwrap(), env, disk, clock }
     }
 

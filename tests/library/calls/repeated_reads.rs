@@ -1,8 +1,8 @@
 //! A short read needs the disk only once, whichever call makes it. Long scans leave the cache alone.
 
-use crate::common::ROOT;
+use crate::common::{ROOT, reads_during};
 use slotcask::{CaskOptions, Compression, Durability, Index, LargeOptions, Options, Store};
-use slotcask_io::sim::{OpFilter, OpKind, env_of};
+use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 
 const ROWS: u64 = 300;
@@ -22,16 +22,10 @@ fn reopened(options: &Options, fill: impl Fn(&Store)) -> (Store, SimDisk) {
     (open(), disk)
 }
 
-fn reads_of(disk: &SimDisk, read: impl FnOnce()) -> u64 {
-    let before = disk.op_count(OpFilter::Kind(OpKind::Read));
-    read();
-    disk.op_count(OpFilter::Kind(OpKind::Read)) - before
-}
-
 /// `read` returns whether it has found the right rows.
 fn assert_cached(disk: &SimDisk, name: &str, read: impl Fn() -> bool) {
     assert!(read(), "{name}");
-    assert_eq!(reads_of(disk, || assert!(read(), "{name}")), 0, "{name}");
+    assert_eq!(reads_during(disk, || assert!(read(), "{name}")), 0, "{name}");
 }
 
 /// A value that is too long for the pages of an ordered table.
@@ -107,8 +101,8 @@ fn a_small_unordered_table_is_read_by_blocks_and_once() {
     });
     let table = store.cask("t").unwrap();
     let scan = || assert_eq!(table.iter().flatten().count(), 150);
-    assert_eq!([reads_of(&disk, scan), reads_of(&disk, scan)], [1, 0]);
-    assert_eq!(reads_of(&disk, || _ = table.key_pages().page(0, 20).unwrap()), 0);
+    assert_eq!([reads_during(&disk, scan), reads_during(&disk, scan)], [1, 0]);
+    assert_eq!(reads_during(&disk, || _ = table.key_pages().page(0, 20).unwrap()), 0);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Snapshots and loops last while memory and disk have room, and do not pay for rows that they cannot see.
 
-use crate::common::{ROOT, assert_says, b, table, tiny};
+use crate::common::{ROOT, assert_says, b, seal, table, tiny};
 use slotcask::{CaskTable, Durability, Error, Options, Result, Store};
 use slotcask_io::sim::{OpFilter, OpKind, env_of};
 use slotcask_io::{Disk, SimDisk, SimOptions};
@@ -89,8 +89,7 @@ fn a_loop_that_began_inside_an_update_ends_with_it() {
 /// Writes 40 rows of 2 KB, and merges the files.
 fn rewrite(store: &Store, cask: &CaskTable, round: u8) {
     (0..40).for_each(|key| cask.put(b(key), [round; 2000]).unwrap());
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(store);
     store.merge().unwrap();
 }
 

@@ -1,15 +1,11 @@
 //! Snapshots with concurrent writers, and the conditions under which a snapshot ends.
 
-use crate::common::{ROOT, assert_says, b, reopen, store, table, tiny, world};
+use crate::common::{ROOT, assert_says, b, number, reopen, seal, store, table, tiny, world};
 use slotcask::{CaskOptions, Durability, Error, Options, Snapshot, SnapshotStats, TableOptions};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const ACCOUNTS: u64 = 200;
 const START: u64 = 1000;
-
-fn number(bytes: &[u8]) -> u64 {
-    u64::from_le_bytes(bytes.try_into().unwrap())
-}
 
 #[test]
 fn readers_count_the_same_sum_while_money_moves_between_tables() {
@@ -285,8 +281,7 @@ fn a_crash_leaves_nothing_of_snapshots() {
     let snapshot = store.snapshot().unwrap();
     for round in 1..6 {
         write(round);
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
         store.merge().unwrap();
     }
     let view = cask.at(&snapshot);

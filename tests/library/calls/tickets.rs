@@ -4,31 +4,12 @@ use crate::common::{ROOT, b, crash, reopen, store, table, tiny};
 use slotcask::{Durability, Error, Options, Store, TableOptions, Ticket};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
+use slotcask_testing::wait::{block_on, waker};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
-
-struct Unpark(std::thread::Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
-pub fn block_on<F: Future>(future: F) -> F::Output {
-    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
-    let mut context = Context::from_waker(&waker);
-    let mut future = pin!(future);
-    loop {
-        match future.as_mut().poll(&mut context) {
-            Poll::Ready(output) => return output,
-            Poll::Pending => std::thread::park(),
-        }
-    }
-}
 
 #[test]
 fn a_ticket_is_pending_until_somebody_flushes() {
@@ -155,17 +136,10 @@ fn try_write_never_waits() {
     assert!(refused > 0);
 }
 
-/// The waker of a task that owns the store. Its executor is gone, so waking it drops the store.
-struct Abandoned(Mutex<Option<Store>>);
-
-impl Wake for Abandoned {
-    fn wake(self: Arc<Self>) {
-        drop(self.0.lock().unwrap().take());
-    }
-}
-
+/// Polls the ticket in a task that owns the store. Its executor is gone, so waking it drops the store.
 fn abandon(store: Store, ticket: &Ticket) {
-    let waker = Waker::from(Arc::new(Abandoned(Mutex::new(Some(store)))));
+    let store = Mutex::new(Some(store));
+    let waker = waker(move || drop(store.lock().unwrap().take()));
     assert!(pin!(ticket.clone()).poll(&mut Context::from_waker(&waker)).is_pending());
 }
 
@@ -225,7 +199,8 @@ fn the_last_handle_may_go_with_a_waker_of_a_shards_thread() {
             }
         };
         drop(t);
-        let waker = Waker::from(Arc::new(Abandoned(Mutex::new(Some(store)))));
+        let store = Mutex::new(Some(store));
+        let waker = waker(move || drop(store.lock().unwrap().take()));
         // If the write became durable in between, the waker is not registered, and dropping it closes the store.
         let _ = pin!(ticket.clone()).poll(&mut Context::from_waker(&waker));
         drop(waker);

@@ -1,52 +1,23 @@
 //! A transaction has one time. Its cost depends only on the keys that it touches, not on other writers, its own pops,
 //! or repeated writes to one key.
 
-use crate::common::{ROOT, Random, tiny};
+use crate::common::{ROOT, Random, World, first_shard, tiny, ttl};
 use slotcask::{Batch, CaskOptions, Durability, Error, Map, Options, Store, WriteOptions};
 use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Clock, Env, SimDisk, SimOptions};
+use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask_testing::clocks::{Still, count_readings};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 fn open(options: Options) -> (Store, Arc<SimClock>) {
-    let clock = Arc::new(SimClock::new());
-    let env = Env { clock: clock.clone(), ..env_of(1, &SimDisk::new(SimOptions::default())) };
-    (options.durability(Durability::Buffered).open_in(env, ROOT).unwrap(), clock)
-}
-
-/// A clock that stands still, and counts how often it is read.
-#[derive(Debug, Default)]
-struct Counting(AtomicU64);
-
-impl Counting {
-    fn looks(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
-impl Clock for Counting {
-    fn monotonic(&self) -> Duration {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        Duration::ZERO
-    }
-
-    fn wall_ms(&self) -> u64 {
-        1 << 40
-    }
+    let world = World::new(options.durability(Durability::Buffered));
+    (world.open(), world.clock)
 }
 
 fn roomy() -> Options {
     tiny(1).segment_size(1 << 20).log_size(8 << 20)
-}
-
-fn ttl(seconds: u64) -> WriteOptions {
-    WriteOptions::new().ttl(Duration::from_secs(seconds))
-}
-
-fn last_sequence(store: &Store) -> u64 {
-    store.stats().unwrap().shards[0].last_sequence
 }
 
 #[test]
@@ -99,12 +70,12 @@ fn a_transaction_at_a_snapshot_sees_values_that_the_store_has_removed() {
 /// Each comparison of a value that expires looks at the clock.
 #[test]
 fn a_long_transaction_compares_each_read_once_beside_a_writer() {
-    let clock = Arc::new(Counting::default());
-    let env = Env { clock: clock.clone(), ..env_of(1, &SimDisk::new(SimOptions::default())) };
+    let (clock, readings) = count_readings(Arc::<Still>::default());
+    let env = Env { clock, ..env_of(1, &SimDisk::new(SimOptions::default())) };
     let store = roomy().durability(Durability::Buffered).open_in(env, ROOT).unwrap();
     let map = store.map::<u64, String>("m").unwrap();
     (0..500).for_each(|key| map.put_with(&key, "row", &ttl(100)).unwrap());
-    let (before, mut runs) = (clock.looks(), 0);
+    let (before, mut runs) = (readings.load(Ordering::Relaxed), 0);
     let ran = store.transact(|tx| {
         runs += 1;
         (0..500).try_for_each(|key| {
@@ -113,7 +84,7 @@ fn a_long_transaction_compares_each_read_once_beside_a_writer() {
         })
     });
     ran.unwrap();
-    let looks = clock.looks() - before;
+    let looks = readings.load(Ordering::Relaxed) - before;
     assert!(runs == 1 && looks < 10_000, "{runs} runs, {looks} looks at the clock");
 }
 
@@ -143,12 +114,12 @@ fn only_the_last_write_to_a_key_counts_and_small_steps_stay_records() {
     let map = store.map::<u64, Vec<u8>>("m").unwrap();
     for (count, len, records) in [(5, 10, 5..6), (3000, 10_000, 1..9)] {
         map.put_with(&1, &vec![], &ttl(9)).unwrap();
-        let before = last_sequence(&store);
+        let before = first_shard(&store).last_sequence;
         let ran = store.transact_with(&WriteOptions::new().keep_ttl(), |tx| {
             (0..count).try_for_each(|turn| tx.put(&map, &1, &vec![turn as u8; len]))
         });
         ran.unwrap();
-        assert!(records.contains(&(last_sequence(&store) - before)));
+        assert!(records.contains(&(first_shard(&store).last_sequence - before)));
         assert_eq!(map.get(&1).unwrap(), Some(vec![(count - 1) as u8; len]));
         assert_eq!(map.expiry(&1).unwrap().unwrap().left(), Some(Duration::from_secs(9)));
     }

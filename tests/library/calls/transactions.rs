@@ -1,15 +1,14 @@
 //! Transactions on one shard and on four are serializable, atomic and durable. A checker verifies histories of real threads over 6
 //! keys and their ranges. Other tests force single conflicts, or cut the power at every disk call.
 
-use crate::common::{ROOT, store, tiny};
+use crate::common::{ROOT, seal, store, timed_world, tiny};
 use crate::planted;
 use slotcask::{
     Batch, CaskOptions, Durability, Error, Map, Options, Store, Table, TableOptions, WriteOptions,
 };
-use slotcask_io::sim::{CrashPlan, SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask_io::sim::{CrashPlan, env_of};
+use slotcask_io::{SimDisk, SimOptions};
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -232,8 +231,7 @@ fn histories(shards: u32, past: bool) -> Vec<Vec<Done>> {
             ran.unwrap();
             history.push(Done { called, returned: tick(), steps });
             if seed == 1 && n % 300 == 299 {
-                tables.store.rotate().unwrap();
-                tables.store.checkpoint().unwrap();
+                seal(&tables.store);
             }
         }
         history
@@ -457,8 +455,7 @@ fn a_late_commit_is_refused() {
 /// No value expires between two reads of one run.
 #[test]
 fn a_closure_has_one_time() {
-    let clock = Arc::new(SimClock::new());
-    let env = Env { clock: clock.clone(), ..env_of(1, &SimDisk::new(SimOptions::default())) };
+    let (env, _disk, clock) = timed_world(1);
     let store = tiny(1).open_in(env, ROOT).unwrap();
     let (map, second) = (store.map::<u64, u64>("m").unwrap(), Duration::from_secs(1));
     map.put_many_with(&[(1, 1), (2, 2)], &WriteOptions::new().ttl(second)).unwrap();

@@ -2,34 +2,14 @@
 //! progress events that do not advance, a gap between a scan and its watch, heartbeats that push events out of the
 //! buffer, and wrong previous values after conditional writes.
 
-use crate::common::{ROOT, crash, tiny};
+use crate::common::{ROOT, World, crash, tiny};
 use slotcask::watch::{CancelReason, Event, EventKind, Position, Previous, Receiver, Watcher};
-use slotcask::{CaskOptions, CaskTable, Error, Options, Store, TableOptions, WriteOptions};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
+use slotcask::{CaskOptions, Error, Options, Store, TableOptions, WriteOptions};
+use slotcask_io::sim::env_of;
+use slotcask_io::{SimDisk, SimOptions};
+use slotcask_testing::wait::waker;
+use std::task::{Context, Poll};
 use std::time::Duration;
-
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
-    store: Store,
-}
-
-impl World {
-    fn new(options: Options) -> Self {
-        let disk = SimDisk::new(SimOptions::default());
-        let clock = Arc::new(SimClock::new());
-        let env = Env { clock: clock.clone(), ..env_of(1, &disk) };
-        let store = options.open_in(env, ROOT).unwrap();
-        Self { disk, clock, store }
-    }
-
-    fn cask(&self) -> CaskTable {
-        self.store.cask("c").unwrap()
-    }
-}
 
 /// Polls the store until it has no work left, and returns all events.
 fn drain(store: &Store, watcher: &mut Receiver) -> Vec<Event> {
@@ -68,7 +48,7 @@ fn texts(store: &Store, watcher: &mut Receiver) -> Vec<String> {
 
 #[test]
 fn both_kinds_of_tables_tell_what_happens() {
-    let world = World::new(tiny(1));
+    let world = World::new(tiny(1)).run();
     let store = &world.store;
     let options = TableOptions::fixed(2, 1).ordered(true).deadlines(true);
     let fixed = store.create_table("f", options).unwrap();
@@ -115,8 +95,8 @@ fn both_kinds_of_tables_tell_what_happens() {
 
 #[test]
 fn keys_ranges_and_filters() {
-    let world = World::new(tiny(3));
-    let (store, cask) = (&world.store, world.cask());
+    let world = World::new(tiny(3)).run();
+    let (store, cask) = (&world.store, world.store.cask("c").unwrap());
     let watches = [
         cask.watch().key("ab"),
         cask.watch().prefix("a"),
@@ -143,8 +123,8 @@ fn keys_ranges_and_filters() {
 /// A slow watcher gets all events, although its buffer is smaller.
 #[test]
 fn a_slow_watcher_loses_nothing() {
-    let world = World::new(tiny(1).history_size(16 << 20));
-    let (store, cask) = (&world.store, world.cask());
+    let world = World::new(tiny(1).history_size(16 << 20)).run();
+    let (store, cask) = (&world.store, world.store.cask("c").unwrap());
     let mut watcher = cask.watch().buffer(3, 100).start().unwrap();
     for number in 0..600 {
         cask.put("k", format!("{number}")).unwrap();
@@ -159,8 +139,8 @@ fn a_slow_watcher_loses_nothing() {
 /// Progress events follow the log, also without events for the watcher.
 #[test]
 fn progress_goes_on_with_the_log_and_takes_no_room() {
-    let world = World::new(tiny(1));
-    let (store, cask) = (&world.store, world.cask());
+    let world = World::new(tiny(1)).run();
+    let (store, cask) = (&world.store, world.store.cask("c").unwrap());
     let watch = cask.watch().key("quiet").buffer(1, 1).progress(Duration::from_secs(1));
     let mut watcher = watch.start().unwrap();
     let mut last = watcher.position();
@@ -189,8 +169,8 @@ fn progress_goes_on_with_the_log_and_takes_no_room() {
 #[test]
 fn a_watch_goes_on_after_a_crash_without_gap_or_repetition() {
     let options = tiny(2).history_size(1 << 20);
-    let world = World::new(options.clone());
-    let cask = world.cask();
+    let world = World::new(options.clone()).run();
+    let cask = world.store.cask("c").unwrap();
     let mut watcher = cask.watch().start().unwrap();
     for number in 0..20 {
         cask.put(format!("{number}"), "").unwrap();
@@ -215,10 +195,10 @@ fn a_watch_goes_on_after_a_crash_without_gap_or_repetition() {
 /// Previous values include those written by a compare-and-swap.
 #[test]
 fn previous_values_are_right_after_conditional_writes() {
-    let world = World::new(tiny(1));
+    let world = World::new(tiny(1)).run();
     let store = &world.store;
     let fixed = store.create_table("f", TableOptions::fixed(1, 1)).unwrap();
-    let cask = world.cask();
+    let cask = world.store.cask("c").unwrap();
     macro_rules! check {
         ($table:expr) => {{
             $table.put("k", "0").unwrap();
@@ -253,8 +233,8 @@ fn previous_values_are_right_after_conditional_writes() {
 
 #[test]
 fn what_has_left_the_log_is_said() {
-    let world = World::new(tiny(1));
-    let (store, cask) = (&world.store, world.cask());
+    let world = World::new(tiny(1)).run();
+    let (store, cask) = (&world.store, world.store.cask("c").unwrap());
     let mut slow = cask.watch().buffer(1, 1).start().unwrap();
     let start = slow.position();
     let fill = || {
@@ -279,8 +259,8 @@ fn what_has_left_the_log_is_said() {
 
 #[test]
 fn what_cannot_be_watched_is_refused_by_name() {
-    let world = World::new(tiny(1).watchers_max(2));
-    let (store, cask) = (&world.store, world.cask());
+    let world = World::new(tiny(1).watchers_max(2)).run();
+    let (store, cask) = (&world.store, world.store.cask("c").unwrap());
     let fixed = store.create_table("f", TableOptions::fixed(2, 1)).unwrap();
     let first = cask.watch().start().unwrap();
     let second = fixed.watch().start().unwrap().into_receiver();
@@ -301,29 +281,19 @@ fn what_cannot_be_watched_is_refused_by_name() {
     inside.unwrap();
 }
 
-/// Counts the wakeups of a future.
-#[derive(Default)]
-struct Woken(std::sync::atomic::AtomicUsize);
-
-impl Wake for Woken {
-    fn wake(self: Arc<Self>) {
-        self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-    }
-}
-
 #[test]
 fn futures_are_woken() {
-    let world = World::new(tiny(1));
-    let (store, cask) = (&world.store, world.cask());
+    let world = World::new(tiny(1)).run();
+    let (store, cask) = (&world.store, world.store.cask("c").unwrap());
     let mut watcher = cask.watch().start().unwrap();
     assert_eq!(texts(store, &mut watcher), ["created"]);
-    let woken = Arc::new(Woken::default());
-    let waker = Waker::from(woken.clone());
+    let (bell, rung) = std::sync::mpsc::channel();
+    let waker = waker(move || _ = bell.send(()));
     let mut context = Context::from_waker(&waker);
     assert!(watcher.poll_recv(&mut context).is_pending());
     cask.put("k", "").unwrap();
     store.poll().unwrap();
-    assert_eq!(woken.0.load(std::sync::atomic::Ordering::Relaxed), 1);
+    assert_eq!(rung.try_iter().count(), 1);
     assert!(matches!(watcher.poll_recv(&mut context), Poll::Ready(Some(_))));
 }
 
@@ -336,11 +306,9 @@ fn a_scan_and_its_watch_have_no_gap_beside_writers() {
     let store = options.open(dir.path()).unwrap();
     let cask = store.cask("c").unwrap();
     let write = |writer: u64| {
-        let mut word = writer;
+        let mut random = fastrand::Rng::with_seed(writer);
         for _ in 0..20_000 {
-            word = word
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
+            let word = random.u64(..);
             let key = format!("{}{}", writer % 2, word >> 56);
             if word >> 50 & 3 == 0 {
                 cask.delete(key).unwrap();

@@ -1,10 +1,9 @@
 //! A mirror of a map follows a watch, live or from a saved position. Whatever removes the map's rows, the mirror ends up
 //! equal to the map, or gets an error.
 
-use crate::common::{ROOT, tiny, world};
+use crate::common::{ROOT, timed_world, tiny};
 use slotcask::watch::Position;
 use slotcask::{CaskOptions, Changes, Map, MapChange, Result, Store, WriteOptions};
-use slotcask_io::Env;
 use slotcask_io::sim::SimClock;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -16,9 +15,9 @@ use std::time::Duration;
 type Rows = BTreeMap<u32, u32>;
 
 fn open(shards: u32) -> (Store, Arc<SimClock>) {
-    let clock = Arc::new(SimClock::new());
+    let (env, _disk, clock) = timed_world(1);
     let options = tiny(shards).history_size(8 << 20);
-    (options.open_in(Env { clock: clock.clone(), ..world(1).0 }, ROOT).unwrap(), clock)
+    (options.open_in(env, ROOT).unwrap(), clock)
 }
 
 fn prices(store: &Store) -> Map<u32, u32> {

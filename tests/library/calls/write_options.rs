@@ -1,53 +1,19 @@
 //! All writes accept options, in tables of both kinds and in typed maps. Examples are a lock that expires, and counters
 //! that keep their expiry time. Writes without a change append no record.
 
-use crate::common::{ROOT, tiny};
-use slotcask::{CaskOptions, Durability, FixedMap, Store, TableOptions, WriteOptions};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::Arc;
+use crate::common::{both_kinds, first_shard, for_both};
+use slotcask::{Durability, FixedMap, WriteOptions};
 use std::time::Duration;
 
 const KEY: &[u8] = b"key.";
-
-struct World {
-    clock: Arc<SimClock>,
-    store: Store,
-}
-
-impl World {
-    fn new() -> Self {
-        let disk = SimDisk::new(SimOptions::default());
-        let clock = Arc::new(SimClock::new());
-        let env = Env { clock: clock.clone(), ..env_of(1, &disk) };
-        let store = tiny(1).open_in(env, ROOT).unwrap();
-        store.create_table("f", TableOptions::fixed(4, 4).deadlines(true)).unwrap();
-        store.create_cask("c", &CaskOptions::new()).unwrap();
-        Self { clock, store }
-    }
-
-    fn last_sequence(&self) -> u64 {
-        self.store.stats().unwrap().shards[0].last_sequence
-    }
-}
 
 fn ttl(ms: u64) -> WriteOptions {
     WriteOptions::new().ttl(Duration::from_millis(ms))
 }
 
-/// Runs the test with a table of each kind.
-macro_rules! for_both {
-    ($world:ident, $table:ident => $body:block) => {
-        let $table = $world.store.open_table("f").unwrap();
-        $body
-        let $table = $world.store.open_cask("c").unwrap();
-        $body
-    };
-}
-
 #[test]
 fn a_lock_is_taken_with_the_time_after_which_it_vanishes() {
-    let world = World::new();
+    let world = both_kinds(4);
     for_both!(world, table => {
         assert!(table.put_if_absent_with(KEY, b"me  ", &ttl(1000)).unwrap());
         assert!(!table.put_if_absent_with(KEY, b"you ", &ttl(1000)).unwrap());
@@ -61,7 +27,7 @@ fn a_lock_is_taken_with_the_time_after_which_it_vanishes() {
 
 #[test]
 fn writes_over_a_value_end_its_time_to_live_or_keep_it() {
-    let world = World::new();
+    let world = both_kinds(4);
     let keep = WriteOptions::new().keep_ttl();
     for_both!(world, table => {
         let expiry = || table.expiry(KEY).unwrap().unwrap().deadline_ms();
@@ -105,7 +71,7 @@ fn writes_over_a_value_end_its_time_to_live_or_keep_it() {
 
 #[test]
 fn a_transaction_runs_again_when_what_it_read_has_expired() {
-    let world = World::new();
+    let world = both_kinds(4);
     for_both!(world, table => {
         table.put_with(KEY, b"lock", &ttl(1000)).unwrap();
         let mut seen = Vec::new();
@@ -127,7 +93,7 @@ fn a_transaction_runs_again_when_what_it_read_has_expired() {
 
 #[test]
 fn a_new_value_gets_the_time_to_live_that_others_keep() {
-    let world = World::new();
+    let world = both_kinds(4);
     for_both!(world, table => {
         let expiry = || table.expiry(KEY).unwrap().unwrap().deadline_ms();
         for options in [ttl(50_000).keep_ttl(), WriteOptions::new().keep_ttl().ttl(Duration::from_secs(50))] {
@@ -148,29 +114,29 @@ fn a_new_value_gets_the_time_to_live_that_others_keep() {
 
 #[test]
 fn a_write_that_changes_nothing_writes_nothing() {
-    let world = World::new();
+    let world = both_kinds(4);
     let keep = WriteOptions::new().keep_ttl();
     for_both!(world, table => {
         table.put_with(KEY, b"same", &ttl(60_000)).unwrap();
-        let before = world.last_sequence();
+        let before = first_shard(&world.store).last_sequence;
         let same = |value: Option<&[u8]>| value.map(<[u8]>::to_vec);
         assert_eq!(table.update_with(KEY, &keep, same).unwrap().as_deref(), Some(&b"same"[..]));
         let swapped = table.compare_and_swap_with(KEY, Some(b"same"), Some(b"same"), &keep);
         assert_eq!(swapped.unwrap(), Ok(()));
         assert_eq!(table.update(b"none", |_| None).unwrap(), None);
-        assert_eq!(world.last_sequence(), before);
+        assert_eq!(first_shard(&world.store).last_sequence, before);
         // Removing the expiry time is a change.
         table.update(KEY, same).unwrap();
-        assert_eq!(world.last_sequence(), before + 1);
+        assert_eq!(first_shard(&world.store).last_sequence, before + 1);
         assert_eq!(table.expiry(KEY).unwrap().unwrap().deadline_ms(), None);
         table.update(KEY, same).unwrap();
-        assert_eq!(world.last_sequence(), before + 1);
+        assert_eq!(first_shard(&world.store).last_sequence, before + 1);
     });
 }
 
 #[test]
 fn conditional_writes_wait_for_the_durability_that_they_are_given() {
-    let world = World::new();
+    let world = both_kinds(4);
     let buffered = WriteOptions::new().durability(Durability::Buffered);
     for_both!(world, table => {
         assert!(table.put_if_absent_with(KEY, b"one ", &buffered).unwrap());
@@ -184,7 +150,7 @@ fn conditional_writes_wait_for_the_durability_that_they_are_given() {
 
 #[test]
 fn typed_maps_take_the_same_options() {
-    let world = World::new();
+    let world = both_kinds(4);
     let map: FixedMap<[u8; 4], [u8; 4]> =
         FixedMap::of(world.store.open_table("f").unwrap()).unwrap();
     let (key, keep) = ([1; 4], WriteOptions::new().keep_ttl());

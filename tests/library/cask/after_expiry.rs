@@ -1,52 +1,16 @@
 //! Expired rows cost nothing once they are removed: their keys leave the trees, and a quiet store frees their memory and
 //! their disk space.
 
-use crate::common::{ROOT, crash, crash_keeping_all, tiny};
-use slotcask::{CaskOptions, Durability, Store, TableOptions, WriteOptions};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use crate::common::{World, crash, crash_keeping_all, moments_during, tiny, ttl};
+use slotcask::{CaskOptions, Durability, Options, Store, TableOptions, WriteOptions};
+use slotcask_io::{SimDisk, SimOptions};
 
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
-}
-
-impl World {
-    fn new() -> Self {
-        Self { disk: SimDisk::new(SimOptions::default()), clock: Arc::new(SimClock::new()) }
-    }
-
-    fn on(&self, disk: SimDisk) -> Self {
-        Self { disk, clock: self.clock.clone() }
-    }
-
-    fn open(&self) -> Store {
-        let env = Env { clock: self.clock.clone(), ..env_of(1, &self.disk) };
-        let options = tiny(1).segment_size(4 << 20).log_size(32 << 20).value_cache(0);
-        options.durability(Durability::Buffered).open_in(env, ROOT).unwrap()
-    }
-
-    /// Lets seconds pass, and does the upkeep of each.
-    fn wait(&self, store: &Store, seconds: u32) {
-        for _ in 0..seconds {
-            self.clock.advance(Duration::from_secs(1));
-            while store.poll().unwrap() {}
-        }
-    }
-
-    fn disk_bytes(&self) -> u64 {
-        self.disk.files().into_iter().map(|(_, size)| size).sum()
-    }
+fn options() -> Options {
+    tiny(1).segment_size(4 << 20).log_size(32 << 20).value_cache(0).durability(Durability::Buffered)
 }
 
 fn key(number: u32) -> [u8; 4] {
     number.swap_bytes().to_le_bytes()
-}
-
-fn brief() -> WriteOptions {
-    WriteOptions::new().ttl(Duration::from_secs(1))
 }
 
 fn memory(store: &Store) -> u64 {
@@ -55,13 +19,13 @@ fn memory(store: &Store) -> u64 {
 
 #[test]
 fn few_expired_keys_leave_the_tree_even_beside_a_snapshot() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let table = store.create_cask("t", &CaskOptions::new().ordered(true)).unwrap();
     let long = |number| [&key(number)[..], &[0; 200]].concat();
     (1000..10_000).for_each(|number| table.put(long(number), [1]).unwrap());
     let lasting = memory(&store);
-    (0..1000).for_each(|number| table.put_with(long(number), [2], &brief()).unwrap());
+    (0..1000).for_each(|number| table.put_with(long(number), [2], &ttl(1)).unwrap());
     let (all, snapshot) = (memory(&store), store.snapshot().unwrap());
     world.wait(&store, 3);
     assert_eq!(table.len(), 9000);
@@ -90,14 +54,14 @@ fn a_quiet_store_frees_the_space_of_expired_rows() {
     const ROWS: u32 = 60_000;
     for_each_kind!(|open| {
         for reopens in [false, true] {
-            let world = World::new();
+            let world = World::new(options());
             let mut store = world.open();
             let mut table = open(&store);
             (0..10).for_each(|number| table.put(key(number), [1; 100]).unwrap());
-            (10..ROWS).for_each(|number| table.put_with(key(number), [2; 100], &brief()).unwrap());
+            (10..ROWS).for_each(|number| table.put_with(key(number), [2; 100], &ttl(1)).unwrap());
             store.checkpoint().unwrap();
             let full = memory(&store);
-            assert!(world.disk_bytes() > 8 << 20);
+            assert!(world.size() > 8 << 20);
             world.wait(&store, 3);
             if reopens {
                 store.close().unwrap();
@@ -107,7 +71,7 @@ fn a_quiet_store_frees_the_space_of_expired_rows() {
             }
             world.wait(&store, 5);
             assert_eq!(table.len(), 10);
-            assert!(world.disk_bytes() < 2 << 20, "{:?}", world.disk.files());
+            assert!(world.size() < 2 << 20, "{:?}", world.disk.files());
             assert!(memory(&store) < full / 4 + (1 << 20), "{} of {full}", memory(&store));
             // The table grows again, and no crash brings an expired row back.
             (ROWS..ROWS + 2000).for_each(|number| table.put(key(number), [3; 100]).unwrap());
@@ -128,11 +92,11 @@ fn a_quiet_store_frees_the_space_of_expired_rows() {
 
 #[test]
 fn a_keydir_shrinks_after_its_rows_have_expired() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let table = store.create_cask("t", &CaskOptions::new()).unwrap();
     for number in 0..120_000 {
-        let options = if number % 10 == 0 { WriteOptions::new() } else { brief() };
+        let options = if number % 10 == 0 { WriteOptions::new() } else { ttl(1) };
         table.put_with(key(number), [], &options).unwrap();
     }
     assert!(memory(&store) > 4 << 20);
@@ -147,22 +111,19 @@ fn a_keydir_shrinks_after_its_rows_have_expired() {
 
 #[test]
 fn a_fixed_table_survives_a_crash_at_each_step_of_shrinking() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let options = TableOptions::fixed(4, 1000).deadlines(true);
     let table = store.create_table("t", &options).unwrap();
     (0..10).for_each(|number| table.put(key(number), [1; 1000]).unwrap());
-    (10..3000).for_each(|number| table.put_with(key(number), [2; 1000], &brief()).unwrap());
+    (10..3000).for_each(|number| table.put_with(key(number), [2; 1000], &ttl(1)).unwrap());
     store.checkpoint().unwrap();
-    let steps = Arc::new(Mutex::new(Vec::new()));
-    let seen = steps.clone();
-    world.disk.watch(move |disk| seen.lock().unwrap().push(disk));
-    world.wait(&store, 6);
-    assert!(world.disk_bytes() < 2 << 20, "{:?}", world.disk.files());
-    (3000..3020).for_each(|number| table.put(key(number), [1; 1000]).unwrap());
-    store.checkpoint().unwrap();
-    world.disk.unwatch();
-    let steps = std::mem::take(&mut *steps.lock().unwrap());
+    let steps = moments_during(&world.disk, || {
+        world.wait(&store, 6);
+        assert!(world.size() < 2 << 20, "{:?}", world.disk.files());
+        (3000..3020).for_each(|number| table.put(key(number), [1; 1000]).unwrap());
+        store.checkpoint().unwrap();
+    });
     assert!(steps.len() > 10);
     for (number, disk) in steps.iter().enumerate() {
         let disk = if number % 2 == 0 { crash(disk) } else { crash_keeping_all(disk) };
@@ -180,11 +141,11 @@ fn a_fixed_table_survives_a_crash_at_each_step_of_shrinking() {
 fn followers_get_a_minute_to_read_each_record() {
     use slotcask_replication::store::LeaderStore;
 
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let leader = slotcask::parts::ReplicaReader::new(&store).unwrap();
     let table = store.cask("t").unwrap();
-    (0..6000).for_each(|number| table.put_with(key(number), [2; 1000], &brief()).unwrap());
+    (0..6000).for_each(|number| table.put_with(key(number), [2; 1000], &ttl(1)).unwrap());
     let mut ends = Vec::new();
     for second in 0..80 {
         table.put(key(u32::MAX), [1]).unwrap();
@@ -193,23 +154,23 @@ fn followers_get_a_minute_to_read_each_record() {
         let read = usize::checked_sub(second, 58).map_or(0, |before| ends[before]);
         assert!(leader.kept(0).oldest <= read, "{:?} after {second} s", leader.kept(0));
     }
-    assert!(world.disk_bytes() < 3 << 20, "{:?}", world.disk.files());
+    assert!(world.size() < 3 << 20, "{:?}", world.disk.files());
 }
 
 #[cfg(feature = "replication")]
 #[test]
 fn a_followed_store_on_a_full_disk_removes_expired_rows_without_a_write() {
     let disk = SimDisk::new(SimOptions { capacity_bytes: Some(24 << 20), ..SimOptions::default() });
-    let world = World::new().on(disk);
+    let world = World::new(options()).on(disk);
     let store = world.open();
     let _leader = slotcask::parts::ReplicaReader::new(&store).unwrap();
     let table = store.cask("t").unwrap();
     // A followed store logs whole keys, so these removals need more than the room that is kept for deletes.
-    let put = |number| table.put_with([&key(number)[..], &[0; 500]].concat(), [2; 500], &brief());
+    let put = |number| table.put_with([&key(number)[..], &[0; 500]].concat(), [2; 500], &ttl(1));
     let refusal = (0..).find_map(|number| put(number).err());
     assert!(matches!(refusal, Some(slotcask::Error::DiskFull { .. })), "{refusal:?}");
     world.wait(&store, 15);
     assert_eq!(table.len(), 0);
     world.wait(&store, 70);
-    assert!(world.disk_bytes() < 12 << 20, "{:?}", world.disk.files());
+    assert!(world.size() < 12 << 20, "{:?}", world.disk.files());
 }

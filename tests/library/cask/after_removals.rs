@@ -1,10 +1,8 @@
 //! An idle store frees the disk space of deleted and cleared rows, and of dropped tables, also after a reopening.
 
-use crate::common::{ROOT, crash, tiny};
-use slotcask::{CaskOptions, Durability, Error, Store, TableOptions};
-use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::Arc;
+use crate::common::{ROOT, World, crash, seal, tiny};
+use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions};
+use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, env_of};
 use std::time::Duration;
 
 const ROWS: u32 = 800;
@@ -18,30 +16,14 @@ enum Removal {
     Drop,
 }
 
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
+fn options() -> Options {
+    tiny(1).segment_size(4 << 20).log_size(32 << 20).value_cache(0).durability(Durability::Buffered)
 }
 
-impl World {
-    fn new() -> Self {
-        Self { disk: SimDisk::new(SimOptions::default()), clock: Arc::new(SimClock::new()) }
-    }
-
-    fn open(&self) -> Store {
-        let env = Env { clock: self.clock.clone(), ..env_of(1, &self.disk) };
-        let options = tiny(1).segment_size(4 << 20).log_size(32 << 20).value_cache(0);
-        options.durability(Durability::Buffered).open_in(env, ROOT).unwrap()
-    }
-
-    /// Lets five seconds pass, and returns the size of all files.
-    fn wait(&self, store: &Store) -> u64 {
-        for _ in 0..5 {
-            self.clock.advance(Duration::from_secs(1));
-            while store.poll().unwrap() {}
-        }
-        self.disk.files().into_iter().map(|(_, size)| size).sum()
-    }
+/// Lets five seconds pass, and returns the size of all files.
+fn rest(world: &World, store: &Store) -> u64 {
+    world.wait(store, 5);
+    world.size()
 }
 
 /// Fills the table `t`, and removes its rows. The rows have `left` the log before, or are still in it.
@@ -72,7 +54,7 @@ fn space_returns(is_fixed: bool) {
         for (end, left) in
             ["stay", "close", "crash"].into_iter().flat_map(|end| [(end, false), (end, true)])
         {
-            let mut world = World::new();
+            let mut world = World::new(options());
             let mut store = world.open();
             if is_fixed {
                 let options = TableOptions::fixed(4, VALUE.len()).ordered(ordered);
@@ -88,9 +70,9 @@ fn space_returns(is_fixed: bool) {
                 world.disk = crash(&world.disk);
                 store = world.open();
                 // Watchers and followers get a minute to resume.
-                (0..12).for_each(|_| _ = world.wait(&store));
+                (0..12).for_each(|_| _ = rest(&world, &store));
             }
-            let size = world.wait(&store);
+            let size = rest(&world, &store);
             if size > 2 << 20 {
                 failed.push((removal, end, left, size));
             }
@@ -113,40 +95,40 @@ fn space_returns_from_fixed_tables() {
 
 #[test]
 fn slots_return_after_the_last_snapshot() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let options = TableOptions::fixed(4, VALUE.len());
     fill_and_remove!(store, store.create_table("t", &options), true, Removal::Deletes);
     let snapshot = store.snapshot().unwrap();
-    assert!(world.wait(&store) > 3 << 20);
+    assert!(rest(&world, &store) > 3 << 20);
     drop(snapshot);
-    assert!(world.wait(&store) < 2 << 20, "{:?}", world.disk.files());
+    assert!(rest(&world, &store) < 2 << 20, "{:?}", world.disk.files());
 }
 
 #[test]
 fn overwrites_and_few_deletes_leave_the_log_to_its_readers() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let table = store.cask("t").unwrap();
     (0..ROWS).for_each(|key| table.put((key % 20).to_le_bytes(), VALUE).unwrap());
     table.delete([0; 4]).unwrap();
-    world.wait(&store);
+    rest(&world, &store);
     assert_eq!(store.stats().unwrap().shards[0].checkpoints, 0);
 }
 
 #[test]
 fn an_opening_leaves_the_log_to_readers_that_come_within_a_minute() {
-    let mut world = World::new();
+    let mut world = World::new(options());
     let store = world.open();
     fill_and_remove!(store, store.cask("t"), false, Removal::Clear);
     world.disk = crash(&world.disk);
     let store = world.open();
-    (0..11).for_each(|_| assert!(world.wait(&store) > 3 << 20));
+    (0..11).for_each(|_| assert!(rest(&world, &store) > 3 << 20));
 }
 
 #[test]
 fn space_returns_after_a_failed_checkpoint() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let options = TableOptions::fixed(4, VALUE.len());
     fill_and_remove!(store, store.create_table("t", &options), true, Removal::Deletes);
@@ -156,13 +138,13 @@ fn space_returns_after_a_failed_checkpoint() {
         while store.poll().unwrap_or(false) {}
     }
     world.disk.clear_faults();
-    let sizes = [(); 8].map(|()| world.wait(&store));
+    let sizes = [(); 8].map(|()| rest(&world, &store));
     assert!(sizes[7] < 2 << 20, "{sizes:?}");
 }
 
 #[test]
 fn a_failing_checkpoint_does_not_use_up_the_log() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let options = TableOptions::fixed(4, VALUE.len());
     fill_and_remove!(store, store.create_table("t", &options), true, Removal::Deletes);
@@ -181,20 +163,20 @@ fn a_failing_checkpoint_does_not_use_up_the_log() {
 
 #[test]
 fn an_opening_leaves_the_deletes_of_a_large_table_to_readers() {
-    let mut world = World::new();
+    let mut world = World::new(options());
     let store = world.open();
     fill_and_remove!(store, store.large("t"), false, Removal::Deletes);
     world.disk = crash(&world.disk);
     let store = world.open();
-    (0..11).for_each(|_| _ = world.wait(&store));
+    (0..11).for_each(|_| _ = rest(&world, &store));
     assert_eq!(store.stats().unwrap().shards[0].checkpoints, 0);
-    (0..2).for_each(|_| _ = world.wait(&store));
-    assert!(world.wait(&store) < 2 << 20, "{:?}", world.disk.files());
+    (0..2).for_each(|_| _ = rest(&world, &store));
+    assert!(rest(&world, &store) < 2 << 20, "{:?}", world.disk.files());
 }
 
 #[test]
 fn merges_of_overwritten_large_rows_leave_the_log_to_its_readers() {
-    let world = World::new();
+    let world = World::new(options());
     let store = world.open();
     let table = store.large("t").unwrap();
     for _ in 0..7 {
@@ -204,20 +186,19 @@ fn merges_of_overwritten_large_rows_leave_the_log_to_its_readers() {
     assert!(store.merge().unwrap());
     let checkpoints = || store.stats().unwrap().shards[0].checkpoints;
     let before = checkpoints();
-    world.wait(&store);
+    rest(&world, &store);
     assert_eq!(checkpoints(), before);
 }
 
 #[test]
 fn a_merge_without_descriptors_deletes_no_history() {
-    let world = World::new();
+    let world = World::new(options());
     let options = tiny(1).segment_size(1 << 20).log_size(16 << 20).history_size(8 << 20);
     let store = options.open_in(env_of(1, &world.disk), ROOT).unwrap();
     let table = store.cask("t").unwrap();
     for rows in [20, 10] {
         (0..rows).for_each(|key: u32| table.put(key.to_le_bytes(), VALUE).unwrap());
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
     }
     let history = || store.stats().unwrap().shards[0].history_bytes;
     let before = history();
@@ -228,13 +209,12 @@ fn a_merge_without_descriptors_deletes_no_history() {
 
 #[test]
 fn a_lack_of_descriptors_deletes_no_history() {
-    let world = World::new();
+    let world = World::new(options());
     let options = tiny(1).segment_size(1 << 20).log_size(16 << 20).history_size(8 << 20);
     let store = options.open_in(env_of(1, &world.disk), ROOT).unwrap();
     let table = store.create_table("t", TableOptions::fixed(4, VALUE.len())).unwrap();
     table.put([0; 4], VALUE).unwrap();
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     let history = || store.stats().unwrap().shards[0].history_bytes;
     let before = history();
     world.disk.inject(no_descriptors());

@@ -1,49 +1,20 @@
 //! The files of a store follow its live rows, after a closing and after an idle minute.
 
-use crate::common::{ROOT, crash};
-use slotcask::{Durability, Options, Store};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::Arc;
-use std::time::Duration;
+use crate::common::World;
+use slotcask::{Durability, Options};
 
 const MIB: u64 = 1 << 20;
 
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
-    segment_size: u64,
-}
-
-impl World {
-    fn new(segment_size: u64) -> Self {
-        let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::new(SimClock::new()));
-        Self { disk, clock, segment_size }
-    }
-
-    fn open(&self) -> Store {
-        let options = Options::new().segment_size(self.segment_size).background(false);
-        let options = options.log_size(8 * self.segment_size).durability(Durability::Buffered);
-        options.open_in(Env { clock: self.clock.clone(), ..env_of(1, &self.disk) }, ROOT).unwrap()
-    }
-
-    fn size(&self) -> u64 {
-        self.disk.files().into_iter().map(|(_, size)| size).sum()
-    }
-
-    fn wait(&self, store: &Store, seconds: u32) {
-        for _ in 0..seconds {
-            self.clock.advance(Duration::from_secs(1));
-            while store.poll().unwrap() {}
-        }
-    }
+fn options(segment_size: u64) -> Options {
+    let options = Options::new().segment_size(segment_size).background(false);
+    options.log_size(8 * segment_size).durability(Durability::Buffered)
 }
 
 /// Writes `puts` values of 4,000 bytes to `rows` keys, and checks the size at rest.
 fn check(rows: u32, puts: u32) {
     let size_max = u64::from(rows) * 4000 * 3 / 2 + 4 * MIB;
     for closes in [true, false] {
-        let world = World::new(16 * MIB);
+        let world = World::new(options(16 * MIB));
         let store = world.open();
         let map = store.map::<u32, Vec<u8>>("rows").unwrap();
         (0..puts).for_each(|n| map.put(&(n % rows), &[(n / rows) as u8; 4000]).unwrap());
@@ -55,7 +26,7 @@ fn check(rows: u32, puts: u32) {
             world.wait(&store, 50);
         }
         assert!(world.size() <= size_max, "{:#?}", world.disk.files());
-        let store = World { disk: crash(&world.disk), ..world }.open();
+        let store = world.crashed().open();
         assert_eq!(store.recovery().shards[0].records_read, 0);
         let map = store.map::<u32, Vec<u8>>("rows").unwrap();
         let last = vec![(puts / rows - 1) as u8; 4000];
@@ -76,7 +47,7 @@ fn the_reserve_does_not_double_a_small_store() {
 
 #[test]
 fn a_queue_reads_back_only_the_segments_with_jobs() {
-    let world = World::new(MIB);
+    let world = World::new(options(MIB));
     let store = world.open();
     let jobs = store.map::<u32, Vec<u8>>("jobs").unwrap();
     // Another table has a dead row in a data file, and the queue has jobs there that will die.
@@ -96,28 +67,28 @@ fn a_queue_reads_back_only_the_segments_with_jobs() {
     store.sync().unwrap();
     let stats = &store.stats().unwrap().shards[0];
     assert!(stats.merge_bytes_read < stats.flushed_bytes / 4, "{stats:?}");
-    let store = World { disk: crash(&world.disk), ..world }.open();
+    let store = world.crashed().open();
     let left = store.map::<u32, Vec<u8>>("jobs").unwrap().iter().map(|job| job.unwrap().0);
     assert!(left.eq(39_990..40_000));
 }
 
 #[test]
 fn a_segment_of_deletes_is_read_while_a_data_file_has_their_rows() {
-    let world = World::new(MIB);
+    let world = World::new(options(MIB));
     let store = world.open();
     let map = store.map::<u32, Vec<u8>>("rows").unwrap();
     (0..200).for_each(|key| map.put(&key, &[1; 4000]).unwrap());
     store.rotate().and_then(|()| store.checkpoint()).unwrap();
     map.delete(&7).unwrap();
     store.rotate().and_then(|()| store.checkpoint()).unwrap();
-    let store = World { disk: crash(&world.disk), ..world }.open();
+    let store = world.crashed().open();
     let map = store.map::<u32, Vec<u8>>("rows").unwrap();
     assert_eq!((map.get(&7).unwrap(), map.len()), (None, 199));
 }
 
 #[test]
 fn an_idle_store_keeps_overwritten_rows_for_a_slow_watcher_and_one_that_has_left() {
-    let world = World::new(16 * MIB);
+    let world = World::new(options(16 * MIB));
     let store = world.open();
     let map = store.map::<u32, Vec<u8>>("rows").unwrap();
     let watcher = map.watch().start().unwrap();

@@ -1,7 +1,7 @@
 //! Deletes do not pay for the rows beside them. A merge reads only the hints of their tables, and carries few deletes
 //! forward unchecked. These neither pile up, nor let an older row come back.
 
-use crate::common::{ROOT, Random, b, crash, files_named, tiny};
+use crate::common::{ROOT, Random, b, crash, files_named, seal, tiny};
 use slotcask::{CaskOptions, Durability, Store};
 use slotcask_io::sim::{OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
@@ -13,8 +13,7 @@ fn open(disk: &SimDisk, seed: u64) -> Store {
 }
 
 fn settle(store: &Store) {
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(store);
     assert!((0..200).any(|_| !store.poll().unwrap()), "the merges do not end");
 }
 

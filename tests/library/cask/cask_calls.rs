@@ -1,31 +1,12 @@
 //! Calls of a cask table with too long input, empty keys and expiring values, and during disk reads of other threads.
 
-use crate::common::{ROOT, b, tiny};
+use crate::common::{World, b, seal, tiny};
 use slotcask::{
     Batch, CaskOptions, CaskTable, Durability, Error, Expiry, Options, Result, Store, TableOptions,
     WriteOptions,
 };
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
-
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
-}
-
-impl World {
-    fn new() -> Self {
-        Self { disk: SimDisk::new(SimOptions::default()), clock: Arc::new(SimClock::new()) }
-    }
-
-    fn open(&self, options: &Options) -> Store {
-        let env = Env { clock: self.clock.clone(), ..env_of(1, &self.disk) };
-        options.clone().open_in(env, ROOT).unwrap()
-    }
-}
 
 fn buffered() -> Options {
     tiny(1).durability(Durability::Buffered)
@@ -34,8 +15,7 @@ fn buffered() -> Options {
 /// Moves all records to data files.
 fn settle(store: &Store) {
     for _ in 0..2 {
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(store);
     }
     while store.merge().unwrap() {}
 }
@@ -50,8 +30,8 @@ fn batch(store: &Store, fill: impl FnOnce(&mut Batch) -> Result<()>) -> Result<(
 
 #[test]
 fn every_call_refuses_what_is_too_long_and_changes_nothing() {
-    let world = World::new();
-    let store = world.open(&buffered());
+    let world = World::new(buffered());
+    let store = world.open();
     let limits = CaskOptions::new().key_len_max(10).value_len_max(100).ordered(true);
     let table = store.create_cask("c", &limits).unwrap();
     let puts: [(&str, Call); 9] = [
@@ -115,9 +95,9 @@ fn every_call_refuses_what_is_too_long_and_changes_nothing() {
 
 #[test]
 fn the_empty_key_is_a_key_like_any_other() {
-    let world = World::new();
+    let world = World::new(buffered());
     let options = buffered();
-    let mut store = world.open(&options);
+    let mut store = world.open_with(options.clone());
     let schema = CaskOptions::new().ordered(true);
     let mut table = store.create_cask("c", &schema).unwrap();
     let next_life = |store: Store, keep_hints: bool| {
@@ -128,7 +108,7 @@ fn the_empty_key_is_a_key_like_any_other() {
                 world.disk.delete_file(&hint);
             }
         }
-        let store = world.open(&options);
+        let store = world.open_with(options.clone());
         let table = store.open_cask("c").unwrap();
         (store, table)
     };
@@ -174,8 +154,8 @@ fn the_empty_key_is_a_key_like_any_other() {
 
 #[test]
 fn conditional_writes_clear_a_deadline_as_puts_do() {
-    let world = World::new();
-    let store = world.open(&tiny(1));
+    let world = World::new(buffered());
+    let store = world.open_with(tiny(1));
     let cask = store.create_cask("c", &CaskOptions::new()).unwrap();
     let fixed = store.create_table("f", TableOptions::fixed(4, 4).deadlines(true)).unwrap();
     let soon = WriteOptions::new().ttl(Duration::from_secs(10));
@@ -206,8 +186,8 @@ fn conditional_writes_clear_a_deadline_as_puts_do() {
 
 #[test]
 fn an_iteration_tells_how_much_time_is_left_by_the_time_of_the_store() {
-    let world = World::new();
-    let store = world.open(&tiny(1));
+    let world = World::new(buffered());
+    let store = world.open_with(tiny(1));
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     table.put_with("soon", "v", &WriteOptions::new().ttl(Duration::from_secs(10))).unwrap();
     table.put("stays", "v").unwrap();
@@ -238,8 +218,8 @@ fn nobody_waits_for_reads_of_a_conditional_write() {
         ("persist", |table| assert!(table.persist(b(1)).unwrap().is_some())),
     ];
     for (name, call) in calls {
-        let world = World::new();
-        let store = world.open(&buffered().value_cache(0));
+        let world = World::new(buffered());
+        let store = world.open_with(buffered().value_cache(0));
         let table = store.create_cask("c", &CaskOptions::new()).unwrap();
         let vanishing = WriteOptions::new().ttl(Duration::from_secs(3600));
         for key in 0..100 {
@@ -265,8 +245,8 @@ fn nobody_waits_for_reads_of_a_conditional_write() {
 
 #[test]
 fn caches_of_all_shards_are_bounded_together() {
-    let world = World::new();
-    let store = world.open(&tiny(3).durability(Durability::Buffered).value_cache(1 << 20));
+    let world = World::new(buffered());
+    let store = world.open_with(tiny(3).durability(Durability::Buffered).value_cache(1 << 20));
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     for key in 0..2000 {
         table.put(b(key), [1; 2000]).unwrap();

@@ -3,6 +3,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "another program changes real files")]
 
+use crate::common::seal;
 use slotcask::{CaskOptions, CaskTable, Durability, Error, Options, Result, Store};
 use std::path::{Path, PathBuf};
 
@@ -24,8 +25,7 @@ fn fill(dir: &Path, ordered: bool) -> PathBuf {
     for _ in 0..8 {
         (0..ROWS).for_each(|key| table.put([key], value(key)).unwrap());
     }
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     store.merge().unwrap();
     store.close().unwrap();
     let paths = std::fs::read_dir(dir.join("shard-000")).unwrap().map(|file| file.unwrap().path());
@@ -95,8 +95,7 @@ fn its_memory_map_is_not_read_once_the_cut_is_known() {
     let store = options().map_data_files(true).open(dir.path().join("s")).unwrap();
     let table = store.cask("c").unwrap();
     table.put([0], value(0)).unwrap();
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     assert_eq!(table.get([1]).unwrap(), Some(value(1)));
     std::fs::File::options().write(true).open(&file).unwrap().set_len(8192).unwrap();
     // The long reads of a merge do not use the map. A get from the map would raise SIGBUS.

@@ -1,21 +1,15 @@
 //! Cask tables fill their disk. Deletes still work, one by one down to the last key, and free the space. Puts then work
 //! again without a new opening. A store that was closed or killed on the full disk can be opened there.
 
-use crate::common::{ROOT, b, crash, tiny};
+use crate::common::{ROOT, b, crash, fill_disk, limited_world, tiny};
 use slotcask::{CaskOptions, CaskTable, Error, Options, Store};
 use slotcask_io::sim::env_of;
-use slotcask_io::{Disk, Env, OpenMode, SimDisk, SimOptions};
+use slotcask_io::{Disk, SimDisk};
 use std::collections::BTreeMap;
-use std::path::Path;
 
 type Model = BTreeMap<u64, Vec<u8>>;
 
 const SHARDS: u32 = 2;
-
-fn full_world(seed: u64, blocks: u64) -> (Env, SimDisk) {
-    let options = SimOptions { capacity_bytes: Some(blocks << 12), ..SimOptions::default() };
-    crate::common::world_with(seed, options)
-}
 
 fn value(key: u64, len: usize) -> Vec<u8> {
     vec![key as u8; len]
@@ -34,15 +28,6 @@ fn fill(table: &CaskTable, len: usize, model: &mut Model) {
         };
     }
     panic!("the disk never became full");
-}
-
-/// Allocates all free blocks for a file of another program.
-fn fill_the_rest(disk: &SimDisk) {
-    let file = disk.open(Path::new("/other"), OpenMode::Create).unwrap();
-    let mut size = 4096;
-    while file.allocate(size).is_ok() {
-        size += 4096;
-    }
 }
 
 fn check(table: &CaskTable, model: &Model) {
@@ -91,13 +76,13 @@ fn reopened(seed: u64, disk: &SimDisk) -> (Store, CaskTable) {
 fn fill_delete_put(seed: u64, len: usize, segment: u64, order: impl Fn(&Model) -> Vec<u64>) {
     // Room for 150 segments. If they are encrypted, each of them and its hint has two hidden blocks.
     let hidden = if std::env::var_os(crate::common::ENCRYPTED).is_some() { 4 } else { 0 };
-    let (env, disk) = full_world(seed, (segment / 4096 + hidden) * 150);
+    let (env, disk) = limited_world(seed, (segment / 4096 + hidden) * 150);
     let options = tiny(SHARDS).segment_size(segment).log_size(u64::from(SHARDS) * 6 * segment);
     let store = options.open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let mut model = Model::new();
     fill(&table, len, &mut model);
-    fill_the_rest(&disk);
+    fill_disk(&disk);
     check(&table, &model);
     let keys = order(&model);
     delete_all(&table, &mut model, &keys);
@@ -127,12 +112,12 @@ fn small_values_can_be_deleted_too() {
 
 #[test]
 fn a_store_that_was_closed_on_a_full_disk_opens_there() {
-    let (env, disk) = full_world(200, 600);
+    let (env, disk) = limited_world(200, 600);
     let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let mut model = Model::new();
     fill(&table, 2000, &mut model);
-    fill_the_rest(&disk);
+    fill_disk(&disk);
     store.close().unwrap();
     drop((table, store));
     for round in 0..10 {
@@ -149,12 +134,12 @@ fn a_store_that_was_closed_on_a_full_disk_opens_there() {
 
 #[test]
 fn a_store_that_is_killed_again_and_again_on_a_full_disk_opens_there() {
-    let (env, disk) = full_world(300, 600);
+    let (env, disk) = limited_world(300, 600);
     let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let mut model = Model::new();
     fill(&table, 2000, &mut model);
-    fill_the_rest(&disk);
+    fill_disk(&disk);
     let mut keys = scattered(&model);
     let mut image = crash(&disk);
     drop((table, store));
@@ -174,12 +159,12 @@ fn a_store_that_is_killed_again_and_again_on_a_full_disk_opens_there() {
 
 #[test]
 fn a_merge_on_a_full_disk_gives_space_back() {
-    let (env, disk) = full_world(400, 600);
+    let (env, disk) = limited_world(400, 600);
     let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let mut model = Model::new();
     fill(&table, 2000, &mut model);
-    fill_the_rest(&disk);
+    fill_disk(&disk);
     let half: Vec<u64> = model.keys().copied().filter(|key| key % 2 == 0).collect();
     delete_all(&table, &mut model, &half);
     store.merge().unwrap();

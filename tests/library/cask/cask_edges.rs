@@ -3,7 +3,8 @@
 
 use crate::common::{ROOT, store, tiny, world};
 use slotcask::{CaskOptions, CaskTable, Durability, Error, Options, Store, WriteOptions};
-use slotcask_io::{Clock, Env};
+use slotcask_io::Env;
+use slotcask_testing::clocks::{Still, hook_clock};
 use std::cell::RefCell;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -16,21 +17,10 @@ thread_local! {
     static DELETES: RefCell<Option<CaskTable>> = const { RefCell::new(None) };
 }
 
-/// A clock that deletes a key when it is read. A read of an expiring value calls the clock between finding and
-/// returning the value.
-#[derive(Debug)]
-struct DeletingClock;
-
-impl Clock for DeletingClock {
-    fn monotonic(&self) -> Duration {
-        if let Some(table) = DELETES.take() {
-            assert!(table.delete(b"key").unwrap());
-        }
-        Duration::from_secs(1)
-    }
-
-    fn wall_ms(&self) -> u64 {
-        1_700_000_000_000
+/// A read of an expiring value calls the clock between finding and returning the value.
+fn delete_if_asked() {
+    if let Some(table) = DELETES.take() {
+        assert!(table.delete(b"key").unwrap());
     }
 }
 
@@ -38,7 +28,7 @@ impl Clock for DeletingClock {
 #[test]
 fn a_swap_undoes_no_delete() {
     let (env, _disk) = world(1);
-    let env = Env { clock: Arc::new(DeletingClock), ..env };
+    let env = Env { clock: hook_clock(Arc::<Still>::default(), delete_if_asked), ..env };
     let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let may_vanish = WriteOptions::new().ttl(Duration::from_secs(3600));

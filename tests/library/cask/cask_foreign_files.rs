@@ -1,7 +1,7 @@
 //! Data files and hints that are missing, truncated, or belong to another store. Hints are rebuilt. For data files, the
 //! opening or the read returns an error. No read returns a wrong value.
 
-use crate::common::{ROOT, assert_says, b, files_named, picture, tiny, world};
+use crate::common::{ROOT, assert_says, b, files_named, picture, seal, tiny, world};
 use slotcask::{CaskOptions, Durability, Error, Options, Store};
 use slotcask_format::StoreId;
 use slotcask_format::history::{Epoch, EpochKind, History};
@@ -29,8 +29,7 @@ fn closed(seed: u64, salt: u8) -> SimDisk {
             table.put(b(key), value(key, salt)).unwrap();
             store.poll().unwrap();
         }
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
         while store.merge().unwrap() {}
     }
     drop(table);

@@ -1,18 +1,13 @@
 //! The store lists the records of a log segment as it writes them. So the segment can become a data file without being
 //! read, and its hint is still correct.
 
-use crate::common::{ROOT, b, files_named, reopen, table, tiny, world};
+use crate::common::{ROOT, b, files_named, reads_during, reopen, table, timed_world, tiny, world};
 use slotcask::{CaskOptions, CaskTable, Durability, Options, Store, WriteOptions};
 use slotcask_io::SimDisk;
-use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
+use slotcask_io::sim::env_of;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
-
-fn reads(disk: &SimDisk) -> u64 {
-    disk.op_count(OpFilter::Kind(OpKind::Read))
-}
 
 fn hints(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     let named = files_named(disk, 0, "hint");
@@ -27,9 +22,7 @@ fn put(table: &CaskTable, keys: std::ops::Range<u64>, len: usize) {
 fn leave(store: &Store, disk: &SimDisk) -> u64 {
     store.rotate().unwrap();
     store.sync().unwrap();
-    let before = reads(disk);
-    store.checkpoint().unwrap();
-    reads(disk) - before
+    reads_during(disk, || store.checkpoint().unwrap())
 }
 
 /// Compares the hints with those that an opening builds from the data files.
@@ -48,9 +41,7 @@ fn assert_true(store: Store, disk: &SimDisk) {
 
 #[test]
 fn segments_are_not_read_and_their_hints_are_right() {
-    let (mut env, disk) = world(70);
-    let clock = Arc::new(SimClock::new());
-    env.clock = clock.clone();
+    let (env, disk, clock) = timed_world(70);
     let options = tiny(1).segment_size(256 << 10).log_size(6 * (256 << 10));
     let store = options.durability(Durability::Buffered).open_in(env, ROOT).unwrap();
     let fixed = table(&store, "f");

@@ -1,7 +1,7 @@
 //! Merges of cask tables with little or no free space. No data is lost, no temporary file remains, and merges do not
 //! retry forever.
 
-use crate::common::ROOT;
+use crate::common::{ROOT, fill_disk, seal};
 use slotcask::{CaskOptions, CaskTable, Durability, Error, Options, Store};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, env_of};
 use slotcask_io::{Env, OpenMode, SimDisk, SimOptions, sim_env};
@@ -27,15 +27,8 @@ fn store_in(env: &Env) -> Store {
 
 /// Fills the disk except for `free` bytes.
 fn leave_free(env: &Env, free: u64) {
-    let path = Path::new("/other");
-    let file = env.disk.open(path, OpenMode::Create).unwrap();
-    let mut size = 0;
-    for step in [1 << 20, 64 << 10, 4096] {
-        while file.allocate(size + step).is_ok() {
-            size += step;
-        }
-    }
-    file.truncate(size - free).unwrap();
+    let file = fill_disk(&*env.disk);
+    file.truncate(file.size().unwrap() - free).unwrap();
 }
 
 fn temporaries(env: &Env) -> Vec<String> {
@@ -65,8 +58,7 @@ fn merge_beside_a_growing_manifest(tables: usize, records: usize, free: u64) -> 
     }
     store.rotate().unwrap();
     (0..54).for_each(|_| put(&table, 999));
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     for key in (100..118).chain([0, 999_u64]) {
         table.delete(key.to_le_bytes()).unwrap();
     }

@@ -1,12 +1,11 @@
 //! Paged reads of keys. Continuing from a returned position skips no key that exists throughout, despite writes, merges
 //! and expiry.
 
-use crate::common::{ROOT, tiny};
+use crate::common::{ROOT, seal, timed_world, tiny};
 use slotcask::{CaskOptions, CaskTable, Durability, Options, WriteOptions};
-use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask_io::sim::{OpFilter, OpKind, env_of};
+use slotcask_io::{SimDisk, SimOptions};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Reads a page from a position, and returns the position of the next one.
@@ -60,8 +59,7 @@ fn keys_stay(pages: impl Fn(&CaskTable) -> Box<dyn Fn(u64) -> (Vec<Vec<u8>>, u64
         table.put(key(1_000_000 + page), b"new").unwrap();
         table.put(key(page), b"changed").unwrap();
         if page == 30 {
-            store.rotate().unwrap();
-            store.checkpoint().unwrap();
+            seal(&store);
             store.merge().unwrap();
         }
     });
@@ -97,8 +95,7 @@ fn all_keys_in_small_pages_take_few_reads_of_the_disk() {
         for number in (1..5_000_u32).step_by(2) {
             table.delete(number.to_le_bytes()).unwrap();
         }
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
         store.merge().unwrap();
     }
 }
@@ -175,8 +172,8 @@ fn random_keys_do_not_depend_on_the_gaps_between_hashes() {
 
 #[test]
 fn a_random_key_is_found_among_expired_ones() {
-    let (clock, (env, _disk)) = (Arc::new(SimClock::new()), crate::common::world(1));
-    let store = tiny(2).open_in(Env { clock: clock.clone(), ..env }, ROOT).unwrap();
+    let (env, _disk, clock) = timed_world(1);
+    let store = tiny(2).open_in(env, ROOT).unwrap();
     let (table, ttl) = (store.cask("t").unwrap(), Duration::from_secs(1));
     (0..100).for_each(|key| table.put_with([key], "", &WriteOptions::new().ttl(ttl)).unwrap());
     clock.advance(2 * ttl);

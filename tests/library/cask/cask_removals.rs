@@ -1,7 +1,7 @@
 //! Removal of a merged data file can fail, for example for lack of descriptors while a reader has it open. Later rounds
 //! and `close` retry it. Otherwise its space would stay in use until the next opening.
 
-use crate::common::{ROOT, b, files_named, tiny, world};
+use crate::common::{ROOT, b, files_named, seal, timed_world, tiny};
 use slotcask::{CaskTable, Durability, Store};
 use slotcask_io::SimDisk;
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, SimClock};
@@ -22,16 +22,13 @@ struct Merged {
 
 impl Merged {
     fn new(seed: u64) -> Self {
-        let (mut env, disk) = world(seed);
-        let clock = Arc::new(SimClock::new());
-        env.clock = clock.clone();
+        let (env, disk, clock) = timed_world(seed);
         let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
         let table = store.cask("c").unwrap();
         for key in 0..40 {
             table.put(b(key), [1; 1000]).unwrap();
         }
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
         let inputs = files_named(&disk, 0, "hint");
         assert!(inputs.len() > 1, "{inputs:?}");
         for key in (0..40).step_by(3) {

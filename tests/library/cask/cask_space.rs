@@ -1,14 +1,10 @@
 //! Disk space of data files. Writers learn when merges are behind, and merges skip files from which they cannot free
 //! space.
 
-use crate::common::{b, store, tiny};
+use crate::common::{b, first_shard, seal, store, tiny};
 use slotcask::{CaskOptions, CaskTable, Durability, Store};
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimOptions, sim_env};
-
-fn behind(store: &Store) -> u32 {
-    store.stats().unwrap().shards[0].merge_behind_permille
-}
 
 /// Overwrites all keys repeatedly in random order, without merges.
 fn overwrite(store: &Store, table: &CaskTable) {
@@ -18,8 +14,7 @@ fn overwrite(store: &Store, table: &CaskTable) {
             table.put(b(key), [round as u8; 400]).unwrap();
         }
     }
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(store);
 }
 
 fn come_to_rest(store: &Store) {
@@ -34,16 +29,16 @@ fn come_to_rest(store: &Store) {
 fn writers_are_slowed_down_while_merges_are_behind() {
     let (store, _disk) = store(50, 1);
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
-    assert_eq!(behind(&store), 0);
+    assert_eq!(first_shard(&store).merge_behind_permille, 0);
     overwrite(&store, &table);
     // Later segments overwrite half of each segment, which is too little to need a merge.
     for key in (0..500).filter(|key| key % 3 == 0) {
         table.delete(b(key)).unwrap();
     }
     store.checkpoint().unwrap();
-    assert!(behind(&store) > 0);
+    assert!(first_shard(&store).merge_behind_permille > 0);
     while store.poll().unwrap() {}
-    assert_eq!(behind(&store), 0);
+    assert_eq!(first_shard(&store).merge_behind_permille, 0);
 }
 
 #[test]
@@ -56,7 +51,7 @@ fn nobody_waits_for_merges_that_were_told_to_go_slowly() {
         table.delete(b(key)).unwrap();
     }
     store.checkpoint().unwrap();
-    assert_eq!(behind(&store), 0);
+    assert_eq!(first_shard(&store).merge_behind_permille, 0);
 }
 
 #[test]
@@ -66,15 +61,13 @@ fn deletes_that_are_needed_are_not_rewritten_for_ever() {
     for key in 0..20_000 {
         table.put(b(key), [1; 40]).unwrap();
     }
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     while store.poll().unwrap() {}
     // A fifth of each file is dead, which is too little for a merge.
     for key in (0..20_000).filter(|key| key % 5 == 0) {
         table.delete(b(key)).unwrap();
     }
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     come_to_rest(&store);
     assert_eq!(table.len(), 16_000);
 }
@@ -122,8 +115,7 @@ fn deletes_that_nothing_needs_go_in_a_later_life_too() {
         table.put(b(key), [1; 40]).unwrap();
     }
     for _ in 0..2 {
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
         for key in 0..20_000 {
             table.delete(b(key)).unwrap();
         }
@@ -135,8 +127,7 @@ fn deletes_that_nothing_needs_go_in_a_later_life_too() {
     assert!(images.len() > 3, "{}", images.len());
     for (at, image) in images.iter().enumerate() {
         let store = options().open_in(env_of(99, image), crate::common::ROOT).unwrap();
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
         come_to_rest(&store);
         let shard = &store.stats().unwrap().shards[0];
         let left = shard.cask_dead_bytes + shard.cask_pinned_bytes;

@@ -1,13 +1,13 @@
 //! An unreadable data file of a cask table. Its intact records can be read, the other files are merged, no deleted key
 //! returns, and merges do not retry forever.
 
-use crate::common::ROOT;
+use crate::common::{ROOT, fill_disk, seal, timed_world};
 use slotcask::{
     CaskOptions, CaskTable, Durability, Error, Options, Store, TableOptions, WriteOptions,
 };
 use slotcask_format::file_name::{MERGE_RESERVE, ShardFile, shard_dir};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, SimClock, env_of};
-use slotcask_io::{Env, OpenMode, SimDisk, SimOptions, sim_env};
+use slotcask_io::{Env, SimDisk, SimOptions, sim_env};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,17 +93,6 @@ fn traffic(disk: &SimDisk) -> u64 {
     [OpKind::Read, OpKind::Write].map(|kind| disk.op_count(OpFilter::Kind(kind))).iter().sum()
 }
 
-/// Fills the rest of the disk.
-fn fill(env: &Env) {
-    let file = env.disk.open(Path::new("/other"), OpenMode::Create).unwrap();
-    let mut size = 0;
-    for step in [1 << 20, 4096] {
-        while file.allocate(size + step).is_ok() {
-            size += step;
-        }
-    }
-}
-
 /// Checks all keys. Reads of at most one may fail.
 fn check(table: &CaskTable, deleted: impl Fn(u64) -> bool) {
     let mut damaged = 0;
@@ -157,7 +146,7 @@ fn a_merge_of_all_files_merges_the_others_and_says_which_it_could_not_read() {
 fn on_a_full_disk_others_give_space_back() {
     let (disk, env, _clock, store, table) = with_data_files(is_even);
     (1..4).for_each(|generation| damage(&disk, generation));
-    fill(&env);
+    fill_disk(&*env.disk);
     let mut stored = 1000_u64;
     let refused = loop {
         match table.put(stored.to_le_bytes(), value(stored)) {
@@ -189,7 +178,7 @@ fn a_store_opens_on_a_full_disk_beside_it() {
             env.disk.remove(&path).unwrap();
         }
     }
-    fill(&env);
+    fill_disk(&*env.disk);
     let store = options().open_in(env, ROOT).unwrap();
     // The first flush of this opening rewrites the deletes, so their old segment can be reused.
     assert!(store.recovery().warnings.is_empty(), "{:?}", store.recovery().warnings);
@@ -220,8 +209,7 @@ fn deletes_of_what_it_holds_are_kept() {
     let (disk, _env, clock, store, table) = with_data_files(deleted);
     // Add a file whose records are deleted below, so that merges are due.
     (1000..1017).for_each(|key| put(&table, key));
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     for key in 1000..1017_u64 {
         assert!(table.delete(key.to_le_bytes()).unwrap());
     }
@@ -280,8 +268,7 @@ fn a_merge_of_all_files_goes_on_with_the_other_shards() {
     let store = crate::common::tiny(2).value_cache(0).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     (0..200).for_each(|key| table.put(crate::common::b(key), [1; 400]).unwrap());
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     for key in (0..200).filter(|key| is_even(*key)) {
         assert!(table.delete(crate::common::b(key)).unwrap());
     }
@@ -302,8 +289,7 @@ fn a_store_with_an_ordered_table_is_refused_beside_it() {
         let (store, disk) = crate::common::store(64, 1);
         let table = store.create_cask("c", &CaskOptions::new().ordered(ordered)).unwrap();
         (0..100).for_each(|key| table.put(crate::common::b(key), [1; 400]).unwrap());
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
         drop(table);
         store.close().unwrap();
         let data = crate::common::files_named(&disk, 0, "data-");
@@ -323,9 +309,7 @@ fn a_store_with_an_ordered_table_is_refused_beside_it() {
 /// Expired values in an unreadable file cannot be removed, because removal needs their keys.
 #[test]
 fn what_vanished_in_it_does_not_keep_the_others_from_being_merged() {
-    let (mut env, disk) = sim_env(65, SimOptions::default());
-    let clock = Arc::new(SimClock::new());
-    env.clock = clock.clone();
+    let (env, disk, clock) = timed_world(65);
     let store = options().open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let soon = WriteOptions::new().ttl(Duration::from_secs(30));
@@ -357,7 +341,7 @@ fn a_merge_of_all_files_on_a_full_disk_says_which_it_could_not_read() {
     let (disk, env, _clock, store, table) = with_data_files(is_even);
     // Damage the first value, which the merge reads before it needs space.
     disk.flip_bit(&segment(1), 8 * 10_000);
-    fill(&env);
+    fill_disk(&*env.disk);
     let error = store.merge().unwrap_err();
     assert!(matches!(&error, Error::Corrupt { path, .. } if *path == segment(1)), "{error}");
     check(&table, is_even);
@@ -365,9 +349,7 @@ fn a_merge_of_all_files_on_a_full_disk_says_which_it_could_not_read() {
 
 #[test]
 fn a_file_that_is_still_open_as_a_segment_is_left_out_too() {
-    let (mut env, disk) = sim_env(61, SimOptions::default());
-    let clock = Arc::new(SimClock::new());
-    env.clock = clock.clone();
+    let (env, disk, clock) = timed_world(61);
     let store = options().open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     for file in 0..FILES {

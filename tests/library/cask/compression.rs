@@ -1,6 +1,8 @@
 //! Tables with compressed values. All reads return the original values, also after openings, the tables need less
 //! space, and a build without the compression reports that it cannot open them.
 
+use crate::common::seal;
+
 #[cfg(feature = "lz4")]
 mod with {
     use crate::common::{ROOT, b, crash, reopen, tiny, world};
@@ -81,8 +83,7 @@ mod with {
             table.persist(&some).unwrap();
             compare(&table, &model);
             if round % 2 == 0 {
-                store.rotate().unwrap();
-                store.checkpoint().unwrap();
+                seal(&store);
                 store.merge().unwrap();
                 compare(&table, &model);
             }

@@ -1,7 +1,9 @@
 //! An opening gets the keys of long values from key lists, and from the rows if a list is damaged or missing.
 
 use super::counting;
-use crate::common::{ROOT, crash, crash_keeping_all, files_named, tiny, world};
+use crate::common::{
+    ROOT, crash, crash_keeping_all, files_named, moments_during, seal, tiny, world,
+};
 use slotcask::{Durability, Map, Options, Store, WriteOptions, tools};
 use slotcask_io::SimDisk;
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, env_of};
@@ -46,10 +48,6 @@ fn fill(store: &Store, len: usize) -> Rows {
     rows
 }
 
-fn leave_log(store: &Store) {
-    store.rotate().and_then(|()| store.checkpoint()).unwrap();
-}
-
 /// Returns the bytes that an opening reads, after it has checked the rows and that their first read caches them.
 fn opening(disk: &SimDisk, rows: &Rows) -> u64 {
     let (env, read) = counting(env_of(2, &crash_keeping_all(disk)), FILES);
@@ -81,7 +79,7 @@ fn sealed() -> (SimDisk, Rows) {
     let (env, disk) = world(1);
     let store = options().open_in(env, ROOT).unwrap();
     let rows = fill(&store, 1024);
-    leave_log(&store);
+    seal(&store);
     store.close().unwrap();
     (disk, rows)
 }
@@ -97,9 +95,9 @@ fn an_opening_reads_no_long_values() {
         // These segments have no hints in memory.
         let crashed = crash(&disk);
         let recovered = options().open_in(env_of(3, &crashed), ROOT).unwrap();
-        leave_log(&recovered);
+        seal(&recovered);
         assert_skips_values(&crashed, &rows, "recovered");
-        leave_log(&store);
+        seal(&store);
         assert_skips_values(&disk, &rows, "sealed");
         assert!(store.merge().unwrap());
         assert_skips_values(&disk, &rows, "merged");
@@ -156,7 +154,7 @@ fn a_hint_without_room_for_its_list_is_written_alone() {
     let store = options().open_in(env, ROOT).unwrap();
     let rows = fill(&store, 1024);
     disk.inject(Fault::once(OpFilter::Kind(OpKind::Write), 1, FaultError::Enospc).on_path(".hint"));
-    leave_log(&store);
+    seal(&store);
     store.close().unwrap();
     assert_eq!(disk.faults_fired(), 1);
     opening(&disk, &rows);
@@ -175,13 +173,12 @@ fn a_power_loss_at_any_call_of_a_checkpoint_or_merge_loses_no_key() {
         .chain(rows.iter().take(4))
         .for_each(|(key, value)| map(&store).put(key, value).unwrap());
     store.sync().unwrap();
-    let (sender, moments) = std::sync::mpsc::channel();
-    disk.watch(move |moment| sender.send(moment).unwrap());
-    leave_log(&store);
-    assert!(store.merge().unwrap());
-    disk.unwatch();
+    let moments = moments_during(&disk, || {
+        seal(&store);
+        assert!(store.merge().unwrap());
+    });
     let [hint] = &files_named(&disk, 0, "hint")[..] else { panic!("{:?}", disk.files()) };
     assert_eq!(disk.read_all(hint).unwrap()[4096 + 8..][..4], *b"SCHK");
-    let opened = Vec::from_iter(moments.try_iter().map(|moment| opening(&crash(&moment), &rows)));
+    let opened = Vec::from_iter(moments.iter().map(|moment| opening(&crash(moment), &rows)));
     assert!(opened.len() > 10);
 }

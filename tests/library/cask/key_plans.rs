@@ -1,6 +1,6 @@
 //! Scans of keys that are not in memory follow the files, and still return each key exactly once.
 
-use crate::common::{ROOT, tiny};
+use crate::common::{ROOT, seal, tiny};
 use slotcask::{CaskTable, Durability, KeyPages, Store};
 use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
@@ -59,8 +59,7 @@ impl Cold {
 
     fn put(&self, keys: impl Iterator<Item = u32>) {
         keys.for_each(|key| self.table.put(key.to_le_bytes(), [7; 60]).unwrap());
-        self.store.rotate().unwrap();
-        self.store.checkpoint().unwrap();
+        seal(&self.store);
     }
 
     fn reads(&self) -> u64 {

@@ -1,7 +1,7 @@
 //! An opening reads segments and hints through windows. Files that are longer than a window lose no row, and their
 //! damage is found wherever it lies.
 
-use crate::common::{ROOT, b, crash, crash_keeping_all, files_named, tiny, world};
+use crate::common::{ROOT, b, crash, crash_keeping_all, files_named, seal, tiny, world};
 use slotcask::{Durability, Options};
 use slotcask_io::sim::env_of;
 
@@ -41,8 +41,7 @@ fn a_hint_that_is_damaged_after_the_first_round_is_rebuilt() {
     let store = options().open_in(env, ROOT).unwrap();
     let table = store.cask("c").unwrap();
     (0..ROWS).for_each(|number| table.put(b(number), b(number)).unwrap());
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     // The lowest bit of an entry's sequence, which only the checksum reveals, and the highest bit of its stripe.
     for bit in [None, Some(8 * 8), Some(29 * 8 + 7)] {
         let disk = crash_keeping_all(&disk);

@@ -1,8 +1,8 @@
 //! Calls that need little of a long value read little of it, and never return damaged bytes.
 
-use crate::common::{ROOT, Random, tiny};
+use crate::common::{ROOT, Random, reads_during, tiny};
 use slotcask::{CaskOptions, CaskTable, Error, Expiry, Store, WriteOptions};
-use slotcask_io::sim::{OpFilter, OpKind, env_of};
+use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 use std::ops::Range;
 use std::time::Duration;
@@ -38,12 +38,6 @@ fn range(table: &CaskTable, key: &str, range: Range<usize>) -> slotcask::Result<
     Ok(table.excerpt(key.as_bytes(), range, true, |found| found.bytes.to_vec())?.unwrap())
 }
 
-fn reads(disk: &SimDisk, f: impl FnOnce()) -> u64 {
-    let before = disk.op_count(OpFilter::Kind(OpKind::Read));
-    f();
-    disk.op_count(OpFilter::Kind(OpKind::Read)) - before
-}
-
 /// Flips a bit in each copy of `bytes` on the disk.
 fn damage(disk: &SimDisk, bytes: &[u8]) {
     for (path, _) in disk.files() {
@@ -70,7 +64,7 @@ fn the_cache_keeps_a_value_that_is_a_small_share_of_it() {
         let (disk, store, table) = cold(&options, &value);
         let expiry = table.expiry("expiring").unwrap();
         assert!(matches!(expiry, Some(Expiry::At { .. })), "{expiry:?}");
-        let again = reads(&disk, || {
+        let again = reads_during(&disk, || {
             assert!(table.get("expiring").unwrap().unwrap() == value);
             assert!(table.get_many(&["expiring"]).unwrap()[0].as_ref() == Some(&value));
             assert_eq!(table.expiry("expiring").unwrap(), expiry);
@@ -92,7 +86,7 @@ fn presence_and_length_need_only_the_start_and_damaged_bytes_are_refused() {
     let value = value();
     let (disk, _store, table) = cold(&CaskOptions::new(), &value);
     damage(&disk, &value[LEN / 2..][..16]);
-    let first = reads(&disk, || {
+    let first = reads_during(&disk, || {
         assert!(table.contains("plain").unwrap());
         assert_eq!(table.value_len("plain").unwrap(), Some(LEN));
         assert_eq!(table.expiry("plain").unwrap(), Some(Expiry::Never));
@@ -112,7 +106,7 @@ fn single_pieces_are_read_and_verified_after_the_first_read() {
     for wanted in [100_000..140_000, 2 * LEN - 5..2 * LEN] {
         let read =
             || assert_eq!(range(&table, "plain", wanted.clone()).unwrap(), value[wanted.clone()]);
-        assert_eq!((reads(&disk, read), reads(&disk, read)), (1, 0));
+        assert_eq!((reads_during(&disk, read), reads_during(&disk, read)), (1, 0));
     }
     assert!(matches!(range(&table, "plain", LEN / 2..LEN / 2 + 1), Err(Error::Corrupt { .. })));
 }

@@ -1,6 +1,6 @@
 //! A merge holds the upkeep lock of its shard until it ends. It must do other upkeep for writers in between.
 
-use crate::common::{ROOT, b, files_named, reopen, table, tiny, world};
+use crate::common::{ROOT, b, files_named, first_shard, reopen, seal, table, tiny, world};
 use slotcask::{CaskOptions, CaskTable, Durability, Error, Store, Table};
 use slotcask_format::BLOCK_SIZE;
 use slotcask_io::SimDisk;
@@ -19,10 +19,6 @@ fn table_with_files(store: &Store) -> Table {
     table
 }
 
-fn checkpoints(store: &Store) -> u64 {
-    store.stats().unwrap().shards[0].checkpoints
-}
-
 /// Fills the log until a checkpoint is due, and leaves two data files with dead records.
 fn wasteful(store: &Store) -> CaskTable {
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
@@ -30,8 +26,7 @@ fn wasteful(store: &Store) -> CaskTable {
         for key in 0..25_u64 {
             table.put(b(key + round * 25), vec![round as u8; 400]).unwrap();
         }
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(store);
         store.checkpoint().unwrap();
     }
     for key in (0..50).filter(|key| key % 3 == 0) {
@@ -57,9 +52,9 @@ fn expected(table: &CaskTable) {
 fn checkpoints_go_on_in_the_middle_of_a_merge() {
     let (store, disk) = store(60);
     let table = wasteful(&store);
-    let before = checkpoints(&store);
+    let before = first_shard(&store).checkpoints;
     assert!(store.merge().unwrap());
-    assert!(checkpoints(&store) > before);
+    assert!(first_shard(&store).checkpoints > before);
     expected(&table);
     // The manifest lists the outputs of the checkpoint and of the merge.
     drop((table, store));

@@ -1,8 +1,8 @@
 //! Sustained overwrites. Merges wait longer while the log streams and the disk has room, and catch up at rest. They
 //! leave young files alone, whose records still die.
 
-use crate::common::{ROOT, b, crash, tiny};
-use slotcask::{CaskTable, Durability, Options, ShardStats, Store};
+use crate::common::{ROOT, b, crash, first_shard, seal, tiny};
+use slotcask::{CaskTable, Durability, Options, Store};
 use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
 use std::sync::Arc;
@@ -57,9 +57,9 @@ impl World {
         let disk = SimDisk::new(SimOptions { capacity_bytes: capacity, ..SimOptions::default() });
         let world = Self::open(options, disk);
         world.write((0..KEYS).chain((0..3 * KEYS).map(key)), VALUE);
-        let before = world.stats().merge_bytes_written;
+        let before = first_shard(&world.store).merge_bytes_written;
         world.write((3 * KEYS..6 * KEYS).map(key), VALUE);
-        let copied = (world.stats().merge_bytes_written - before) / (3 * KEYS);
+        let copied = (first_shard(&world.store).merge_bytes_written - before) / (3 * KEYS);
         (world, copied)
     }
 
@@ -73,13 +73,9 @@ impl World {
         }
     }
 
-    fn stats(&self) -> ShardStats {
-        self.store.stats().unwrap().shards.remove(0)
-    }
-
     /// Dead bytes per hundred live ones.
     fn dead_percent(&self) -> u64 {
-        let stats = self.stats();
+        let stats = first_shard(&self.store);
         100 * stats.cask_dead_bytes / stats.cask_live_bytes
     }
 
@@ -91,8 +87,7 @@ impl World {
     }
 
     fn merged_size(&self) -> u64 {
-        self.store.rotate().unwrap();
-        self.store.checkpoint().unwrap();
+        seal(&self.store);
         self.store.merge().unwrap();
         let files = self.disk.files().into_iter();
         files.map(|(path, _)| self.disk.read_all(&path).unwrap().len() as u64).sum()

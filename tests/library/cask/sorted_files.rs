@@ -8,7 +8,7 @@ mod loads;
 mod merges;
 mod readers;
 
-use crate::common::{ROOT, Random, tiny};
+use crate::common::{ROOT, Random, seal, tiny};
 use crate::planted;
 use slotcask::{CaskOptions, CaskTable, Durability, Options, Store, tools};
 use slotcask_io::sim::{SimClock, env_of};
@@ -66,12 +66,6 @@ fn load(table: &CaskTable, rows: &mut Rows, pairs: Vec<Pair>) {
 fn put(table: &CaskTable, rows: &mut Rows, pairs: Vec<Pair>) {
     pairs.iter().for_each(|(key, value)| table.put(key, value).unwrap());
     rows.extend(pairs);
-}
-
-/// Moves all records out of the log.
-fn seal(store: &Store) {
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
 }
 
 fn rows_of(table: &CaskTable) -> Rows {

@@ -1,12 +1,12 @@
 //! A store that has led keeps the log that its followers and watchers lack, without a setting.
 
+use crate::common::copies::lead;
 use crate::layers::until;
-use slotcask::{Durability, Error, Leader, LeaderOptions, Options, Store};
+use slotcask::{Durability, Error, Options, Store};
+use slotcask_testing::wait::PATIENCE;
 use std::path::Path;
-use std::time::Duration;
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(120);
 /// Size of the log over both shards. The default limit is four times as much.
 const LOG: usize = 2 << 20;
 
@@ -16,7 +16,7 @@ fn options() -> Options {
 
 /// Lets the copy in `path` catch up, and runs `then` while it follows. Returns whether it copied the store.
 fn follow<T>(store: &Store, path: &Path, then: impl FnOnce(Store) -> T) -> (bool, T) {
-    let leader = Leader::start(store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let leader = lead(store);
     let copy = options().leader_addr(leader.address()).open(path).unwrap();
     // The opened copy must have reported its position.
     store.cask("marks").unwrap().put("key", "value").unwrap();
@@ -75,7 +75,7 @@ fn a_copy_that_has_never_reported_its_position_resumes() {
     let dir = tempfile::tempdir().unwrap();
     let store = options().open(dir.path().join("leader")).unwrap();
     churn(&store, 0);
-    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let leader = lead(&store);
     // The opening returns when the copy is complete, usually before the copy has connected again.
     options().leader_addr(leader.address()).open(dir.path().join("copy")).unwrap().close().unwrap();
     drop(leader);
@@ -157,7 +157,7 @@ fn without_a_history_a_follower_resumes_from_the_last_segment_of_a_closed_leader
     let (store, dir) = led(options(), 0);
     store.close().unwrap();
     let store = options().history_limit(0).open(store.path()).unwrap();
-    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let leader = lead(&store);
     let table = store.cask("hot").unwrap();
     (0..40).for_each(|_| table.put("key", [2; 1000]).unwrap());
     leader.stop();

@@ -1,33 +1,16 @@
 //! Backups of a store during writes. Each backup opens as an independent store, and shows exactly one moment.
 
-use crate::common::{ROOT, b, crash, tiny};
+use crate::common::{World, b, tiny};
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, WriteOptions};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask_io::sim::env_of;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const TO: &str = "/backup";
 
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
-}
-
-impl World {
-    fn new() -> Self {
-        Self { disk: SimDisk::new(SimOptions::default()), clock: Arc::new(SimClock::new()) }
-    }
-
-    fn env(&self) -> Env {
-        Env { clock: self.clock.clone(), ..env_of(1, &self.disk) }
-    }
-
-    fn open(&self, options: Options, path: &str) -> Store {
-        options.open_in(self.env(), path).unwrap()
-    }
+fn open_copy(world: &World, options: Options, path: &str) -> Store {
+    options.open_in(world.env(), path).unwrap()
 }
 
 fn options(shards: u32) -> Options {
@@ -40,25 +23,22 @@ fn contents(store: &Store) -> Contents {
     let mut all = Contents::new();
     for info in store.tables().unwrap() {
         let pairs = all.entry(info.name.clone()).or_default();
-        if let Ok(table) = store.open_table(&info.name) {
-            for pair in table.iter() {
-                let (key, value) = pair.unwrap();
-                let deadline = table.expiry(&key).unwrap().unwrap().deadline_ms();
-                pairs.insert(key, (value, deadline));
-            }
-            if info.ordered {
-                assert_eq!(table.scan().unwrap().count(), pairs.len());
-            }
-        } else {
-            let table = store.open_cask(&info.name).unwrap();
-            for pair in table.iter() {
-                let (key, value) = pair.unwrap();
-                let deadline = table.expiry(&key).unwrap().unwrap().deadline_ms();
-                pairs.insert(key, (value, deadline));
-            }
-            if info.ordered {
-                assert_eq!(table.scan().unwrap().count(), pairs.len());
-            }
+        macro_rules! read {
+            ($table:expr) => {{
+                let table = $table;
+                for pair in table.iter() {
+                    let (key, value) = pair.unwrap();
+                    let deadline = table.expiry(&key).unwrap().unwrap().deadline_ms();
+                    pairs.insert(key, (value, deadline));
+                }
+                if info.ordered {
+                    assert_eq!(table.scan().unwrap().count(), pairs.len());
+                }
+            }};
+        }
+        match store.open_table(&info.name) {
+            Ok(table) => read!(table),
+            Err(_) => read!(store.open_cask(&info.name).unwrap()),
         }
     }
     all
@@ -93,38 +73,41 @@ fn fill(store: &Store) {
 #[test]
 fn a_backup_holds_what_the_store_holds_and_goes_its_own_way() {
     for shards in [1, 3] {
-        let world = World::new();
-        let store = world.open(options(shards), ROOT);
+        let world = World::new(options(shards));
+        let store = world.open();
         fill(&store);
         let before = contents(&store);
         let report = store.backup(TO).unwrap();
         assert_eq!(report.sequences.len(), shards as usize);
         store.open_cask("cask").unwrap().put("later", "x").unwrap();
         // A backup opens with default options, without `adopt_copy`.
-        let copy = world.open(Options::new().background(false), TO);
+        let copy = open_copy(&world, Options::new().background(false), TO);
         assert_eq!(contents(&copy), before);
         assert_eq!(copy.id(), store.id());
         let cask = copy.open_cask("cask").unwrap();
         cask.put("own", "y").unwrap();
         copy.create_cask("new", &CaskOptions::new()).unwrap().put("own", "z").unwrap();
         drop((cask, copy));
-        let copy = world.open(Options::new().background(false), TO);
+        let copy = open_copy(&world, Options::new().background(false), TO);
         assert_eq!(copy.open_cask("cask").unwrap().get("own").unwrap().as_deref(), Some(&b"y"[..]));
         assert_eq!(store.open_cask("cask").unwrap().get("own").unwrap(), None);
         // Take a backup of the backup, after a power loss.
         let fresh = contents(&copy);
         copy.sync().unwrap();
-        let world = World { disk: crash(&world.disk), clock: world.clock.clone() };
-        let copy = world.open(Options::new().background(false), TO);
+        let world = world.crashed();
+        let copy = open_copy(&world, Options::new().background(false), TO);
         copy.backup("/second").unwrap();
-        assert_eq!(contents(&world.open(Options::new().background(false), "/second")), fresh);
+        assert_eq!(
+            contents(&open_copy(&world, Options::new().background(false), "/second")),
+            fresh
+        );
     }
 }
 
 #[test]
 fn counters_that_are_written_together_are_equal_in_every_backup() {
-    let world = World::new();
-    let store = world.open(options(1).durability(Durability::Buffered), ROOT);
+    let world = World::new(options(1).durability(Durability::Buffered));
+    let store = world.open();
     let cask = store.cask("c").unwrap();
     let fixed = store.create_table("f", TableOptions::fixed(8, 8)).unwrap();
     let stop = AtomicBool::new(false);
@@ -144,7 +127,7 @@ fn counters_that_are_written_together_are_equal_in_every_backup() {
         for round in 0..5 {
             let path = format!("{TO}-{round}");
             store.backup(&path).unwrap();
-            let copy = world.open(Options::new().background(false), &path);
+            let copy = open_copy(&world, Options::new().background(false), &path);
             let get = |value: Option<Vec<u8>>| {
                 value.map_or(0, |value| u64::from_le_bytes(value.try_into().unwrap()))
             };
@@ -160,8 +143,8 @@ fn counters_that_are_written_together_are_equal_in_every_backup() {
 
 #[test]
 fn all_shards_of_a_backup_are_of_one_moment() {
-    let world = World::new();
-    let store = world.open(options(2).durability(Durability::Buffered), ROOT);
+    let world = World::new(options(2).durability(Durability::Buffered));
+    let store = world.open();
     let on_shard = |name, shard| store.create_cask(name, &CaskOptions::new().pinned(shard));
     let (first, second) = (on_shard("first", 0).unwrap(), on_shard("second", 1).unwrap());
     let stop = AtomicBool::new(false);
@@ -178,7 +161,7 @@ fn all_shards_of_a_backup_are_of_one_moment() {
         let counts = (0..10).map(|round| {
             let path = format!("{TO}-{round}");
             store.backup(&path).unwrap();
-            let copy = world.open(Options::new().background(false), &path);
+            let copy = open_copy(&world, Options::new().background(false), &path);
             ["first", "second"].map(|name| {
                 let value = copy.open_cask(name).unwrap().get(b(0)).unwrap();
                 value.map_or(0, |value| 1 + u64::from_le_bytes(value.try_into().unwrap()))
@@ -193,21 +176,21 @@ fn all_shards_of_a_backup_are_of_one_moment() {
 
 #[test]
 fn a_directory_that_holds_something_is_refused() {
-    let world = World::new();
-    let store = world.open(options(1), ROOT);
+    let world = World::new(options(1));
+    let store = world.open();
     store.cask("c").unwrap().put("a", "b").unwrap();
     store.backup(TO).unwrap();
     let error = store.backup(TO).unwrap_err();
     assert!(matches!(error, Error::NotAStore { .. }), "{error}");
-    let copy = world.open(Options::new().background(false), TO);
+    let copy = open_copy(&world, Options::new().background(false), TO);
     assert_eq!(copy.open_cask("c").unwrap().get("a").unwrap().as_deref(), Some(&b"b"[..]));
 }
 
 #[test]
 fn a_backup_gives_no_id_again_that_a_dropped_table_had() {
     for drops_last in [true, false] {
-        let world = World::new();
-        let store = world.open(options(2), ROOT);
+        let world = World::new(options(2));
+        let store = world.open();
         store.create_table("stays", TableOptions::fixed(8, 8)).unwrap();
         let (first, last) = ("dropped first", "dropped last");
         for name in [first, last] {
@@ -221,12 +204,12 @@ fn a_backup_gives_no_id_again_that_a_dropped_table_had() {
         }
         store.backup(TO).unwrap();
 
-        let copy = world.open(options(2), TO);
+        let copy = open_copy(&world, options(2), TO);
         copy.create_table("new", TableOptions::fixed(8, 8)).unwrap();
         let infos = copy.tables().unwrap();
         assert_eq!(infos.iter().map(|info| info.id).max(), Some(highest + 1));
         copy.close().unwrap();
-        let copy = world.open(options(2), TO);
+        let copy = open_copy(&world, options(2), TO);
         assert_eq!(copy.tables().unwrap().len(), 2);
     }
 }
@@ -234,8 +217,8 @@ fn a_backup_gives_no_id_again_that_a_dropped_table_had() {
 #[test]
 fn backups_beside_a_program_that_creates_and_drops_tables() {
     for round in 0..10 {
-        let world = World::new();
-        let store = world.open(tiny(1).segment_size(1 << 20).log_size(16 << 20), ROOT);
+        let world = World::new(tiny(1).segment_size(1 << 20).log_size(16 << 20));
+        let store = world.open();
         let is_done = AtomicBool::new(false);
         let made = std::thread::scope(|scope| {
             scope.spawn(|| {
@@ -252,7 +235,7 @@ fn backups_beside_a_program_that_creates_and_drops_tables() {
             made
         });
         made.unwrap();
-        let copy = world.open(Options::new().background(false).huge_pages(false), TO);
+        let copy = open_copy(&world, Options::new().background(false).huge_pages(false), TO);
         let has_row = |number: &u32| {
             copy.open_cask(&format!("t{number}")).is_ok_and(|table| table.contains("k").unwrap())
         };
@@ -267,8 +250,8 @@ fn backups_beside_a_program_that_creates_and_drops_tables() {
 
 #[test]
 fn an_interrupted_backup_is_no_store() {
-    let world = World::new();
-    let store = world.open(options(1), ROOT);
+    let world = World::new(options(1));
+    let store = world.open();
     fill(&store);
     let killed = std::sync::Mutex::new(None);
     store.backup_with(TO, &|_| *killed.lock().unwrap() = Some(world.disk.after_kill())).unwrap();

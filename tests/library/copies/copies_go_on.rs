@@ -3,7 +3,7 @@
 
 mod migrations;
 
-use crate::common::{ROOT, world};
+use crate::common::{ROOT, moments_during, world};
 use slotcask::parts::{CopyDir, CopyOutcome, ReplicaReader, ReplicaWriter};
 use slotcask::{Durability, Options, Store};
 use slotcask_io::sim::env_of;
@@ -13,7 +13,6 @@ use slotcask_replication::follower::{
     FollowerEffect, FollowerEvent, FollowerLimits, FollowerSession,
 };
 use slotcask_replication::leader::{LeaderEffect, LeaderEvent, LeaderLimits, LeaderSession};
-use slotcask_replication::store::LeaderStore;
 use slotcask_replication::wire::{BATCH_IMAGE, BATCH_IMAGE_LOG, ErrorCode, ErrorFrame, Frame};
 use slotcask_replication::work::{FollowerWork, LeaderWork};
 use std::collections::VecDeque;
@@ -267,12 +266,9 @@ fn a_copy_goes_on_after_a_crash_between_its_live_records_and_its_log() {
     let (source, follower) = (source(&store), Process::start(&disk, 3));
     follower.session_with(&source, 0, 2);
     write(&store, 30, 120);
-    let cuts: Arc<std::sync::Mutex<Vec<SimDisk>>> = Arc::default();
-    let taken = Arc::clone(&cuts);
-    disk.watch(move |disk| taken.lock().unwrap().push(disk));
-    assert!(follower.session_with(&source, 0, usize::MAX).has_log);
-    disk.unwatch();
-    for cut in std::mem::take(&mut *cuts.lock().unwrap()) {
+    let cuts =
+        moments_during(&disk, || assert!(follower.session_with(&source, 0, usize::MAX).has_log));
+    for cut in cuts {
         let mut again = Process::start(&cut.after_kill(), 4);
         again.finish(&store);
         assert_eq!(rows(&again.dir.store().unwrap()), rows(&store));
@@ -518,13 +514,8 @@ fn a_former_leader_undoes_what_its_new_one_lacks() {
 #[test]
 fn whatever_fails_while_it_undoes_them_the_next_start_goes_on() {
     let (disk, leader) = parted(3);
-    let cuts: Arc<std::sync::Mutex<Vec<SimDisk>>> = Arc::default();
-    let taken = Arc::clone(&cuts);
     let mut former = Process::start(&disk, 4);
-    disk.watch(move |disk| taken.lock().unwrap().push(disk));
-    former.finish(&leader);
-    disk.unwatch();
-    let cuts = std::mem::take(&mut *cuts.lock().unwrap());
+    let cuts = moments_during(&disk, || former.finish(&leader));
     assert!(cuts.len() > 20);
     for cut in cuts.iter().step_by(3) {
         for disk in [cut.after_kill(), cut.crash(&mut slotcask_io::sim::CrashPlan::keep_none())] {

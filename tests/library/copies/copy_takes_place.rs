@@ -1,13 +1,12 @@
 //! A finished copy replaces the store in a directory. After a kill or a power loss at any point, the next opening finds
 //! the old or the new store complete, and a store that should be set aside is never lost.
 
-use crate::common::{ROOT, b, table, tiny, world};
+use crate::common::{ROOT, b, moments_during, table, tiny, world};
 use slotcask::{Error, Options};
 use slotcask_directory::swap;
 use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{Env, SimDisk};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
 
 /// The test moves directories, so each opening must accept a copied one.
 fn options() -> Options {
@@ -32,12 +31,9 @@ fn replaced(aside: bool) -> (Vec<SimDisk>, Option<PathBuf>) {
     let (env, disk) = world(3);
     make(&env, ROOT, 1);
     make(&env, Path::new(ROOT).join(swap::NEXT), 2);
-    let cuts: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
-    let taken = Arc::clone(&cuts);
-    disk.watch(move |disk| taken.lock().unwrap().push(disk));
-    let kept = swap::commit(&env, Path::new(ROOT), aside).unwrap();
-    disk.unwatch();
-    let mut cuts = std::mem::take(&mut *cuts.lock().unwrap());
+    let mut kept = None;
+    let mut cuts =
+        moments_during(&disk, || kept = swap::commit(&env, Path::new(ROOT), aside).unwrap());
     cuts.push(disk.fork());
     (cuts, kept)
 }

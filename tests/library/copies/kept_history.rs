@@ -1,7 +1,7 @@
 //! A store that keeps old log segments. Readers find the changes in them, tools handle them, and they are removed
 //! before the disk is full for other data.
 
-use crate::common::{ROOT, b, table, tiny, world};
+use crate::common::{ROOT, b, first_shard, table, tiny, world};
 use slotcask::changes::{Action, Next};
 use slotcask::{CaskOptions, Error, Store, tools};
 use slotcask_io::sim::env_of;
@@ -23,10 +23,6 @@ fn puts(store: &Store, from: u64) -> usize {
     }
 }
 
-fn history_bytes(store: &Store) -> u64 {
-    store.stats().unwrap().shards[0].history_bytes
-}
-
 #[test]
 fn all_that_was_written_can_be_read_later() {
     let (env, disk) = world(1);
@@ -39,7 +35,7 @@ fn all_that_was_written_can_be_read_later() {
     }
     store.merge().unwrap();
     assert_eq!(puts(&store, 1), 1200);
-    assert!(history_bytes(&store) > 0);
+    assert!(first_shard(&store).history_bytes > 0);
     drop((fixed, cask));
     store.close().unwrap();
     drop(store);
@@ -62,7 +58,7 @@ fn all_that_was_written_can_be_read_later() {
     assert_eq!(puts(&store, 1), 1200, "the store remembers the size");
     drop(store);
     let store = tiny(1).history_size(0).open_in(env_of(6, &disk), ROOT).unwrap();
-    assert_eq!(history_bytes(&store), 0);
+    assert_eq!(first_shard(&store).history_bytes, 0);
     assert!(matches!(store.changes(0, 1).unwrap().read(), Ok(Next::Gone { .. })));
 }
 
@@ -75,11 +71,11 @@ fn a_disk_is_full_only_when_no_history_is_left() {
     let mut most = 0;
     for n in 0..200_000_u64 {
         match t.put(b(n), b(n)) {
-            Ok(()) => most = most.max(history_bytes(&store)),
+            Ok(()) => most = most.max(first_shard(&store).history_bytes),
             Err(error) => {
                 assert!(matches!(error, Error::DiskFull { .. }), "{error}");
                 assert!(most > 1 << 20, "history never had more than {most} bytes");
-                assert_eq!(history_bytes(&store), 0);
+                assert_eq!(first_shard(&store).history_bytes, 0);
                 return;
             }
         }
@@ -94,10 +90,10 @@ fn the_history_of_one_shard_gives_way_to_the_writes_of_another() {
     let store = tiny(2).history_size(1 << 30).open_in(env, ROOT).unwrap();
     let on = |shard| store.create_cask(&format!("t{shard}"), &CaskOptions::new().pinned(shard));
     let (idle, busy) = (on(0).unwrap(), on(1).unwrap());
-    while history_bytes(&store) < 1 << 20 {
+    while first_shard(&store).history_bytes < 1 << 20 {
         idle.put("key", [0; 1000]).unwrap();
     }
     let error = (0..100_000_u64).find_map(|n| busy.put(b(n), [0; 1000]).err()).unwrap();
     assert!(matches!(error, Error::DiskFull { .. }), "{error}");
-    assert_eq!(history_bytes(&store), 0);
+    assert_eq!(first_shard(&store).history_bytes, 0);
 }

@@ -11,12 +11,12 @@ use slotcask::{
     Error, Index, Leader, LeaderOptions, MapChange, Options, Result, Retry, Secret, Store,
     WriteOptions,
 };
+use slotcask_testing::wait::PATIENCE;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(120);
 const SHORT: Duration = Duration::from_millis(100);
 const BY_VALUE: Index<u64, u64> = Index::new("value", 1, |value| vec![*value]);
 

@@ -1,5 +1,6 @@
 //! Epochs that begin with a promotion.
 
+use crate::common::copies::lead;
 use slotcask::{
     Durability, EpochKind, Follower, FollowerOptions, FollowerState, Leader, LeaderOptions,
     Options, Store, WriteOptions,
@@ -13,10 +14,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 fn open(path: &Path) -> Store {
     Options::new().shards(2).log_size(64 << 20).open(path).expect("a store")
-}
-
-fn lead(store: &Store) -> Leader {
-    Leader::start(store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).expect("a leader")
 }
 
 fn follow(path: &Path, leader: &Leader) -> Follower {

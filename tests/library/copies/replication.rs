@@ -1,5 +1,6 @@
 //! A leader and a follower in one process, over loopback.
 
+use crate::common::copies::{follow, lead};
 use slotcask::{
     Durability, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options, Store, Table,
     TableOptions, WriteOptions,
@@ -12,17 +13,8 @@ fn options() -> Options {
     Options::new().shards(2).log_size(64 << 20)
 }
 
-fn lead(store: &Store) -> Leader {
-    lead_at(store, 0)
-}
-
 fn lead_at(store: &Store, port: u16) -> Leader {
     Leader::start(store, LeaderOptions::new(([127, 0, 0, 1], port).into())).expect("a leader")
-}
-
-fn follow(path: &std::path::Path, leader: &Leader) -> Follower {
-    let options = FollowerOptions::new().store(options());
-    Follower::start(path, leader.address().to_string(), options).expect("a follower")
 }
 
 /// All rows of both tables, as text.
@@ -81,7 +73,7 @@ fn a_follower_copies_goes_on_and_is_promoted() {
     let store = options().open(dir.path().join("leader")).expect("a store");
     write(&store, 0, 500);
     let leader = lead(&store);
-    let follower = follow(&dir.path().join("copy"), &leader);
+    let follower = follow(&dir.path().join("copy"), &leader, options());
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     let copy = follower.store().expect("a copy");
     assert_same(&rows(&copy), &rows(&store));
@@ -154,7 +146,7 @@ fn a_follower_that_was_away_goes_on() {
     let store = options().open(&here).expect("a store");
     write(&store, 0, 100);
     let leader = lead(&store);
-    let follower = follow(&there, &leader);
+    let follower = follow(&there, &leader, options());
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     drop(follower);
     write(&store, 100, 200);
@@ -165,7 +157,7 @@ fn a_follower_that_was_away_goes_on() {
     let store = options().open(&here).expect("a store");
     write(&store, 200, 300);
     let leader = lead_at(&store, port);
-    let follower = follow(&there, &leader);
+    let follower = follow(&there, &leader, options());
     leader.wait_replicas(1, PATIENCE).expect("a follower that has all");
     assert_same(&rows(&follower.store().expect("a copy")), &rows(&store));
 }
@@ -177,7 +169,7 @@ fn a_former_leader_follows_and_keeps_what_it_had_alone() {
     let store = options().open(&first).expect("a store");
     write(&store, 0, 100);
     let leader = lead(&store);
-    let follower = follow(&second, &leader);
+    let follower = follow(&second, &leader, options());
     leader.wait_replicas(1, PATIENCE).expect("a follower that has all");
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     drop(leader);
@@ -188,7 +180,7 @@ fn a_former_leader_follows_and_keeps_what_it_had_alone() {
     let alone = rows(&store);
     store.close().expect("closed");
     let leader = lead(&promoted);
-    let follower = follow(&first, &leader);
+    let follower = follow(&first, &leader, options());
     leader.wait_replicas(1, PATIENCE).expect("a follower that has all");
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     assert_same(&rows(&follower.store().expect("a copy")), &rows(&promoted));
@@ -205,7 +197,7 @@ fn an_older_copy_makes_room_for_a_new_one() {
     let store = small().open(&here).expect("a store");
     write(&store, 0, 100);
     let leader = lead(&store);
-    let follower = follow(&there, &leader);
+    let follower = follow(&there, &leader, options());
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     drop((follower, leader));
     // The leader writes without the follower.
@@ -241,7 +233,7 @@ fn writes_wait_for_followers_where_that_is_asked_for() {
     leader.stop();
     users.put([2; 8], [2; 8]).expect("its own disk is enough again");
     let leader = Leader::start(&store, wait(PATIENCE)).expect("a leader");
-    let follower = follow(&dir.path().join("copy"), &leader);
+    let follower = follow(&dir.path().join("copy"), &leader, options());
     users.put([3; 8], [3; 8]).expect("a write that a follower has");
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     users.put([4; 8], [4; 8]).expect("a write that a follower has");
@@ -267,7 +259,7 @@ fn what_cannot_be_is_said() {
     write(&own, 0, 20);
     let all = rows(&own);
     own.close().expect("closed");
-    let follower = follow(&other, &leader);
+    let follower = follow(&other, &leader, options());
     assert!(!follower.wait_until_current(PATIENCE));
     let status = follower.status();
     assert!(status.last_error.as_deref().is_some_and(|why| why.contains("store")), "{status:?}");
@@ -280,7 +272,7 @@ fn a_batch_that_deletes_a_key_and_puts_it_again_arrives() {
     let store = options().open(dir.path().join("leader")).expect("a store");
     write(&store, 0, 10);
     let leader = lead(&store);
-    let follower = follow(&dir.path().join("copy"), &leader);
+    let follower = follow(&dir.path().join("copy"), &leader, options());
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     let (users, key) = (users(&store), 1_u64.to_le_bytes());
     let mut batch = store.batch();
@@ -298,7 +290,7 @@ fn a_copy_of_an_empty_store_that_fell_behind_is_made_anew() {
     let (here, there) = (dir.path().join("leader"), dir.path().join("copy"));
     let store = options().open(&here).expect("a store");
     let leader = lead(&store);
-    let follower = follow(&there, &leader);
+    let follower = follow(&there, &leader, options());
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     drop(follower);
     write(&store, 0, 500);
@@ -306,7 +298,7 @@ fn a_copy_of_an_empty_store_that_fell_behind_is_made_anew() {
     store.rotate().expect("another segment");
     store.checkpoint().expect("a checkpoint");
     for _ in 0..2 {
-        let follower = follow(&there, &leader);
+        let follower = follow(&there, &leader, options());
         leader.wait_replicas(1, PATIENCE).expect("a follower that has all");
         assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
         assert_same(&rows(&follower.store().expect("a copy")), &rows(&store));

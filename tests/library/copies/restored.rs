@@ -1,9 +1,8 @@
 //! A backup replaces a store that has gone on for several epochs. Epochs and fencing tokens must not go back, and the
 //! restored store must work with followers.
 
-use slotcask::{
-    EpochKind, FencingToken, Follower, FollowerOptions, Leader, LeaderOptions, Lock, Options, Store,
-};
+use crate::common::copies::{follow_to_end, lead};
+use slotcask::{EpochKind, FencingToken, Follower, Leader, Lock, Options, Store};
 use std::path::Path;
 use std::time::Duration;
 
@@ -34,10 +33,8 @@ fn outlive(dir: &Path) -> (Store, FencingToken) {
 }
 
 fn follow(path: &Path, store: &Store) -> (Leader, Follower) {
-    let leader = Leader::start(store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
-    let following = FollowerOptions::new().store(options());
-    let follower = Follower::start(path, leader.address().to_string(), following).unwrap();
-    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+    let leader = lead(store);
+    let follower = follow_to_end(path, &leader, options());
     (leader, follower)
 }
 

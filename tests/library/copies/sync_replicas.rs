@@ -1,10 +1,11 @@
 //! Under a demand for followers, every call that may write waits for them.
 
-use crate::calls::tickets::block_on;
+use crate::common::copies;
 use slotcask::{
     CaskOptions, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options, PromotionLoss,
     Store, SyncLevel, TableOptions, WriteOptions,
 };
+use slotcask_testing::wait::block_on;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -77,10 +78,6 @@ fn without_a_follower_maps_are_renamed_and_loaded() {
     assert_eq!(store.large_map::<u32, u32>("loaded").unwrap().get(&3).unwrap(), Some(4));
 }
 
-fn listen(store: &Store) -> Leader {
-    Leader::start(store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap()
-}
-
 fn follow(dir: &std::path::Path, leader: &Leader) -> Follower {
     let (address, options) =
         (leader.address().to_string(), FollowerOptions::new().store(options()));
@@ -135,7 +132,7 @@ fn the_demand_of_a_store_holds_before_and_after_its_leader() {
         assert!(
             !ticket.wait_timeout(Duration::from_millis(20)).unwrap() && !ticket.poll().unwrap()
         );
-        drop(listen(&store));
+        drop(copies::lead(&store));
     }
     store.close().unwrap();
 }
@@ -147,7 +144,7 @@ fn the_follower_shows_what_is_confirmed_at_either_level() {
         options().open(dir.path().join("leader")).unwrap().cask("t").unwrap();
         let demanding = options().sync_replicas(1, PATIENCE).sync_level(level);
         let store = demanding.open(dir.path().join("leader")).unwrap();
-        let (table, leader) = (store.cask("t").unwrap(), listen(&store));
+        let (table, leader) = (store.cask("t").unwrap(), copies::lead(&store));
         let follower = follow(dir.path(), &leader);
         let there = follower.store().unwrap().open_cask("t").unwrap();
         let write = |writer: u8| {
@@ -173,7 +170,7 @@ fn a_promoted_store_has_the_demand_of_its_options() {
     let dir = tempfile::tempdir().unwrap();
     let store = options().open(dir.path().join("leader")).unwrap();
     store.cask("t").unwrap();
-    let leader = listen(&store);
+    let leader = copies::lead(&store);
     let demanding = options().sync_replicas(1, Duration::ZERO).leader_addr(leader.address());
     let copy = demanding.open(dir.path().join("copy")).unwrap();
     copy.wait_for(&store.position().unwrap(), PATIENCE).unwrap();
@@ -186,7 +183,7 @@ fn a_leader_ends_only_its_own_demand() {
     let dir = tempfile::tempdir().unwrap();
     let store = options().open(dir.path()).unwrap();
     let (table, demanding) = (store.cask("t").unwrap(), lead(&store, Duration::ZERO));
-    drop(listen(&store));
+    drop(copies::lead(&store));
     assert_all_lack_followers(&[table.put("key", "")]);
     drop(demanding);
     table.put("key", "").unwrap();
@@ -218,7 +215,7 @@ fn a_follower_doubts_the_end_of_a_store_that_leads_again_elsewhere() {
     let follower = follow(dir.path(), &leader);
     table.put("key", "confirmed").unwrap();
     drop(leader);
-    let _elsewhere = listen(&store);
+    let _elsewhere = copies::lead(&store);
     table.put("key", "alone").unwrap();
     assert!(follower.promotion_loss().is_some(), "{:?}", follower.status());
 }

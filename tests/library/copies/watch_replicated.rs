@@ -1,29 +1,14 @@
 //! Watches on followers, also while a follower is copied again from its leader, and after its promotion.
 
+use crate::common::copies::{follow_to_end, lead};
 use slotcask::watch::{CancelReason, Event, EventKind, Previous, Watcher};
-use slotcask::{
-    CaskOptions, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options, Store, Table,
-    TableOptions, WriteOptions,
-};
-use std::path::Path;
+use slotcask::{CaskOptions, Error, Options, Table, TableOptions, WriteOptions};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn options() -> Options {
     Options::new().shards(2).log_size(8 << 20)
-}
-
-fn lead(store: &Store) -> Leader {
-    Leader::start(store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).expect("a leader")
-}
-
-fn follow(path: &Path, leader: &Leader) -> Follower {
-    let options = FollowerOptions::new().store(options());
-    let follower =
-        Follower::start(path, leader.address().to_string(), options).expect("a follower");
-    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
-    follower
 }
 
 fn put(table: &Table, numbers: std::ops::Range<u64>) {
@@ -53,7 +38,7 @@ fn a_position_holds_on_another_copy_and_after_its_promotion() {
     let store = options().open(dir.path().join("leader")).expect("a store");
     let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
     let leader = lead(&store);
-    let follower = follow(&dir.path().join("copy"), &leader);
+    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
     let of_copy = follower.store().expect("a copy").open_table("t").expect("its table");
     let (mut here, mut there) = (table.watch().start().unwrap(), of_copy.watch().start().unwrap());
     put(&table, 0..50);
@@ -84,7 +69,7 @@ fn a_copy_that_lacks_what_was_told_says_so() {
     let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
     put(&table, 0..20);
     let leader = lead(&store);
-    let follower = follow(&dir.path().join("copy"), &leader);
+    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
     leader.stop();
     let mut watcher = table.watch().start().unwrap();
     put(&table, 20..40);
@@ -107,7 +92,7 @@ fn a_follower_reports_expired_keys_as_its_leader_does() {
     let fixed = store.create_table("fixed", fixed).expect("a table");
     let cask = store.create_cask("cask", &CaskOptions::new()).expect("a table");
     let leader = lead(&store);
-    let follower = follow(&dir.path().join("copy"), &leader);
+    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
     let copy = follower.store().expect("a copy");
     let watches = [
         (fixed.watch(), copy.open_table("fixed").expect("its table").watch()),
@@ -138,7 +123,7 @@ fn a_follower_learns_expired_keys_of_a_leader_without_watchers() {
     let store = options().open(dir.path().join("leader")).expect("a store");
     let cask = store.create_cask("cask", &CaskOptions::new()).expect("a table");
     let leader = lead(&store);
-    let follower = follow(&dir.path().join("copy"), &leader);
+    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
     let there = follower.store().expect("a copy").open_cask("cask").expect("its table");
     let mut watcher = there.watch().start().expect("a watcher");
     cask.put_with("key", "", &WriteOptions::new().ttl(Duration::from_millis(1))).expect("a write");
@@ -153,7 +138,7 @@ fn quiet_watchers_resume_on_a_promoted_copy_that_lacks_only_other_changes() {
     let store = options().open(dir.path().join("leader")).expect("a store");
     let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
     let (other, leader) = (store.cask("other").unwrap(), lead(&store));
-    let follower = follow(&dir.path().join("copy"), &leader);
+    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
     let copy = follower.store().expect("a copy");
     let quiet = [&store, &copy].map(|it| it.open_table("t").unwrap().watch().start().unwrap());
     let mut busy =

@@ -1,37 +1,16 @@
 //! A store is killed on a full disk, between any two disk calls and many times in a row. Each time it can be opened
 //! without any additional block.
 
-use crate::common::{ROOT, b, crash, tiny};
+use crate::common::{ROOT, b, crash, fill_disk, limited_world, tiny};
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions};
 use slotcask_format::file_name::{MERGE_RESERVE, shard_dir};
 use slotcask_io::sim::env_of;
-use slotcask_io::{Disk, Env, OpenMode, SimDisk, SimOptions};
+use slotcask_io::{Disk, Env, OpenMode, SimDisk};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 const VALUE_LEN: usize = 1000;
 const KEYS: u64 = 100;
-
-fn limited(seed: u64, blocks: u64) -> (Env, SimDisk) {
-    let options = SimOptions { capacity_bytes: Some(blocks << 12), ..SimOptions::default() };
-    crate::common::world_with(seed, options)
-}
-
-/// Allocates all free blocks for another file.
-fn take_the_rest(env: &Env) {
-    let path = Path::new("/other");
-    let mode = match env.disk.stat(path).unwrap() {
-        Some(_) => OpenMode::ReadWrite,
-        None => OpenMode::Create,
-    };
-    let file = env.disk.open(path, mode).unwrap();
-    let mut size = file.size().unwrap();
-    for step in [256 << 10, 4096] {
-        while file.allocate(size + step).is_ok() {
-            size += step;
-        }
-    }
-}
 
 fn opened(seed: u64, disk: &SimDisk) -> Result<Store, Error> {
     let quiet = Options::new().background(false).huge_pages(false).checkpoint_batch(64 << 10);
@@ -56,7 +35,7 @@ fn check_round(store: &Store, rounds: [u8; 2]) {
 
 /// Creates a store with only a fixed table, so that no space is reserved for merges.
 fn full_of_slots(seed: u64) -> (Env, SimDisk, Store) {
-    let (env, disk) = limited(seed, 4096);
+    let (env, disk) = limited_world(seed, 4096);
     let store = tiny(1)
         .segment_size(64 << 10)
         .log_size(16 * (64 << 10))
@@ -68,7 +47,7 @@ fn full_of_slots(seed: u64) -> (Env, SimDisk, Store) {
         put_all(&store, round);
         store.poll().unwrap();
     }
-    take_the_rest(&env);
+    fill_disk(&*env.disk);
     (env, disk, store)
 }
 
@@ -90,7 +69,7 @@ fn between_the_two_renames_of_a_manifest() {
             }
         });
         put_all(&store, round);
-        take_the_rest(&env);
+        fill_disk(&*env.disk);
         store.poll().unwrap();
         disk.unwatch();
     }
@@ -141,7 +120,7 @@ fn killed_with(spares: usize, shards: u8, disk: &SimDisk) -> SimDisk {
             env.disk.remove(&dir.join(name)).unwrap();
         }
     }
-    take_the_rest(&env);
+    fill_disk(&*env.disk);
     image
 }
 
@@ -177,7 +156,7 @@ fn again_and_again_while_it_is_written_to() {
 
 #[test]
 fn again_and_again_when_the_space_for_merges_is_gone() {
-    let (env, disk) = limited(550, 600);
+    let (env, disk) = limited_world(550, 600);
     let store = tiny(2).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let mut keys = 0;

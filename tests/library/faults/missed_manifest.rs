@@ -4,72 +4,22 @@
 use crate::common::{ROOT, assert_says, b, table, tiny};
 use slotcask::Store;
 use slotcask_io::sim::env_of;
-use slotcask_io::{
-    DirEntry, Disk, Env, File, FileLock, OpenMode, PinUser, Pins, Result, SimDisk, SimOptions, Stat,
-};
-use std::path::Path;
-use std::sync::Arc;
+use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask_testing::disk::{Call, hook_disk};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A disk that omits files with this `prefix` from shard listings, except from one listing in `every`.
-#[derive(Debug)]
-struct Missing {
-    disk: SimDisk,
-    prefix: &'static str,
-    every: u64,
-    listings: AtomicU64,
-}
-
-impl Disk for Missing {
-    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
-        let mut entries = self.disk.list(dir)?;
-        if dir.ends_with("shard-000")
-            && !self.listings.fetch_add(1, Ordering::Relaxed).is_multiple_of(self.every)
+/// Omits files with this `prefix` from shard listings, except from one listing in `every`.
+fn missing(env: Env, prefix: &'static str, every: u64) -> Env {
+    let listings = AtomicU64::new(1);
+    hook_disk(env, move |call, dir| {
+        if let Call::Listed(entries) = call
+            && dir.ends_with("shard-000")
+            && !listings.fetch_add(1, Ordering::Relaxed).is_multiple_of(every)
         {
-            entries.retain(|entry| !entry.name.starts_with(self.prefix));
+            entries.retain(|entry| !entry.name.starts_with(prefix));
         }
-        Ok(entries)
-    }
-
-    fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
-        self.disk.open(path, mode)
-    }
-
-    fn stat(&self, path: &Path) -> Result<Option<Stat>> {
-        self.disk.stat(path)
-    }
-
-    fn create_dir(&self, dir: &Path) -> Result<()> {
-        self.disk.create_dir(dir)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        self.disk.rename(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> Result<()> {
-        self.disk.remove(path)
-    }
-
-    fn remove_dir_all(&self, dir: &Path) -> Result<()> {
-        self.disk.remove_dir_all(dir)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> Result<()> {
-        self.disk.sync_dir(dir)
-    }
-
-    fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>> {
-        self.disk.lock(path)
-    }
-
-    fn pins(&self, dir: &Path, user: PinUser) -> Result<Option<Arc<dyn Pins>>> {
-        self.disk.pins(dir, user)
-    }
-
-    fn fallbacks(&self) -> Vec<String> {
-        Vec::new()
-    }
+        Ok(())
+    })
 }
 
 /// Writes one row, and opens a reader while the writer is still open.
@@ -78,8 +28,7 @@ fn reader_that_sees_one_listing_of(every: u64, prefix: &'static str) -> slotcask
     let writer = tiny(1).open_in(env_of(1, &disk), ROOT)?;
     table(&writer, "t").put(b(1), b(2))?;
     writer.checkpoint()?;
-    let missing = Missing { disk: disk.clone(), prefix, every, listings: AtomicU64::new(1) };
-    tiny(1).read_only(true).open_in(Env { disk: Arc::new(missing), ..env_of(2, &disk) }, ROOT)
+    tiny(1).read_only(true).open_in(missing(env_of(2, &disk), prefix, every), ROOT)
 }
 
 #[test]

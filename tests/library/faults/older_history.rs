@@ -2,7 +2,7 @@
 //! like discarded ones. So the opening fails with an error that names the file to restore, and succeeds once it is
 //! restored.
 
-use crate::common::{ROOT, assert_says, b, picture, reopen, store, table, tiny};
+use crate::common::{ROOT, assert_says, b, picture, reopen, seal, store, table, tiny};
 use slotcask::tools::{Severity, check};
 use slotcask::{CaskOptions, Error};
 use slotcask_io::SimDisk;
@@ -45,8 +45,7 @@ fn two_epochs(case: Case) -> (SimDisk, Vec<u8>) {
         }
     }
     if case.checkpointed {
-        second.rotate().unwrap();
-        second.checkpoint().unwrap();
+        seal(&second);
         second.checkpoint().unwrap();
     }
     let disk = if case.closed {

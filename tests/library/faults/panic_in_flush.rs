@@ -3,7 +3,9 @@
 
 use crate::common::{ROOT, b, crash, reopen, table, tiny, world};
 use slotcask::{Error, Store, Table};
-use slotcask_io::{Clock, SimDisk};
+use slotcask_io::SimDisk;
+use slotcask_testing::clocks::hook_clock;
+use slotcask_testing::wait::block_on;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -11,27 +13,13 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::ThreadId;
-use std::time::Duration;
 
-/// A clock that panics once when a flush reads it.
-#[derive(Debug)]
+/// Makes the clock panic once when a flush reads it.
+#[derive(Default)]
 struct Trap {
-    clock: Arc<dyn Clock>,
     armed: AtomicBool,
     /// A thread that can read the clock without a panic.
     spares: Mutex<Option<ThreadId>>,
-}
-
-impl Clock for Trap {
-    fn monotonic(&self) -> Duration {
-        let is_spared = *self.spares.lock().unwrap() == Some(std::thread::current().id());
-        assert!(is_spared || !self.armed.swap(false, Ordering::SeqCst), "planted");
-        self.clock.monotonic()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.clock.wall_ms()
-    }
 }
 
 struct Bells(AtomicU32);
@@ -43,19 +31,14 @@ impl Wake for Bells {
     }
 }
 
-struct Unpark(std::thread::Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
 fn trapped(seed: u64, background: bool) -> (Store, Table, SimDisk, Arc<Trap>) {
     let (mut env, disk) = world(seed);
-    let (armed, spares) = (AtomicBool::new(false), Mutex::new(None));
-    let trap = Arc::new(Trap { clock: env.clock.clone(), armed, spares });
-    env.clock = trap.clone();
+    let trap = Arc::<Trap>::default();
+    let own = trap.clone();
+    env.clock = hook_clock(env.clock, move || {
+        let is_spared = *own.spares.lock().unwrap() == Some(std::thread::current().id());
+        assert!(is_spared || !own.armed.swap(false, Ordering::SeqCst), "planted");
+    });
     let store = tiny(1).background(background).open_in(env, ROOT).unwrap();
     let t = table(&store, "t");
     t.put(b(1), b(1)).unwrap();
@@ -135,16 +118,8 @@ fn a_panic_on_the_shards_thread_poisons_the_shard() {
     let (store, t, disk, trap) = trapped(3, true);
     *trap.spares.lock().unwrap() = Some(std::thread::current().id());
     trap.armed.store(true, Ordering::SeqCst);
-    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
-    let mut context = Context::from_waker(&waker);
-    let mut ticket = t.write(b(2), b(2)).unwrap();
     // Polling a ticket makes the shard's thread flush, which panics. The waker must still be called.
-    loop {
-        match Pin::new(&mut ticket).poll(&mut context) {
-            Poll::Ready(answer) => break is_poisoned(answer),
-            Poll::Pending => std::thread::park(),
-        }
-    }
+    is_poisoned(block_on(t.write(b(2), b(2)).unwrap()));
     is_poisoned(store.sync());
     is_poisoned(store.close());
     drop((store, t));

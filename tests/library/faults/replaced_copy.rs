@@ -1,12 +1,13 @@
 //! A follower replaces its copy under the rules of Windows, while a snapshot or a reader has files of the old one open.
 //! The power fails at every step.
 
+use crate::common::moments_during;
 use crate::planted;
 use slotcask_directory::swap::{self, ASIDE, INSTALL, NEXT};
 use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{AlignedBuf, Disk, File, OpenMode, SimDisk, SimOptions};
 use std::path::Path;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 
 const ROOT: &str = "/copy";
 const OLD_FILES: [&str; 5] = ["shard-000/a", "shard-000/b", "shard-001/a", "shard-002/a", "store"];
@@ -50,16 +51,15 @@ fn states_of(replace: impl Fn(&slotcask_io::Env, &Path) -> slotcask::Result<()>)
     // The last shard and the superblock are closed.
     open.truncate(3);
     create(&disk, &root.join(NEXT), &NEW_FILES, 2);
-    let (sender, moments) = mpsc::channel();
-    disk.watch(move |moment| sender.send(moment).unwrap());
-    replace(&env_of(1, &disk), root).expect("the old copy is in the way");
-    disk.unwatch();
+    let moments = moments_during(&disk, || {
+        replace(&env_of(1, &disk), root).expect("the old copy is in the way")
+    });
     let crash = |moment: SimDisk| {
         let plans =
             (0..12).map(CrashPlan::random).chain([CrashPlan::keep_none(), CrashPlan::keep_all()]);
         plans.map(move |mut plan| moment.crash(&mut plan))
     };
-    moments.try_iter().flat_map(crash).chain([disk.fork()]).collect()
+    moments.into_iter().flat_map(crash).chain([disk.fork()]).collect()
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! A program opens its store for a moment, again and again. A closed log continues where it ends, so such runs cost few
 //! syncs, and the power may fail at any point of them.
 
-use crate::common::{ROOT, picture};
+use crate::common::{ROOT, moments_during, picture};
 use slotcask::{Options, Store, WriteOptions};
 use slotcask_io::sim::{CrashPlan, OpFilter, OpKind, SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 fn options(shards: u32) -> Options {
@@ -76,24 +76,14 @@ fn a_run_with_one_put_makes_six_syncs_and_the_store_stays_small() {
     }
 }
 
-/// The disks before each call of `run` that changes anything.
-fn cuts(disk: &SimDisk, run: impl FnOnce()) -> Vec<SimDisk> {
-    let cuts = Arc::new(Mutex::new(Vec::new()));
-    let taken = Arc::clone(&cuts);
-    disk.watch(move |disk| taken.lock().unwrap().push(disk));
-    run();
-    disk.unwatch();
-    std::mem::take(&mut cuts.lock().unwrap())
-}
-
 /// The killed process may have written the mark of its closing without a sync, and the next one overwrites that mark.
 #[test]
 fn a_kill_in_one_run_and_a_power_failure_in_the_next_lose_nothing() {
     for shards in [1, 4] {
         let disk = closed_store(shards);
-        for killed in cuts(&disk, || _ = count_up(&disk, shards)) {
+        for killed in moments_during(&disk, || _ = count_up(&disk, shards)) {
             let (disk, mut last) = (killed.after_kill(), 0);
-            let failures = cuts(&disk, || last = count_up(&disk, shards));
+            let failures = moments_during(&disk, || last = count_up(&disk, shards));
             for (seed, failed) in (0..).zip(failures) {
                 for mut plan in [CrashPlan::keep_none(), CrashPlan::random(seed)] {
                     let (text, found) = read(&open(&failed.crash(&mut plan), shards));

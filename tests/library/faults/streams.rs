@@ -8,7 +8,8 @@ use slotcask::{
     WriteOptions,
 };
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind, SimClock, env_of};
-use slotcask_io::{Clock, Env, SimDisk, SimOptions, SystemClock};
+use slotcask_io::{Env, SimDisk, SimOptions, SystemClock};
+use slotcask_testing::clocks::hook_clock;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, mpsc};
@@ -236,39 +237,26 @@ fn the_end_of_a_stream_is_flushed_without_a_sync() {
     }
 }
 
-/// A clock that delays the flusher, and so each flush that it writes.
-#[derive(Debug)]
-struct Slow {
-    clock: SystemClock,
-    delays: AtomicU64,
-}
-
-impl Clock for Slow {
-    fn monotonic(&self) -> Duration {
-        if std::thread::current().name() == Some("slotcask-flush0") {
-            self.delays.fetch_add(1, SeqCst);
-            std::thread::sleep(Duration::from_millis(30));
-        }
-        self.clock.monotonic()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.clock.wall_ms()
-    }
-}
-
 #[test]
 fn a_log_comes_to_rest_after_its_last_flush_was_slow() {
     let patience = planted::patience(PATIENCE);
     let disk = SimDisk::new(SimOptions::default());
-    let clock = Arc::new(Slow { clock: SystemClock::new(), delays: AtomicU64::new(0) });
-    let env = Env { clock: clock.clone(), ..env_of(1, &disk) };
+    let delays = Arc::new(AtomicU64::new(0));
+    let count = delays.clone();
+    // The clock delays the flusher, and so each flush that it writes.
+    let clock = hook_clock(Arc::new(SystemClock::new()), move || {
+        if std::thread::current().name() == Some("slotcask-flush0") {
+            count.fetch_add(1, SeqCst);
+            std::thread::sleep(Duration::from_millis(30));
+        }
+    });
+    let env = Env { clock, ..env_of(1, &disk) };
     let options = options().background(true).flush_interval(Duration::from_millis(10));
     let tables = Tables::open(options, env).unwrap();
     // On a busy machine, one burst can end before the shard's thread has started the flusher.
     let reaches_flusher = |_| {
         (0..1000).for_each(|n| tables.plain.put(b(n), value(n)).unwrap());
-        clock.delays.load(SeqCst) > 0
+        delays.load(SeqCst) > 0
     };
     assert!((0..1000).any(reaches_flusher), "the flusher writes nothing");
     for _ in 0..16 {
@@ -299,36 +287,19 @@ fn a_store_with_threads_loses_only_the_last_writes() {
     assert_eq!(tables.count(), 2400 * GROUP);
 }
 
-/// A clock that stops the copying thread in the middle of a merge, which asks it about each value that can expire.
-#[derive(Debug)]
-struct Gate {
-    clock: SystemClock,
-    calls: AtomicU64,
-    reached: mpsc::Sender<()>,
-    may_go_on: Mutex<mpsc::Receiver<()>>,
-}
-
-impl Clock for Gate {
-    fn monotonic(&self) -> Duration {
-        let is_copier = std::thread::current().name() == Some("slotcask-merge0");
-        if is_copier && self.calls.fetch_add(1, SeqCst) == 20 && self.reached.send(()).is_ok() {
-            let _ = self.may_go_on.lock().unwrap().recv_timeout(PATIENCE);
-        }
-        self.clock.monotonic()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.clock.wall_ms()
-    }
-}
-
 #[test]
 fn a_close_ends_the_merge_of_the_copying_thread() {
     let disk = SimDisk::new(SimOptions::default());
     let ((reached, is_reached), (go_on, may_go_on)) = (mpsc::channel(), mpsc::channel::<()>());
-    let (clock, calls, may_go_on) = (SystemClock::new(), AtomicU64::new(0), Mutex::new(may_go_on));
-    let env =
-        Env { clock: Arc::new(Gate { clock, calls, reached, may_go_on }), ..env_of(1, &disk) };
+    let (calls, may_go_on) = (AtomicU64::new(0), Mutex::new(may_go_on));
+    // The clock stops the copying thread in the middle of a merge, which asks it about each value that can expire.
+    let clock = hook_clock(Arc::new(SystemClock::new()), move || {
+        let is_copier = std::thread::current().name() == Some("slotcask-merge0");
+        if is_copier && calls.fetch_add(1, SeqCst) == 20 && reached.send(()).is_ok() {
+            let _ = may_go_on.lock().unwrap().recv_timeout(PATIENCE);
+        }
+    });
+    let env = Env { clock, ..env_of(1, &disk) };
     let tables = Tables::open(options().background(true), env).unwrap();
     // Two of three rows are deleted after their segments have left the log.
     let lasting = WriteOptions::new().ttl(Duration::from_secs(3600));

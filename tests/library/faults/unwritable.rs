@@ -6,90 +6,29 @@ use slotcask::{CaskTable, Error, Store, Table, tools};
 #[cfg(unix)]
 use slotcask::{Options, TableOptions};
 use slotcask_io::sim::env_of;
-use slotcask_io::{
-    DirEntry, Disk, Env, File, FileLock, IoError, IoErrorKind, OpenMode, SimDisk, Stat,
-};
+use slotcask_io::{Env, IoError, IoErrorKind, OpenMode, SimDisk};
+use slotcask_testing::disk::{Call, hook_disk, without_pins};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 
-type Result<T> = std::result::Result<T, IoError>;
-
-/// A disk without permission to lock the store. On request, another process writes to the store when its first slot
-/// file is opened.
-#[derive(Debug)]
-struct Foreign {
-    disk: SimDisk,
-    writer_comes: AtomicBool,
-    /// A table that is written to when the first shard's manifest is opened for the third time, which is the final
-    /// comparison.
-    writer: Mutex<Option<Table>>,
-    manifests: AtomicU32,
-}
-
-impl Disk for Foreign {
-    fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
-        let reads = matches!(mode, OpenMode::Read | OpenMode::Pooled);
-        assert!(reads, "{path:?} is opened for writing");
-        if path.extension().is_some_and(|ending| ending == "slots")
-            && self.writer_comes.swap(false, Ordering::SeqCst)
-        {
-            let store = tiny(2).open_in(env_of(77, &self.disk), ROOT).unwrap();
-            store.open_table("t").unwrap().put(b(1), b(2)).unwrap();
-            store.close().unwrap();
+/// A disk without permission to change or lock the store. It calls `act` before it opens a file.
+fn unwritable(disk: &SimDisk, act: impl Fn(&Path) + Send + Sync + 'static) -> Env {
+    hook_disk(without_pins(env_of(9, disk)), move |call, path| {
+        let denied =
+            |call| Err(IoError::new(call, path, IoErrorKind::PermissionDenied, "not yours"));
+        match call {
+            Call::Open(OpenMode::Read | OpenMode::Pooled) => act(path),
+            Call::Open(_) => panic!("{path:?} is opened for writing"),
+            Call::Change => return denied("change"),
+            Call::Lock => return denied("lock"),
+            Call::Read(_) | Call::Listed(_) => {}
         }
-        let is_manifest = path.starts_with(Path::new(ROOT).join("shard-000"))
-            && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("manifest"));
-        if is_manifest
-            && self.manifests.fetch_add(1, Ordering::SeqCst) == 2
-            && let Some(table) = self.writer.lock().unwrap().take()
-        {
-            table.put(b(1), b(3)).unwrap();
-        }
-        self.disk.open(path, mode)
-    }
-
-    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
-        self.disk.list(dir)
-    }
-
-    fn stat(&self, path: &Path) -> Result<Option<Stat>> {
-        self.disk.stat(path)
-    }
-
-    fn create_dir(&self, dir: &Path) -> Result<()> {
-        Err(denied("create-dir", dir))
-    }
-
-    fn rename(&self, from: &Path, _to: &Path) -> Result<()> {
-        Err(denied("rename", from))
-    }
-
-    fn remove(&self, path: &Path) -> Result<()> {
-        Err(denied("remove", path))
-    }
-
-    fn remove_dir_all(&self, dir: &Path) -> Result<()> {
-        Err(denied("remove", dir))
-    }
-
-    fn sync_dir(&self, dir: &Path) -> Result<()> {
-        Err(denied("sync-dir", dir))
-    }
-
-    fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>> {
-        Err(denied("lock", path))
-    }
-
-    fn fallbacks(&self) -> Vec<String> {
-        Vec::new()
-    }
+        Ok(())
+    })
 }
 
-fn denied(call: &'static str, path: &Path) -> IoError {
-    IoError::new(call, path, IoErrorKind::PermissionDenied, "not yours")
-}
-
+/// Creates a closed store. If `writer_comes`, another process writes to it when its first slot file is opened.
 fn foreign(seed: u64, writer_comes: bool) -> (SimDisk, Env) {
     let (store, disk) = store(seed, 2);
     let t = table(&store, "t");
@@ -97,10 +36,16 @@ fn foreign(seed: u64, writer_comes: bool) -> (SimDisk, Env) {
         t.put(b(n), b(n)).unwrap();
     }
     store.close().unwrap();
-    let mut env = env_of(9, &disk);
-    let writer_comes = AtomicBool::new(writer_comes);
-    let (writer, manifests) = (Mutex::default(), AtomicU32::new(0));
-    env.disk = Arc::new(Foreign { disk: disk.clone(), writer_comes, writer, manifests });
+    let (own, writer_comes) = (disk.clone(), AtomicBool::new(writer_comes));
+    let env = unwritable(&disk, move |path| {
+        if path.extension().is_some_and(|ending| ending == "slots")
+            && writer_comes.swap(false, Ordering::SeqCst)
+        {
+            let store = tiny(2).open_in(env_of(77, &own), ROOT).unwrap();
+            store.open_table("t").unwrap().put(b(1), b(2)).unwrap();
+            store.close().unwrap();
+        }
+    });
     (disk, env)
 }
 
@@ -110,12 +55,19 @@ fn a_writer_that_is_there_and_writes_is_noticed() {
     let t = table(&store, "t");
     t.put(b(1), b(1)).unwrap();
     let open = |writer: Option<Table>| {
-        let mut env = env_of(9, &disk);
-        env.disk = Arc::new(Foreign {
-            disk: disk.clone(),
-            writer_comes: AtomicBool::new(false),
-            writer: Mutex::new(writer),
-            manifests: AtomicU32::new(0),
+        let manifests = AtomicU32::new(0);
+        // The third opening of the first shard's manifest is the final comparison.
+        let env = unwritable(&disk, move |path| {
+            let is_manifest = path.starts_with(Path::new(ROOT).join("shard-000"))
+                && path
+                    .file_name()
+                    .is_some_and(|name| name.to_string_lossy().starts_with("manifest"));
+            if is_manifest
+                && manifests.fetch_add(1, Ordering::SeqCst) == 2
+                && let Some(table) = &writer
+            {
+                table.put(b(1), b(3)).unwrap();
+            }
         });
         tiny(2).read_only(true).open_in(env, ROOT)
     };
@@ -161,13 +113,7 @@ fn living(seed: u64) -> (Living, SimDisk, Env) {
     let (store, disk) = store(seed, 2);
     let living = Living { t: table(&store, "t"), c: store.cask("c").unwrap(), store };
     living.fill(0);
-    let mut env = env_of(9, &disk);
-    env.disk = Arc::new(Foreign {
-        disk: disk.clone(),
-        writer_comes: AtomicBool::new(false),
-        writer: Mutex::default(),
-        manifests: AtomicU32::new(0),
-    });
+    let env = unwritable(&disk, |_| {});
     (living, disk, env)
 }
 

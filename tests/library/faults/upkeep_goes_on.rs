@@ -1,6 +1,8 @@
 //! Long or failing upkeep of a shard delays other work no longer than necessary.
 
-use crate::common::{ROOT, b, crash_keeping_all, files_named, table, tiny, world};
+use crate::common::{
+    ROOT, b, crash_keeping_all, files_named, seal, table, timed_world, tiny, world,
+};
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, WriteOptions};
 use slotcask_format::BLOCK_SIZE;
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, SimClock, env_of};
@@ -225,9 +227,7 @@ fn what_vanished_is_taken_out_in_the_middle_of_a_merge() {
 
 #[test]
 fn a_merge_gives_back_what_expired_before_the_opening() {
-    let (mut env, disk) = world(8);
-    let clock = Arc::new(SimClock::new());
-    env.clock = clock.clone();
+    let (env, disk, clock) = timed_world(8);
     let store = tiny(1).open_in(env, ROOT).unwrap();
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let soon = WriteOptions::new().ttl(Duration::from_secs(60));
@@ -245,8 +245,7 @@ fn a_merge_gives_back_what_expired_before_the_opening() {
         files.iter().map(|path| disk.read_all(path).unwrap().len()).sum::<usize>()
     };
     let before = bytes();
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     assert!(store.merge().unwrap());
     assert!(store.open_cask("c").unwrap().is_empty());
     assert!(bytes() < before / 2, "{before} bytes before, {} after", bytes());
@@ -263,8 +262,7 @@ fn a_slow_merge_does_not_keep_writers_from_being_refused() {
         for key in (0..600).filter(|key| round == 0 || key % 5 != 0) {
             table.put(b(key), [round; 300]).unwrap();
         }
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
+        seal(&store);
     }
     assert!(store.stats().unwrap().shards[0].cask_dead_bytes > 100 << 10);
     drop(table);

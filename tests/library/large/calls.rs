@@ -1,11 +1,9 @@
 //! The calls of large tables and maps, and what they cost.
 
 use super::{fill, filled, key, rows, stats, value};
-use crate::common::{ROOT, assert_says, files_named, reopen, store, tiny, world};
+use crate::common::{ROOT, assert_says, files_named, reopen, store, timed_world, tiny, world};
 use slotcask::watch::{EventKind, Previous};
 use slotcask::{Error, Index, LargeMap, Store, TableKind, WriteOptions};
-use slotcask_io::Env;
-use slotcask_io::sim::SimClock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -203,9 +201,9 @@ fn bytes(store: &Store) -> u64 {
 
 #[test]
 fn overwrites_ranges_expiry_clears_and_drops_free_their_space_by_themselves() {
-    let ((env, disk), clock) = (world(8), Arc::new(SimClock::new()));
+    let (env, disk, clock) = timed_world(8);
     let options = tiny(1).segment_size(512 << 10).log_size(4 << 20);
-    let store = options.open_in(Env { clock: clock.clone(), ..env }, ROOT).unwrap();
+    let store = options.open_in(env, ROOT).unwrap();
     let (table, settle) =
         (store.large("t").unwrap(), || store.checkpoint().and_then(|()| store.poll()).unwrap());
     fill(&table, 6000, 0);

@@ -1,17 +1,17 @@
 //! Backups, followers and reshards of large tables.
 
 use super::{fill, filled, key, rows, stats, value};
+use crate::common::copies::lead;
 use crate::common::{ROOT, store, tiny, world};
 use crate::layers::until;
 use slotcask::{
     Durability, Follower, FollowerOptions, LargeMap, Leader, LeaderOptions, Options, Store,
     WriteOptions, tools,
 };
+use slotcask_testing::wait::PATIENCE;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-
-const PATIENCE: Duration = Duration::from_secs(120);
 
 #[test]
 fn a_backup_is_one_moment_although_merges_go_on_and_it_needs_no_sequences_for_loaded_rows() {
@@ -70,7 +70,7 @@ fn a_follower_gets_a_first_copy_later_changes_and_loads() {
         store.load_map(name, (0..3000).map(|at| (key(at), value(at, 1)))).unwrap()
     };
     let table = load("early").table().clone();
-    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let leader = lead(&store);
     let follower = Follower::start(
         dir.path().join("copy"),
         leader.address().to_string(),
@@ -102,7 +102,7 @@ fn a_running_follower_undoes_the_rows_that_its_new_leader_lacks() {
     let table = store.large("t").unwrap();
     let cask = store.cask("c").unwrap();
     table.put("shared", "1").unwrap();
-    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+    let leader = lead(&store);
     let address = leader.address();
     let [heir, ahead] = ["heir", "ahead"].map(|name| {
         let follower =

@@ -1,70 +1,56 @@
 //! Watchers learn of each expired row, so a mirror never keeps one.
 
 use super::{key, stats};
-use crate::common::{ROOT, Random, crash, seed_count, tiny, with_seeds};
+use crate::common::{Random, Running, World, seed_count, tiny, ttl, with_seeds};
 use slotcask::watch::{EventKind, Position, Previous, Watcher};
-use slotcask::{LargeTable, Options, Store, WriteOptions};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask::{LargeTable, Options, WriteOptions};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
-    options: Options,
-    store: Store,
-    table: LargeTable,
+fn start(options: Options) -> Running {
+    let world = World::new(options).run();
+    large(&world);
+    world
 }
 
-impl World {
-    fn new(options: Options) -> Self {
-        Self::on(SimDisk::new(SimOptions::default()), Arc::default(), options)
-    }
+fn large(world: &Running) -> LargeTable {
+    world.store.large("t").unwrap()
+}
 
-    fn on(disk: SimDisk, clock: Arc<SimClock>, options: Options) -> Self {
-        let env = Env { clock: clock.clone(), ..env_of(1, &disk) };
-        let store = options.clone().open_in(env, ROOT).unwrap();
-        Self { table: store.large("t").unwrap(), disk, clock, options, store }
-    }
+fn put(world: &Running, row: u64, seconds: u64) {
+    large(&world).put_with(key(row), [7; 100], &ttl(seconds)).unwrap();
+}
 
-    fn put(&self, row: u64, seconds: u64) {
-        let ttl = WriteOptions::new().ttl(Duration::from_secs(seconds));
-        self.table.put_with(key(row), [7; 100], &ttl).unwrap();
-    }
+fn rest(world: &Running, seconds: u64) {
+    world.clock.advance(Duration::from_secs(seconds));
+    while world.store.poll().unwrap() {}
+}
 
-    fn rest(&self, seconds: u64) {
-        self.clock.advance(Duration::from_secs(seconds));
-        while self.store.poll().unwrap() {}
-    }
+/// Returns the events so far, without `Created`.
+fn events(world: &Running, watcher: &mut Watcher) -> Vec<EventKind> {
+    world.store.sync().unwrap();
+    let next = || {
+        while world.store.poll().unwrap() {}
+        watcher.recv_timeout(Duration::ZERO)
+    };
+    std::iter::from_fn(next).map(|it| it.kind).filter(|it| *it != EventKind::Created).collect()
+}
 
-    /// Returns the events so far, without `Created`.
-    fn events(&self, watcher: &mut Watcher) -> Vec<EventKind> {
-        self.store.sync().unwrap();
-        let next = || {
-            while self.store.poll().unwrap() {}
-            watcher.recv_timeout(Duration::ZERO)
-        };
-        std::iter::from_fn(next).map(|it| it.kind).filter(|it| *it != EventKind::Created).collect()
-    }
-
-    fn keys(&self) -> BTreeSet<Vec<u8>> {
-        self.table.scan().unwrap().map(|row| row.unwrap().0).collect()
-    }
+fn keys(world: &Running) -> BTreeSet<Vec<u8>> {
+    large(&world).scan().unwrap().map(|row| row.unwrap().0).collect()
 }
 
 /// Applies events as the manual teaches. Returns the number of those without keys.
-fn follow(mirror: &mut BTreeSet<Vec<u8>>, world: &World, watcher: &mut Watcher) -> usize {
+fn follow(mirror: &mut BTreeSet<Vec<u8>>, world: &Running, watcher: &mut Watcher) -> usize {
     let mut unnamed = 0;
-    for event in world.events(watcher) {
+    for event in events(&world, watcher) {
         match event {
             EventKind::Put { key, .. } => drop(mirror.insert(key.to_vec())),
             EventKind::Delete { key, .. } | EventKind::Expire { key, .. } => {
                 mirror.remove(&*key);
             }
             EventKind::ExpireUnnamed { .. } => {
-                mirror.retain(|key| world.table.contains(key).unwrap());
+                mirror.retain(|key| large(&world).contains(key).unwrap());
                 unnamed += 1;
             }
             other => panic!("{other:?}"),
@@ -74,31 +60,31 @@ fn follow(mirror: &mut BTreeSet<Vec<u8>>, world: &World, watcher: &mut Watcher) 
 }
 
 /// Follows for a second, and checks that the mirror has the live rows, and none that had expired before.
-fn catch_up(mirror: &mut BTreeSet<Vec<u8>>, world: &World, watcher: &mut Watcher) -> usize {
-    let before = world.keys();
-    world.rest(1);
+fn catch_up(mirror: &mut BTreeSet<Vec<u8>>, world: &Running, watcher: &mut Watcher) -> usize {
+    let before = keys(&world);
+    rest(&world, 1);
     let unnamed = follow(mirror, world, watcher);
     assert_eq!(
-        (mirror.difference(&before).count(), world.keys().difference(mirror).count()),
+        (mirror.difference(&before).count(), keys(&world).difference(mirror).count()),
         (0, 0)
     );
     unnamed
 }
 
 /// Writes, reads, spills and merges, and lets time pass without upkeep.
-fn churn(world: &World, random: &mut Random) {
+fn churn(world: &Running, random: &mut Random) {
     for _ in 0..random.below(60) {
         let (row, seconds) = (random.below(300), 1 + random.below(8));
         match random.below(40) {
             0 => world.store.checkpoint().unwrap(),
             1 => drop(world.store.merge().unwrap()),
-            2 => (row..row + 60).for_each(|row| world.put(row, seconds)),
-            3..=5 => drop(world.table.first().unwrap()),
-            6 => drop(world.table.last().unwrap()),
+            2 => (row..row + 60).for_each(|row| put(&world, row, seconds)),
+            3..=5 => drop(large(&world).first().unwrap()),
+            6 => drop(large(&world).last().unwrap()),
             7..=9 => world.clock.advance(Duration::from_millis(random.below(2000))),
-            10 => world.table.put(key(row), "stays").unwrap(),
-            11..=14 => world.table.erase(key(row)).unwrap(),
-            _ => world.put(row, seconds),
+            10 => large(&world).put(key(row), "stays").unwrap(),
+            11..=14 => large(&world).erase(key(row)).unwrap(),
+            _ => put(&world, row, seconds),
         }
     }
 }
@@ -106,9 +92,9 @@ fn churn(world: &World, random: &mut Random) {
 #[test]
 fn a_running_watch_gets_the_key_of_each_expired_row() {
     with_seeds(seed_count(20), |seed| {
-        let world = World::new(tiny(1 + seed as u32 % 2).history_size(16 << 20));
+        let world = start(tiny(1 + seed as u32 % 2).history_size(16 << 20));
         let (mut random, mut mirror) = (Random(seed), BTreeSet::new());
-        let mut watcher = world.table.watch().start().unwrap();
+        let mut watcher = large(&world).watch().start().unwrap();
         for _ in 0..12 {
             churn(&world, &mut random);
             assert_eq!(catch_up(&mut mirror, &world, &mut watcher), 0);
@@ -120,28 +106,25 @@ fn a_running_watch_gets_the_key_of_each_expired_row() {
 fn a_resumed_watch_learns_of_rows_that_expired_in_its_absence() {
     let unnamed = std::cell::Cell::new(0);
     with_seeds(seed_count(20), |seed| {
-        let mut world = World::new(tiny(1 + seed as u32 % 2).history_size(16 << 20));
+        let mut world = start(tiny(1 + seed as u32 % 2).history_size(16 << 20));
         let (mut random, mut mirror) = (Random(seed), BTreeSet::new());
-        let mut position: Position = world.table.watch().start().unwrap().position();
+        let mut position: Position = large(&world).watch().start().unwrap().position();
         for _ in 0..12 {
             // The watcher's absence begins with the next poll.
-            world.rest(0);
+            rest(&world, 0);
             churn(&world, &mut random);
             world.clock.advance(Duration::from_secs(random.below(6)));
             match random.below(5) {
                 0 => drop(world.store.merge().unwrap()),
-                1 => drop(world.table.first().unwrap()),
+                1 => drop(large(&world).first().unwrap()),
                 _ => {}
             }
             world = match random.below(3) {
-                0 => World::on(crash(&world.disk), world.clock, world.options),
-                1 => {
-                    world.store.close().unwrap();
-                    World::on(world.disk, world.clock, world.options)
-                }
+                0 => world.crash(),
+                1 => world.reopen(),
                 _ => world,
             };
-            let mut watcher = world.table.watch().from(position).start().unwrap();
+            let mut watcher = large(&world).watch().from(position).start().unwrap();
             unnamed.set(unnamed.get() + catch_up(&mut mirror, &world, &mut watcher));
             position = watcher.position();
         }
@@ -151,47 +134,44 @@ fn a_resumed_watch_learns_of_rows_that_expired_in_its_absence() {
 
 #[test]
 fn a_watch_of_one_key_gets_the_expired_value_or_a_hint() {
-    let world = World::new(tiny(1).history_size(1 << 20));
-    world.put(1, 5);
-    world.put(2, 20);
+    let world = start(tiny(1).history_size(1 << 20));
+    put(&world, 1, 5);
+    put(&world, 2, 20);
     world.store.checkpoint().unwrap();
-    let mut watcher = world.table.watch().key(key(1)).previous(true).start().unwrap();
-    world.rest(6);
+    let mut watcher = large(&world).watch().key(key(1)).previous(true).start().unwrap();
+    rest(&world, 6);
     let (key_1, previous) = (key(1).as_bytes().into(), Previous::Value([7; 100].into()));
-    assert_eq!(world.events(&mut watcher), [EventKind::Expire { key: key_1, previous }]);
+    assert_eq!(events(&world, &mut watcher), [EventKind::Expire { key: key_1, previous }]);
     drop(watcher);
-    let position = world.table.watch().key(key(2)).start().unwrap().position();
-    world.rest(0);
-    world.rest(20);
+    let position = large(&world).watch().key(key(2)).start().unwrap().position();
+    rest(&world, 0);
+    rest(&world, 20);
     world.store.merge().unwrap();
-    let mut watcher = world.table.watch().key(key(2)).from(position).start().unwrap();
-    assert_eq!(world.events(&mut watcher)[0], EventKind::ExpireUnnamed { count: 0 });
+    let mut watcher = large(&world).watch().key(key(2)).from(position).start().unwrap();
+    assert_eq!(events(&world, &mut watcher)[0], EventKind::ExpireUnnamed { count: 0 });
 }
 
 #[test]
 fn an_opening_without_writes_hides_no_expiry_of_any_table() {
     for (is_large, merges) in [(false, false), (false, true), (true, false), (true, true)] {
-        let reopened = |world: World| {
-            world.store.close().unwrap();
-            World::on(world.disk, world.clock, world.options)
-        };
-        let resume = |world: &World, from: Position| {
+        let reopened = |world: Running| world.reopen();
+        let resume = |world: &Running, from: Position| {
             let cask = world.store.cask("c").unwrap();
-            let watch = if is_large { world.table.watch() } else { cask.watch() };
+            let watch = if is_large { large(&world).watch() } else { cask.watch() };
             let mut watcher = watch.from(from).start().unwrap();
-            (0..3).for_each(|_| world.rest(1));
-            (world.events(&mut watcher), watcher.position())
+            (0..3).for_each(|_| rest(&world, 1));
+            (events(&world, &mut watcher), watcher.position())
         };
-        let world = World::new(tiny(1).history_size(1 << 20));
+        let world = start(tiny(1).history_size(1 << 20));
         let (cask, ttl) = (world.store.cask("c").unwrap(), Duration::from_secs(5));
         cask.put_with(key(1), "v", &WriteOptions::new().ttl(ttl)).unwrap();
-        world.put(1, 5);
+        put(&world, 1, 5);
         // These move the row to a data file, beside dead ones.
         (0..400).for_each(|_| cask.put("other", [7; 100]).unwrap());
         world.store.checkpoint().unwrap();
         let position = cask.watch().start().unwrap().position();
         let mut world = reopened(world);
-        world.rest(10);
+        rest(&world, 10);
         if merges {
             world.store.merge().unwrap();
             world = reopened(world);
@@ -208,23 +188,23 @@ fn an_opening_without_writes_hides_no_expiry_of_any_table() {
 
 #[test]
 fn a_sweep_reads_only_files_with_expired_rows_and_nothing_at_rest() {
-    let world = World::new(tiny(1).segment_size(256 << 10).log_size(4 << 20));
-    super::fill(&world.table, 40_000, 1);
-    world.put(20_000, 100);
+    let world = start(tiny(1).segment_size(256 << 10).log_size(4 << 20));
+    super::fill(&large(&world), 40_000, 1);
+    put(&world, 20_000, 100);
     // Otherwise the idle store would empty its log, and spill.
     world.store.rotate().and_then(|()| world.store.checkpoint()).unwrap();
     world.store.merge().unwrap();
-    let mut watcher = world.table.watch().start().unwrap();
+    let mut watcher = large(&world).watch().start().unwrap();
     let reads_within = |seconds| {
         let before = stats(&world.store);
-        (0..seconds).for_each(|_| world.rest(1));
+        (0..seconds).for_each(|_| rest(&world, 1));
         let after = stats(&world.store);
         (after.large_reads - before.large_reads, after.last_sequence - before.last_sequence)
     };
     assert_eq!(reads_within(90), (0, 0));
     let ((reads, records), before) = (reads_within(20), stats(&world.store).large_reads);
-    assert_eq!((records, world.events(&mut watcher).len()), (1, 1));
-    assert_eq!(world.table.len().unwrap(), 39_999);
+    assert_eq!((records, events(&world, &mut watcher).len()), (1, 1));
+    assert_eq!(large(&world).len().unwrap(), 39_999);
     assert!(3 * reads < stats(&world.store).large_reads - before, "{reads} reads");
     // A checkpoint spills the removal.
     reads_within(90);
@@ -233,36 +213,35 @@ fn a_sweep_reads_only_files_with_expired_rows_and_nothing_at_rest() {
 
 #[test]
 fn scattered_expiries_cost_one_sweep_and_a_few_reads_each() {
-    let world = World::new(tiny(1).segment_size(256 << 10).log_size(4 << 20));
-    super::fill(&world.table, 40_000, 1);
-    (0..100).for_each(|at| world.put(at * 397, 100 + at));
+    let world = start(tiny(1).segment_size(256 << 10).log_size(4 << 20));
+    super::fill(&large(&world), 40_000, 1);
+    (0..100).for_each(|at| put(&world, at * 397, 100 + at));
     world.store.merge().unwrap();
-    let mut watcher = world.table.watch().no_puts().start().unwrap();
-    (0..105).for_each(|_| world.rest(1));
-    (0..100).for_each(|at| world.put(at * 397 + 1, 1 + at));
+    let mut watcher = large(&world).watch().no_puts().start().unwrap();
+    (0..105).for_each(|_| rest(&world, 1));
+    (0..100).for_each(|at| put(&world, at * 397 + 1, 1 + at));
     let before = stats(&world.store).large_reads;
-    (0..110).for_each(|_| world.rest(1));
+    (0..110).for_each(|_| rest(&world, 1));
     let reads = stats(&world.store).large_reads - before;
-    assert!(reads < 300 && world.events(&mut watcher).len() == 200, "{reads} reads");
+    assert!(reads < 300 && events(&world, &mut watcher).len() == 200, "{reads} reads");
 }
 
 #[test]
 fn more_rows_expire_than_a_list_holds() {
     let options = tiny(1).segment_size(4 << 20).log_size(64 << 20).history_size(256 << 20);
-    let world = World::new(options.durability(slotcask::Durability::Buffered));
-    let mut watcher = world.table.watch().no_puts().start().unwrap();
+    let world = start(options.durability(slotcask::Durability::Buffered));
+    let mut watcher = large(&world).watch().no_puts().start().unwrap();
     // Long keys fill the list of 8 MiB three times.
     let long = |row: u64| format!("{row:01000}");
     let put = |row, seconds| {
-        let ttl = WriteOptions::new().ttl(Duration::from_secs(seconds));
-        world.table.put_with(long(row), "v", &ttl).unwrap();
+        large(&world).put_with(long(row), "v", &ttl(seconds)).unwrap();
     };
     (0..20_000).for_each(|row| put(row, 5 + row * 7919 % 30));
     let mut left = BTreeSet::from_iter((0..24_000).map(|row| long(row).into_bytes()));
     for second in 0..60 {
         (0..200).filter(|_| second < 20).for_each(|at| put(20_000 + 200 * second + at, 1 + at % 9));
-        world.rest(1);
-        for event in world.events(&mut watcher) {
+        rest(&world, 1);
+        for event in events(&world, &mut watcher) {
             assert!(matches!(&event, EventKind::Expire { key, .. } if left.remove(&**key)));
         }
     }
@@ -271,11 +250,11 @@ fn more_rows_expire_than_a_list_holds() {
 
 #[test]
 fn a_table_without_watchers_logs_no_expired_key() {
-    let world = World::new(tiny(1).segment_size(256 << 10).log_size(4 << 20));
-    (0..1000).for_each(|row| world.put(row, 5));
+    let world = start(tiny(1).segment_size(256 << 10).log_size(4 << 20));
+    (0..1000).for_each(|row| put(&world, row, 5));
     world.store.checkpoint().unwrap();
     let before = stats(&world.store).last_sequence;
-    (0..60).for_each(|_| world.rest(1));
+    (0..60).for_each(|_| rest(&world, 1));
     let after = stats(&world.store);
     assert_eq!((after.last_sequence - before, after.large_bytes), (1, 0));
 }

@@ -1,10 +1,12 @@
 //! Large tables with damaged files, and on a full disk.
 
 use super::{fill, filled, key, rows, stats, value};
-use crate::common::{ROOT, assert_says, crash, files_named, reopen, store, tiny, world_with};
+use crate::common::{
+    ROOT, assert_says, crash, files_named, fill_disk, reopen, store, tiny, world_with,
+};
 use slotcask::{Error, LargeOptions};
+use slotcask_io::Disk;
 use slotcask_io::sim::{SimDisk, SimOptions};
-use slotcask_io::{Disk, OpenMode};
 use std::path::PathBuf;
 
 /// A closed store with an old layer, and a newer one that replaces a row, deletes one and clears a
@@ -190,12 +192,6 @@ fn the_reserve_covers_the_files_that_remain_of_a_larger_table() {
     assert!(largest > 100_000 && reserve > largest, "{reserve} for a file of {largest}");
 }
 
-/// Takes all free space of a disk.
-fn crowd_out(disk: &SimDisk) {
-    let file = Disk::open(disk, "/other".as_ref(), OpenMode::Create).unwrap();
-    assert!((1..).any(|blocks| file.allocate(blocks * 4096).is_err()));
-}
-
 #[test]
 fn a_loaded_table_takes_deletes_after_others_have_filled_the_disk() {
     let (env, disk) =
@@ -206,7 +202,7 @@ fn a_loaded_table_takes_deletes_after_others_have_filled_the_disk() {
     loader.finish().unwrap();
     store.close().unwrap();
     let store = reopen(&disk, 1).unwrap();
-    crowd_out(&disk);
+    fill_disk(&disk);
     let table = store.open_large("t").unwrap();
     assert_eq!(table.delete_range(key(100)..).unwrap(), 200);
     assert_eq!(rows(&table), filled(0..100, 1));
@@ -227,7 +223,7 @@ fn a_put_on_a_full_disk_waits_for_the_merge_that_frees_deleted_rows() {
     let store = options.background(true).open_in(slotcask_io::sim::env_of(9, &disk), ROOT).unwrap();
     let table = store.open_large("t").unwrap();
     table.put(key(0), "first").unwrap();
-    crowd_out(&disk);
+    fill_disk(&disk);
     (2000..2060).for_each(|at| table.put(key(at), [8; 2000]).unwrap());
     assert_eq!(table.len().unwrap(), 1727);
 }

@@ -1,12 +1,10 @@
 //! Reads do not step over the same dead rows again and again, and range marks take their real size.
 
 use super::stats;
-use crate::common::{ROOT, Random, store, tiny, with_seeds, world};
+use crate::common::{ROOT, Random, store, timed_world, tiny, with_seeds, world};
 use slotcask::{Durability, Index, LargeMap, Options, Result, Store, WriteOptions};
-use slotcask_io::sim::SimClock;
-use slotcask_io::{Env, SimDisk};
+use slotcask_io::SimDisk;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 const STATE: Index<u64, u64> = Index::new("state", 1, |state| vec![*state]);
@@ -147,8 +145,7 @@ fn live(model: &Model, now: u64) -> impl DoubleEndedIterator<Item = (u64, u64)> 
 #[test]
 fn gaps_hide_no_row_of_any_moment() {
     with_seeds(6, |seed| {
-        let (clock, (env, _disk)) = (Arc::new(SimClock::new()), world(seed));
-        let env = Env { clock: clock.clone(), ..env };
+        let (env, _disk, clock) = timed_world(seed);
         let options = match seed % 3 {
             0 => tiny(2),
             1 => tiny(1).segment_size(128 << 10).log_size(1 << 20),

@@ -1,9 +1,10 @@
 //! Bulk loads of large tables.
 
 use super::{filled, key, rows, stats, value};
-use crate::common::{assert_says, crash, crash_keeping_all, files_named, reopen, store};
+use crate::common::{
+    assert_says, crash, crash_keeping_all, files_named, moments_during, reopen, store,
+};
 use slotcask::{Error, LargeMap, LargeOptions, LargeTable, Result, Store};
-use std::sync::{Arc, Mutex};
 
 fn load(store: &Store, name: &str, count: u64) -> Result<LargeTable> {
     let mut loader = store.loader(name, &LargeOptions::new())?;
@@ -61,15 +62,12 @@ fn a_load_that_fails_leaves_nothing() {
 #[test]
 fn a_crash_leaves_all_rows_or_no_table() {
     let (store, disk) = store(4, 2);
-    let steps = Arc::new(Mutex::new(Vec::new()));
-    let seen = Arc::clone(&steps);
-    disk.watch(move |disk| seen.lock().unwrap().push(disk));
-    let _: LargeMap<String, String> =
-        store.load_map("m", (0..60).map(|at| (key(at), value(at, 1)))).unwrap();
-    disk.unwatch();
+    let steps = moments_during(&disk, || {
+        let _: LargeMap<String, String> =
+            store.load_map("m", (0..60).map(|at| (key(at), value(at, 1)))).unwrap();
+    });
     let mut outcomes = [0, 0];
-    for disk in steps.lock().unwrap().iter().flat_map(|step| [crash(step), crash_keeping_all(step)])
-    {
+    for disk in steps.iter().flat_map(|step| [crash(step), crash_keeping_all(step)]) {
         let store = reopen(&disk, 2).unwrap();
         store.poll().unwrap();
         match store.open_large("m") {

@@ -14,7 +14,8 @@ mod snapshots;
 mod threads;
 mod upkeep_costs;
 
-use slotcask::{LargeTable, ShardStats, Store};
+use crate::common::first_shard as stats;
+use slotcask::LargeTable;
 
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
@@ -41,9 +42,4 @@ fn filled(numbers: impl Iterator<Item = u64>, version: u64) -> Pairs {
 
 fn rows(table: &LargeTable) -> Pairs {
     table.scan().unwrap().collect::<Result<_, _>>().unwrap()
-}
-
-/// The statistics of the first shard.
-fn stats(store: &Store) -> ShardStats {
-    store.stats().unwrap().shards.remove(0)
 }

@@ -1,11 +1,9 @@
 //! A snapshot holds a large table only once that has changed, and a lookup only its own tables.
 
 use super::{fill, key};
-use crate::common::{ROOT, files_named, store, tiny, world};
+use crate::common::{ROOT, files_named, store, timed_world, tiny};
 use slotcask::{Index, Store, WriteOptions};
-use slotcask_io::sim::SimClock;
-use slotcask_io::{Env, SimDisk};
-use std::sync::Arc;
+use slotcask_io::SimDisk;
 use std::time::Duration;
 
 const AGE: Index<u64, u64> = Index::new("age", 1, |age| vec![*age]);
@@ -62,8 +60,8 @@ fn a_finished_loop_over_a_large_map_keeps_no_file() {
 
 #[test]
 fn a_snapshot_has_the_rows_that_a_spill_has_dropped_as_expired() {
-    let (clock, (env, _disk)) = (Arc::new(SimClock::new()), world(4));
-    let store = tiny(1).open_in(Env { clock: clock.clone(), ..env }, ROOT).unwrap();
+    let (env, _disk, clock) = timed_world(4);
+    let store = tiny(1).open_in(env, ROOT).unwrap();
     let table = store.large("t").unwrap();
     table.put_with("key", "value", &WriteOptions::new().ttl(Duration::from_secs(1))).unwrap();
     let (older, newer) = (store.snapshot().unwrap(), store.snapshot().unwrap());

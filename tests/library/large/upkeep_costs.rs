@@ -1,12 +1,12 @@
 //! A manifest record lists all tables. Merges and backups of many small tables share their records, and an idle shard
 //! visits no table.
 
-use crate::common::{ROOT, crash, tiny};
+use crate::common::{ROOT, World, crash, tiny};
 use slotcask::{Durability, Options, Store};
-use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
-use slotcask_io::{Clock, Env, SimDisk, SimOptions};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use slotcask_io::sim::{OpFilter, OpKind, env_of};
+use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask_testing::clocks::count_readings;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 fn options() -> Options {
@@ -57,34 +57,19 @@ fn ten_times_the_tables_take_no_more_manifest_records() {
 }
 
 /// The choice of a merge reads the clock, so the readings count the visits of tables.
-#[derive(Debug, Default)]
-struct CountedClock(SimClock, AtomicU64);
-
-impl Clock for CountedClock {
-    fn monotonic(&self) -> Duration {
-        self.1.fetch_add(1, Relaxed);
-        self.0.monotonic()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.0.wall_ms()
-    }
-}
-
 #[test]
 fn an_idle_minute_visits_no_table() {
     let [few, many] = [10, 100].map(|tables| {
-        let (disk, clock) =
-            (SimDisk::new(SimOptions::default()), Arc::new(CountedClock::default()));
-        let store =
-            options().open_in(Env { clock: clock.clone(), ..env_of(1, &disk) }, ROOT).unwrap();
+        let world = World::new(options());
+        let (clock, readings) = count_readings(world.clock.clone());
+        let store = options().open_in(Env { clock, ..world.env() }, ROOT).unwrap();
         add_layer(&store, tables, 0);
         let minute = || {
             for _ in 0..60 {
-                clock.0.advance(Duration::from_secs(1));
+                world.clock.advance(Duration::from_secs(1));
                 store.poll().unwrap();
             }
-            clock.1.swap(0, Relaxed)
+            readings.swap(0, Relaxed)
         };
         minute();
         minute()

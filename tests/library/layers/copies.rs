@@ -4,10 +4,8 @@ use super::shared::until;
 use super::shared::users::{IDS, Write, check, own_user, users};
 use crate::common::{Random, with_seeds};
 use slotcask::{Durability, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options};
+use slotcask_testing::wait::PATIENCE;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-
-const PATIENCE: Duration = Duration::from_secs(120);
 
 #[test]
 fn indexes_and_rows_agree_on_a_follower() {

@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 
 /// The files with the rows.
 const ROWS: [&str; 3] = [
-    "tests/common/layers/dropped.rs",
+    "tests/library/layers/shared/dropped.rs",
     "tests/library/layers/dropped.rs",
     "raft/tests/raft/clusters/layers/dropped.rs",
 ];

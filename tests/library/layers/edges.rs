@@ -7,6 +7,7 @@ use slotcask::{
     CacheLimits, CaskOptions, Durability, Error, Index, IndexedMap, Options, WriteOptions,
 };
 use slotcask_io::sim::env_of;
+use slotcask_testing::wait::waker;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -114,7 +115,7 @@ fn a_drop_ends_the_wait_of_a_worker_whatever_the_number_of_shards() {
     for _ in 0..10 {
         let queue = store.queue::<u8>("queue", slotcask::Retry::attempts(1)).unwrap();
         let (bell, rung) = std::sync::mpsc::channel();
-        let waker = Waker::from(std::sync::Arc::new(super::shared::futures::Bell(bell)));
+        let waker = waker(move || _ = bell.send(()));
         let mut take = pin!(queue.take_async(1, Duration::MAX, Duration::MAX));
         let mut poll = || take.as_mut().poll(&mut Context::from_waker(&waker));
         // The take waits once its steps ring no more.

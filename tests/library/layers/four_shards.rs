@@ -1,11 +1,11 @@
 //! The generic tests of indexes, queues, migrations and futures expect the same on four shards.
 
-#[path = "../../common/layers/mod.rs"]
+#[path = "shared/mod.rs"]
 #[expect(clippy::duplicate_mod, reason = "the same tests run on another store")]
 #[expect(dead_code, reason = "other tests use the helpers of the first instance")]
 mod shared;
 
-use super::{db, plain, reopen, snapshots};
+use super::db;
 
 fn open() -> (db::Store, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();

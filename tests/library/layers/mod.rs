@@ -12,10 +12,9 @@ mod model;
 mod planted;
 mod renames;
 mod roll_backs;
-#[path = "../../common/layers/mod.rs"]
 mod shared;
 #[cfg(feature = "serde")]
-#[path = "../../common/layers/values.rs"]
+#[path = "shared/values.rs"]
 mod shared_values;
 mod unique_lookups;
 #[cfg(feature = "serde")]
@@ -28,8 +27,6 @@ mod workers;
 pub use shared::futures::run;
 pub use shared::until;
 
-#[cfg(feature = "serde")]
-use crate::common::Random;
 use slotcask as db;
 
 fn open() -> (db::Store, tempfile::TempDir) {

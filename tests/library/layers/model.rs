@@ -6,11 +6,12 @@ use crate::common::{ROOT, Random, tiny, with_seeds, world};
 use slotcask::{Index, LeaseId, Result, Store};
 use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{Clock, Env, SimDisk};
+use slotcask_testing::clocks::Still;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The end of a row.
@@ -60,24 +61,11 @@ impl Model {
     }
 }
 
-/// A clock in milliseconds. Unlike the simulator's, it does not move when it is read, so the model knows each expiry time.
-#[derive(Debug, Default)]
-struct Still(AtomicU64);
-
-impl Clock for Still {
-    fn monotonic(&self) -> Duration {
-        Duration::from_millis(self.0.load(Ordering::Relaxed))
-    }
-
-    fn wall_ms(&self) -> u64 {
-        1_700_000_000_000 + self.0.load(Ordering::Relaxed)
-    }
-}
-
 struct Life {
     shards: u32,
     random: Random,
     disk: SimDisk,
+    /// Does not move when it is read, so the model knows each expiry time.
     clock: Arc<Still>,
     model: Model,
     /// The model before the call that the power loss has interrupted.

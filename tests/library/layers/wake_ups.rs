@@ -2,23 +2,15 @@
 
 use super::open;
 use slotcask::{Lock, Retry, Store};
+use slotcask_testing::wait::waker;
 use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::task::{Context, Poll, Wake, Waker};
+use std::sync::mpsc::{Receiver, channel};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const WAITERS: usize = 40;
-
-struct Bell(usize, Sender<usize>);
-
-impl Wake for Bell {
-    fn wake(self: Arc<Self>) {
-        _ = self.1.send(self.0);
-    }
-}
 
 /// An executor that notes which futures were woken.
 struct Tasks<'a, T> {
@@ -33,7 +25,8 @@ impl<'a, T> Tasks<'a, T> {
     fn waiting<F: Future<Output = T> + 'a>(make: impl Fn() -> F) -> Self {
         let (bell, rung) = channel();
         let futures = (0..WAITERS).map(|_| Some(Box::pin(make()) as _)).collect();
-        let wakers = (0..WAITERS).map(|at| Arc::new(Bell(at, bell.clone())).into()).collect();
+        let bells = (0..WAITERS).map(|at| (at, bell.clone()));
+        let wakers = bells.map(|(at, bell)| waker(move || _ = bell.send(at))).collect();
         let mut tasks = Self { futures, wakers, rung, woken: BTreeSet::new() };
         tasks.wakers.iter().for_each(Waker::wake_by_ref);
         assert!(tasks.run(Duration::from_millis(300)).is_none());

@@ -12,6 +12,7 @@ use slotcask::changes::{Action, Next};
 use slotcask::{CaskOptions, CaskTable, Error, LeaseId, Store, Table, TableOptions, WriteOptions};
 use slotcask_io::sim::{CrashPlan, SimClock, env_of};
 use slotcask_io::{Clock, Env, SimDisk, SimOptions};
+use slotcask_testing::random::{number_in, seed_count};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -342,10 +343,9 @@ fn live(seed: u64) -> u64 {
 
 #[test]
 fn leases_end_in_time_and_never_before() {
-    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let seeds = match number("SLOTCASK_SEED") {
-        Some(seed) => seed..seed + number("SLOTCASK_SEEDS").unwrap_or(1),
-        None => 0..number("SLOTCASK_SEEDS").unwrap_or(SEEDS),
+    let seeds = match number_in("SLOTCASK_SEED") {
+        Some(seed) => seed..seed + seed_count(1),
+        None => 0..seed_count(SEEDS),
     };
     let mut expired = 0;
     for seed in seeds.clone() {

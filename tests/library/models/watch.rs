@@ -4,7 +4,7 @@
 //!
 //! `SLOTCASK_WATCH_EVENTS` sets the minimum number of events.
 
-use crate::common::{ROOT, Random, tiny};
+use crate::common::{ROOT, Random, seal, tiny};
 use crate::planted;
 use slotcask::watch::{Event, EventKind, Pairs, Position, Previous, Watch, Watcher};
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, WriteOptions};
@@ -421,8 +421,7 @@ fn a_copy_loses_the_values_that_expire_just_before_a_merge() {
     for number in 0..2 * KEYS {
         cask.put_with(key_of(number % KEYS), [1; 100], &brief).unwrap();
     }
-    store.rotate().unwrap();
-    store.checkpoint().unwrap();
+    seal(&store);
     // The watch must begin the epoch, because the reopened store gets no write.
     store.close().unwrap();
     life.reopen(life.disk.after_kill());

@@ -1,17 +1,14 @@
 //! Followers, backups and archives of a store with each kind of table.
 
 use super::sample::{PATIENCE, Sample, rows};
+use crate::common::copies::{follow_to_end, lead};
 use slotcask::archive::{Archive, ArchiveOptions, Archiver, RestoreOptions};
-use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions};
+use slotcask::{Follower, Leader};
 
 /// Starts a follower in the directory `follower`, and waits for its first copy.
 pub fn follow(sample: &Sample) -> (Leader, Follower) {
-    let leader =
-        Leader::start(&sample.store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
-    let options = FollowerOptions::new().store(sample.options.clone());
-    let follower =
-        Follower::start(sample.path("follower"), leader.address().to_string(), options).unwrap();
-    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+    let leader = lead(&sample.store);
+    let follower = follow_to_end(sample.path("follower"), &leader, sample.options.clone());
     (leader, follower)
 }
 

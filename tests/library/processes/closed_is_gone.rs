@@ -5,6 +5,7 @@
 
 use crate::alone::alone;
 use slotcask::{CaskOptions, Options, TableOptions, Ticket};
+use slotcask_testing::files::status_kib;
 use std::path::Path;
 
 /// Open descriptors of the process, including those of deleted files.
@@ -25,9 +26,7 @@ fn rings() -> usize {
 
 /// Memory use of the process in bytes.
 fn memory() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
+    status_kib("RssAnon:") << 10
 }
 
 #[test]

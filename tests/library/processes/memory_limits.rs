@@ -5,6 +5,7 @@ use crate::alone::test_name;
 use slotcask::{
     CaskOptions, Durability, Error, LargeOptions, Options, Store, TableOptions, WriteOptions,
 };
+use slotcask_testing::files::status_kib;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -28,12 +29,6 @@ fn run(limit: &str, step: &str, dir: &Path) -> Vec<u64> {
     assert!(output.status.success(), "{step} under {limit}: {}\n{text}{errors}", output.status);
     let (_, numbers) = text.split_once("numbers:").expect("the child ran");
     numbers.split_whitespace().map_while(|number| number.parse().ok()).collect()
-}
-
-fn status_kib(field: &str) -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
-    line.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
 fn key(number: u64) -> [u8; 32] {

@@ -9,6 +9,7 @@
 use crate::alone::alone;
 use crate::common::{ROOT, b, picture_of_dir, store, table};
 use slotcask::{CaskTable, Error, Options, Store, TableOptions};
+use slotcask_testing::files::copy_dir;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -95,14 +96,6 @@ fn a_store_whose_lock_file_was_removed_stops() {
     let adopted = options(false).adopt_copy(true).open(dir.path()).unwrap();
     adopted.close().unwrap();
     check(dir.path(), &model, 2);
-}
-
-fn copy_dir(from: &Path, to: &Path) {
-    std::fs::create_dir(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
-    }
 }
 
 /// The content that replaces a moved shard directory.

@@ -6,13 +6,10 @@
 
 use crate::alone::alone_after;
 use slotcask::{CaskTable, Durability, Error, Options};
-use slotcask_io::{
-    CachePool, DirEntry, Disk, Env, FileLock, IoError, OpenMode, OsDisk, OsOptions, Result, Stat,
-};
+use slotcask_io::{CachePool, Env, IoError, OsOptions};
+use slotcask_testing::disk::{Call, hook_disk, without_pins};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Runs the calling test in a child process with a limit of 100 descriptors.
@@ -127,55 +124,15 @@ fn more_files_than_descriptors(map: bool) {
     store.close().unwrap();
 }
 
-/// A disk without permission to open the lock file.
-#[derive(Debug)]
-struct WithoutLock(OsDisk);
-
-impl Disk for WithoutLock {
-    fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn slotcask_io::File>> {
-        self.0.open(path, mode)
-    }
-
-    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
-        self.0.list(dir)
-    }
-
-    fn stat(&self, path: &Path) -> Result<Option<Stat>> {
-        self.0.stat(path)
-    }
-
-    fn create_dir(&self, dir: &Path) -> Result<()> {
-        self.0.create_dir(dir)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        self.0.rename(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> Result<()> {
-        self.0.remove(path)
-    }
-
-    fn remove_dir_all(&self, dir: &Path) -> Result<()> {
-        self.0.remove_dir_all(dir)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> Result<()> {
-        self.0.sync_dir(dir)
-    }
-
-    fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>> {
-        let denied = std::io::ErrorKind::PermissionDenied.into();
-        Err(IoError::from_os("lock", path, &denied))
-    }
-
-    fn absolute(&self, path: &Path) -> Result<PathBuf> {
-        self.0.absolute(path)
-    }
-
-    fn fallbacks(&self) -> Vec<String> {
-        self.0.fallbacks()
-    }
+/// The real disk, without permission to open the lock file.
+fn without_lock() -> Env {
+    let env = without_pins(Env::system(OsOptions { direct: false, uring: false }));
+    hook_disk(env, |call, path| match call {
+        Call::Lock => {
+            Err(IoError::from_os("lock", path, &std::io::ErrorKind::PermissionDenied.into()))
+        }
+        _ => Ok(()),
+    })
 }
 
 #[test]
@@ -196,10 +153,7 @@ fn a_file_that_a_writer_removed_is_no_error_of_the_disk() {
         };
         fill(1);
         store.sync().unwrap();
-        let system = Env::system(OsOptions { direct: false, uring: false });
-        let disk = OsDisk::new(OsOptions { direct: false, uring: false });
-        let env = Env { disk: Arc::new(WithoutLock(disk)), ..system };
-        let reader = options().read_only(true).open_in(env, dir.path()).unwrap();
+        let reader = options().read_only(true).open_in(without_lock(), dir.path()).unwrap();
         let read = reader.open_cask("c").unwrap();
         fill(2);
         store.merge().unwrap();

@@ -1,32 +1,26 @@
 //! Golden files must decode to the same values as before, and encode to the same bytes.
 
-#![allow(clippy::disallowed_methods, reason = "a test reads the golden files with std::fs")]
-
-use crate::samples::{Golden, decode, dump, page};
+use crate::samples::decode;
+use crate::samples::page::goldens;
 use slotcask_format::layout;
-use std::path::PathBuf;
-
-fn path(name: &str, ending: &str) -> PathBuf {
-    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden");
-    root.join(format!("{name}_v1.{ending}"))
-}
-
-fn read(golden: &Golden, ending: &str) -> Vec<u8> {
-    let path = path(golden.name, ending);
-    std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
 
 #[test]
 fn this_build_writes_the_same_bytes() {
-    for golden in crate::samples::all() {
-        assert!(read(&golden, "bin") == golden.bytes, "{} differs from its file", golden.name);
+    let goldens = goldens();
+    for golden in &goldens.samples {
+        assert!(
+            goldens.read(golden.name, "bin") == golden.bytes,
+            "{} differs from its file",
+            golden.name
+        );
     }
 }
 
 #[test]
 fn this_build_reads_the_same_values() {
-    for golden in crate::samples::all() {
-        let file = decode::decode(golden.name, &read(&golden, "bin"));
+    let goldens = goldens();
+    for golden in &goldens.samples {
+        let file = decode::decode(golden.name, &goldens.read(golden.name, "bin"));
         let sample = decode::decode(golden.name, &golden.bytes).expect("samples are valid");
         assert_eq!(file.as_ref(), Ok(&sample), "{}", golden.name);
     }
@@ -36,10 +30,9 @@ fn this_build_reads_the_same_values() {
 /// and decoder swap.
 #[test]
 fn the_files_say_what_the_samples_say() {
-    let text = |name: &str| {
-        let bytes = std::fs::read(path(name, "bin")).expect("golden file");
-        decode::decode(name, &bytes).expect("golden files are valid")
-    };
+    let goldens = goldens();
+    let text =
+        |name| decode::decode(name, &goldens.read(name, "bin")).expect("golden files are valid");
     assert_eq!(text("history"), format!("{:?}", crate::samples::history()));
     assert_eq!(text("manifest_state"), format!("{:?}", crate::samples::manifest_state()));
     assert_eq!(text("schema"), format!("{:?}", crate::samples::schema()));
@@ -67,43 +60,15 @@ fn the_files_say_what_the_samples_say() {
 
 #[test]
 fn dumps_stand_beside_the_files() {
-    for golden in crate::samples::all() {
-        let text = String::from_utf8(read(&golden, "txt")).expect("dumps are text");
-        assert_eq!(text, dump::text(&golden), "run the example `golden`");
-    }
+    goldens().assert_dumps();
 }
 
 #[test]
-fn every_layout_has_a_golden_file() {
-    let goldens = crate::samples::all();
-    for layout in layout::tables() {
-        let shown = goldens.iter().flat_map(|golden| &golden.parts);
-        assert!(
-            shown.into_iter().any(|(_, part)| part.name == layout.name),
-            "{} stands in no golden file",
-            layout.name
-        );
-    }
-}
-
-#[test]
-fn layouts_have_no_gaps() {
-    for layout in layout::tables() {
-        let mut end = 0;
-        for field in layout.fields {
-            assert_eq!(field.offset, end, "{}.{}", layout.name, field.name);
-            end += field.size;
-        }
-        assert_eq!(end, layout.size, "{}", layout.name);
-    }
+fn every_layout_is_shown_and_has_no_gaps() {
+    goldens().assert_layouts(layout::tables());
 }
 
 #[test]
 fn the_page_is_rendered_from_the_code() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/internals/FORMAT.md");
-    let text = std::fs::read_to_string(path).expect("docs/internals/FORMAT.md");
-    let fresh =
-        page::render(&text, &crate::samples::all()).expect("markers of docs/internals/FORMAT.md");
-    let differs = text.lines().zip(fresh.lines()).find(|(old, new)| old != new);
-    assert!(text == fresh, "run the example `golden`; first difference: {differs:?}");
+    goldens().assert_page();
 }

@@ -2,6 +2,7 @@
 
 use crate::samples::sorted::{self, COMPRESSED_AT, END, KEYS_AT, KEYS_END, ROWS_AT};
 use crate::samples::{GENERATION, HINT, SHARD, STORE, TABLE, decode, golden};
+use fastrand::Rng;
 use slotcask_format::hint::{check_entries, decode_hint};
 use slotcask_format::manifest::{DataFileState, DataOrigin};
 use slotcask_format::record::{
@@ -18,34 +19,18 @@ use zerocopy::IntoBytes;
 /// Most bytes of extension, key and value in a row.
 const PARTS_MAX: usize = ROW_SIZE_MAX - RecordHeader::SIZE;
 
-/// SplitMix64.
-struct Rng(u64);
-
-impl Rng {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let word = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let word = (word ^ word >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        word ^ word >> 31
+/// A length up to `max`: usually short, sometimes 0, `max`, or any.
+fn length(rng: &mut Rng, max: usize, is_short: bool) -> usize {
+    match rng.usize(..40) {
+        0..4 => 0,
+        4 if !is_short => max,
+        5 if !is_short => rng.usize(..max + 1),
+        _ => rng.usize(..4).min(max),
     }
+}
 
-    fn below(&mut self, end: usize) -> usize {
-        (self.next() % end as u64) as usize
-    }
-
-    /// A length up to `max`: usually short, sometimes 0, `max`, or any.
-    fn len(&mut self, max: usize, is_short: bool) -> usize {
-        match self.below(40) {
-            0..4 => 0,
-            4 if !is_short => max,
-            5 if !is_short => self.below(max + 1),
-            _ => self.below(4).min(max),
-        }
-    }
-
-    fn bytes(&mut self, len: usize) -> Vec<u8> {
-        (0..len).map(|_| self.next() as u8).collect()
-    }
+fn noise(rng: &mut Rng, len: usize) -> Vec<u8> {
+    (0..len).map(|_| rng.u8(..)).collect()
 }
 
 /// A record without its variable parts, and its extension, key and value.
@@ -56,26 +41,27 @@ fn borrow((record, [extension, key, value]): &Owned) -> Record<'_> {
 }
 
 fn random_rows(rng: &mut Rng) -> Vec<Owned> {
-    let (mut record, mut key, is_short) = (sorted::rows()[0].0, Vec::new(), rng.below(3) == 0);
+    let (mut record, mut key, is_short) = (sorted::rows()[0].0, Vec::new(), rng.usize(..3) == 0);
     let row = |_| {
         record.kind = [RecordKind::Delete, RecordKind::Expire]
-            .get(rng.below(6))
+            .get(rng.usize(..6))
             .map_or(RecordKind::Put, |kind| *kind);
         let is_put = record.kind == RecordKind::Put;
-        record.flags = if is_put && rng.below(4) == 0 { FLAG_LZ4 } else { 0 };
-        record.table += u32::from(rng.below(300) == 0);
-        let (near, far) = (rng.below(200) as u64, rng.next());
+        record.flags = if is_put && rng.usize(..4) == 0 { FLAG_LZ4 } else { 0 };
+        record.table += u32::from(rng.usize(..300) == 0);
+        let (near, far) = (rng.u64(..200), rng.u64(..));
         let (up, down) = (record.sequence.wrapping_add(near), record.sequence.wrapping_sub(near));
         record.sequence =
-            [record.sequence, up, down, far, 1, 1 << 63, u64::MAX][rng.below(7)].max(1);
-        record.epoch = *[0, u32::MAX, far as u32].get(rng.below(12)).unwrap_or(&record.epoch);
-        let len = rng.len(EXTENSION_LEN_MAX, is_short) * rng.below(2);
-        let extension = rng.bytes(len);
-        key.truncate(rng.below(key.len() + 1).min(PARTS_MAX - extension.len()));
-        let len = rng.len(PARTS_MAX - extension.len() - key.len(), is_short);
-        key.extend(rng.bytes(len));
-        let len = rng.len(PARTS_MAX - extension.len() - key.len(), is_short) * usize::from(is_put);
-        (record, [extension, key.clone(), rng.bytes(len)])
+            [record.sequence, up, down, far, 1, 1 << 63, u64::MAX][rng.usize(..7)].max(1);
+        record.epoch = *[0, u32::MAX, far as u32].get(rng.usize(..12)).unwrap_or(&record.epoch);
+        let len = length(rng, EXTENSION_LEN_MAX, is_short) * rng.usize(..2);
+        let extension = noise(rng, len);
+        key.truncate(rng.usize(..key.len() + 1).min(PARTS_MAX - extension.len()));
+        let len = length(rng, PARTS_MAX - extension.len() - key.len(), is_short);
+        key.extend(noise(rng, len));
+        let len =
+            length(rng, PARTS_MAX - extension.len() - key.len(), is_short) * usize::from(is_put);
+        (record, [extension, key.clone(), noise(rng, len)])
     };
     (0..400).map(row).collect()
 }
@@ -119,10 +105,10 @@ fn round_trip(records: &[Record<'_>], positions: Option<&[u64]>, len: usize) -> 
 fn random_rows_and_key_lists_come_back() {
     let mut seen = [0; 5];
     for seed in 0..60 {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::with_seed(seed);
         let owned = random_rows(&mut rng);
         let records: Vec<_> = owned.iter().map(borrow).collect();
-        let mut len = || [100, 4076, 32 << 10, ROW_BLOCK_LEN_MAX][rng.below(4)];
+        let mut len = || [100, 4076, 32 << 10, ROW_BLOCK_LEN_MAX][rng.usize(..4)];
         let positions = round_trip(&records, None, len());
         assert_eq!(round_trip(&records, Some(&positions), len()), positions, "seed {seed}");
         for (pair, position) in records.windows(2).zip(positions) {

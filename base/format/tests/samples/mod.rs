@@ -7,9 +7,7 @@
 #![allow(dead_code, reason = "each user of this module needs a part of it")]
 
 pub mod decode;
-pub mod dump;
 pub mod layer;
-pub mod markers;
 pub mod page;
 pub mod sorted;
 
@@ -43,6 +41,7 @@ use slotcask_format::slot::{
 };
 use slotcask_format::slot_file::{MAP_FILE_MAGIC, SLOT_FILE_MAGIC, SlotFileHeader};
 use slotcask_format::superblock::{FEATURE_TORN_PAGE_PROTECTION, Superblock};
+pub use slotcask_testing::golden::Golden;
 use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
 
@@ -66,18 +65,6 @@ pub const SLOT: u32 = 31;
 pub const MAP_BLOCK: u32 = 3;
 /// A time in milliseconds since 1970: 2026-01-01.
 pub const TIME_MS: u64 = 1_767_225_600_000;
-
-/// One golden file.
-pub struct Golden {
-    /// File name without version and extension.
-    pub name: &'static str,
-    /// Description of the file.
-    pub about: &'static str,
-    /// Contents of the file.
-    pub bytes: Vec<u8>,
-    /// The layouts in the file, with their offsets.
-    pub parts: Vec<(usize, Layout)>,
-}
 
 /// All golden files of this version.
 pub fn all() -> Vec<Golden> {

@@ -1,22 +1,17 @@
 //! The parts of `docs/internals/FORMAT.md` that are generated from the code.
 
-use super::{Golden, STORE, dump, markers};
+use super::STORE;
 use slotcask_format::checksum::Seed;
 use slotcask_format::file_name::{DOUBLE_WRITE, HISTORY, LOCK, SUPERBLOCK, ShardFile, shard_dir};
 use slotcask_format::slot::SlotLayout;
 use slotcask_format::{block, flush, history, layer, layout, manifest, page_map, record, schema};
 use slotcask_format::{segment, slot, slot_file, sorted, superblock};
+use slotcask_testing::golden::{Goldens, dump};
 use std::fmt::Write;
 
-/// Returns `page` with all generated parts regenerated.
-///
-/// # Errors
-/// Fails on an unknown key, a missing end marker, or a key that the page does not contain.
-pub fn render(page: &str, goldens: &[Golden]) -> Result<String, String> {
-    markers::render(page, parts(goldens))
-}
-
-fn parts(goldens: &[Golden]) -> Vec<(String, String)> {
+/// Returns the samples, and the generated parts of the page.
+pub fn goldens() -> Goldens {
+    let samples = super::all();
     let mut parts = vec![
         ("tree".to_owned(), tree()),
         ("limits".to_owned(), limits()),
@@ -26,8 +21,9 @@ fn parts(goldens: &[Golden]) -> Vec<(String, String)> {
     for layout in layout::tables() {
         parts.push((format!("layout:{}", layout.name), layout.markdown()));
     }
-    parts.push(("goldens".to_owned(), dump::links(goldens, "base/format/golden")));
-    parts
+    parts.push(("goldens".to_owned(), dump::links(&samples, "base/format/golden")));
+    let (root, page) = (env!("CARGO_MANIFEST_DIR"), "../../docs/internals/FORMAT.md");
+    Goldens { root, page, example: "golden", samples, parts }
 }
 
 fn tree() -> String {

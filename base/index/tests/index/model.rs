@@ -1,7 +1,8 @@
 //! A table and a `HashMap` receive the same operations and must give the same answers. Covers
 //! several layouts, growth, deletion, reuse of slots and `clear`.
 
-use crate::common::{Random, gone, hash, live};
+use crate::common::{gone, hash, live};
+use fastrand::Rng;
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_index::{SlotMeta, SlotWriter, TableOptions, slot_table};
 use std::collections::HashMap;
@@ -13,7 +14,7 @@ struct Model {
     layout: SlotLayout,
     expected: HashMap<Vec<u8>, (u32, SlotMeta, Vec<u8>)>,
     free: Vec<u32>,
-    random: Random,
+    random: Rng,
     sequence: u64,
 }
 
@@ -25,13 +26,13 @@ impl Model {
             layout,
             expected: HashMap::new(),
             free: Vec::new(),
-            random: Random(seed),
+            random: Rng::with_seed(seed),
             sequence: 0,
         }
     }
 
     fn key(&mut self) -> Vec<u8> {
-        let number = self.random.below(u64::from(SLOT_MAX) * 2);
+        let number = self.random.u64(..u64::from(SLOT_MAX) * 2);
         let mut key = vec![0xa5; self.layout.key_len];
         let len = key.len().min(8);
         key[..len].copy_from_slice(&number.to_le_bytes()[..len]);
@@ -39,7 +40,7 @@ impl Model {
     }
 
     fn value(&mut self) -> Vec<u8> {
-        (0..self.layout.value_len).map(|_| self.random.next() as u8).collect()
+        (0..self.layout.value_len).map(|_| self.random.u8(..)).collect()
     }
 
     fn put(&mut self) {
@@ -170,7 +171,7 @@ impl Model {
         for step in 0..steps {
             // In every third phase, deletes outnumber puts.
             let puts_of_ten = if step / 4000 % 3 == 2 { 3 } else { 7 };
-            if self.random.below(10) < puts_of_ten {
+            if self.random.u64(..10) < puts_of_ten {
                 self.put()
             } else {
                 self.delete()

@@ -4,7 +4,8 @@
 //! Each value contains its key and write counter, twice. A reader checks that a value
 //! is consistent and belongs to its key, that no counter runs backwards, and that permanent keys are never missed.
 
-use crate::common::{Random, gone, hash, live};
+use crate::common::{gone, hash, live};
+use fastrand::Rng;
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_index::{SlotReader, TableOptions, slot_table};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -33,14 +34,14 @@ fn check(key: u64, value: &[u8]) -> u64 {
 }
 
 fn read(reader: &SlotReader, newest: &AtomicU64, seed: u64, done: &AtomicBool) -> u64 {
-    let mut random = Random(seed);
+    let mut random = Rng::with_seed(seed);
     let mut last = vec![0; KEYS as usize];
     let mut value = [0; VALUE_LEN];
     let mut hits = 0;
     // Run at least once, even if the writer has already finished.
     loop {
         for _ in 0..64 {
-            let key = if random.below(3) == 0 { random.below(STEADY) } else { random.below(KEYS) };
+            let key = if random.u64(..3) == 0 { random.u64(..STEADY) } else { random.u64(..KEYS) };
             let bytes = key.to_le_bytes();
             // Writes acknowledged before this call must be visible to it.
             let floor = newest.load(Ordering::Acquire);
@@ -56,7 +57,7 @@ fn read(reader: &SlotReader, newest: &AtomicU64, seed: u64, done: &AtomicBool) -
                 hits += 1;
             }
         }
-        let keys: Vec<u64> = (0..40).map(|_| random.below(KEYS)).collect();
+        let keys: Vec<u64> = (0..40).map(|_| random.u64(..KEYS)).collect();
         let bytes: Vec<[u8; 8]> = keys.iter().map(|key| key.to_le_bytes()).collect();
         let hashes: Vec<u64> = bytes.iter().map(|bytes| hash(bytes)).collect();
         let mut values = [0; 40 * VALUE_LEN];
@@ -69,7 +70,7 @@ fn read(reader: &SlotReader, newest: &AtomicU64, seed: u64, done: &AtomicBool) -
             }
         }
         let mut key = [0; 8];
-        let slot = random.below(KEYS) as u32;
+        let slot = random.u64(..KEYS) as u32;
         if let Some(meta) = reader.read_slot(slot, &mut key, &mut value)
             && meta.kind == SlotKind::Live
         {
@@ -93,7 +94,7 @@ fn readers_see_whole_values_and_miss_nothing() {
         let mut slots: Vec<Option<u32>> = vec![None; KEYS as usize];
         let mut free = Vec::new();
         let mut count = 0;
-        let mut random = Random(u64::from(round) + 1);
+        let mut random = Rng::with_seed(u64::from(round) + 1);
         let mut put = |writer: &mut slotcask_index::SlotWriter,
                        slots: &mut [Option<u32>],
                        free: &mut Vec<u32>,
@@ -124,12 +125,12 @@ fn readers_see_whole_values_and_miss_nothing() {
                 })
                 .collect();
             for step in 0..30_000_u32 {
-                let key = random.below(KEYS);
-                if key < STEADY || step / 8000 % 2 == 0 || random.below(3) == 0 {
+                let key = random.u64(..KEYS);
+                if key < STEADY || step / 8000 % 2 == 0 || random.u64(..3) == 0 {
                     put(&mut writer, &mut slots, &mut free, key);
                 } else if let Some(slot) = slots[key as usize].take() {
                     let bytes = key.to_le_bytes();
-                    let is_removed_first = random.below(2) == 0;
+                    let is_removed_first = random.u64(..2) == 0;
                     if is_removed_first {
                         assert!(writer.remove(hash(&bytes), slot));
                     }
@@ -163,10 +164,10 @@ fn readers_survive_clear() {
         for seed in 0..2 {
             let (reader, done, life) = (&reader, &done, &life);
             scope.spawn(move || {
-                let mut random = Random(seed + 77);
+                let mut random = Rng::with_seed(seed + 77);
                 let mut value = [0; VALUE_LEN];
                 while !done.load(Ordering::Relaxed) {
-                    let key = random.below(KEYS);
+                    let key = random.u64(..KEYS);
                     let floor = life.load(Ordering::Acquire);
                     let bytes = key.to_le_bytes();
                     if reader.get(hash(&bytes), &bytes, &mut value).is_some() {
@@ -175,9 +176,9 @@ fn readers_survive_clear() {
                 }
             });
         }
-        let mut random = Random(5);
+        let mut random = Rng::with_seed(5);
         for number in 1..400 {
-            let count = random.below(KEYS) as u32;
+            let count = random.u64(..KEYS) as u32;
             for slot in 0..count {
                 // Give each key a different slot in each generation.
                 let key = (u64::from(slot) * 7 + number) % KEYS;

@@ -1,8 +1,5 @@
 //! The real disk and the simulated one.
 
-#[path = "../../../../tests/common/alone.rs"]
-mod alone;
-
 mod common;
 mod guarded;
 #[cfg(unix)]
@@ -23,3 +20,5 @@ mod sim_faults;
 mod sim_media;
 mod sim_name_rules;
 mod sim_windows_rules;
+
+use slotcask_testing::alone;

@@ -10,6 +10,7 @@ use slotcask_format::record::{
     FLAG_BATCH, FLAG_BATCH_FIRST, FLAG_BATCH_LAST, Record, RecordKind, SLOT_NONE, record_seed,
 };
 use slotcask_format::schema::{Ddl, DdlAction};
+pub use slotcask_testing::random::Random;
 use slotcask_watch::{
     EpochMark, Hub, Ident, Place, Previous, ReadError, Routing, Run, Source, Standing,
 };
@@ -21,20 +22,6 @@ pub const STORE: StoreId = StoreId([9; 16]);
 pub const HASH_SEED: u64 = 77;
 /// Number of newest records per shard whose previous values are available.
 pub const REPLACED_KEPT: u64 = 24;
-
-/// SplitMix64 (Steele, Lea, Flood 2014).
-#[derive(Debug, Clone)]
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut word = self.0;
-        word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (word ^ (word >> 31)) % bound
-    }
-}
 
 /// Effect of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,17 +4,14 @@
 //!
 //! `SLOTCASK_WATCH_EVENTS` sets the minimum number of compared events.
 
-#[path = "../../../../tests/common/alone.rs"]
-mod alone;
 #[path = "../common/mod.rs"]
 mod common;
-#[path = "../../../../tests/common/planted.rs"]
-mod planted;
 
 mod client;
 
 use client::{Checked, Client};
 use common::{Done, Random, Store};
+use slotcask_testing::planted;
 use slotcask_watch::{Ask, CancelReason, Hub, KeyRange, Scope};
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
 //! Runs the binary and checks the results.
+use slotcask_testing::files::files_below;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -170,18 +171,8 @@ pub fn sorted(text: &str) -> Vec<&str> {
 
 /// Files below `dir` whose names end with `ending`, in sorted order.
 pub fn files_ending(dir: &Path, ending: &str) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    let mut left = vec![dir.to_owned()];
-    while let Some(next) = left.pop() {
-        for entry in std::fs::read_dir(next).expect("the directory can be read") {
-            let path = entry.expect("the entry can be read").path();
-            if path.is_dir() {
-                left.push(path);
-            } else if path.to_string_lossy().ends_with(ending) {
-                found.push(path);
-            }
-        }
-    }
+    let mut found = files_below(dir);
+    found.retain(|path| path.to_string_lossy().ends_with(ending));
     found.sort();
     found
 }
@@ -191,16 +182,6 @@ pub fn flip(path: &Path, offset: usize) {
     let mut bytes = std::fs::read(path).expect("the file can be read");
     bytes[offset] ^= 0x10;
     std::fs::write(path, bytes).expect("the file can be written");
-}
-
-/// Waits until a condition holds. Fails after a minute.
-#[track_caller]
-pub fn wait_until(what: &str, mut has_happened: impl FnMut() -> bool) {
-    let start = std::time::Instant::now();
-    while !has_happened() {
-        assert!(start.elapsed() < std::time::Duration::from_secs(60), "still not: {what}");
-        std::thread::sleep(std::time::Duration::from_millis(1));
-    }
 }
 
 /// Repeats a command until it finds no value (exit code 1), for values that expire. Fails after a minute.

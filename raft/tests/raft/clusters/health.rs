@@ -4,9 +4,10 @@ use super::trio::{PATIENCE, Trio, addresses, ask, options, settled, wait_for};
 use slotcask::Options;
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::Cluster;
+use slotcask_testing::files::picture_of_dir;
 use std::io::Read;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Changes the first byte of each occurrence of `text` in the files below `dir`.
 fn damage(dir: &Path, text: &[u8]) {
@@ -49,26 +50,12 @@ fn a_leader_with_a_damaged_record_hands_over_and_is_named() {
     }
 }
 
-/// Reads all files below `dir`.
-fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    let read = |path: PathBuf| {
-        if path.is_dir() {
-            return files(&path);
-        }
-        let mut bytes = Vec::new();
-        std::fs::File::options().read(true).open(&path).unwrap().read_to_end(&mut bytes).unwrap();
-        vec![(path, bytes)]
-    };
-    paths.flat_map(read).collect()
-}
-
 #[test]
 fn a_member_on_an_old_copy_ends_and_is_named() {
     let mut trio = Trio::new();
     let old = trio.roles()[1];
     trio.stop(old);
-    let copy = files(&trio.dir_of(old));
+    let copy = picture_of_dir(&trio.dir_of(old));
     // Only the leader that has sent the later entries misses them, and a loaded machine may elect another one.
     let trouble = wait_for("a leader that stays", || {
         trio.start(old);
@@ -87,7 +74,7 @@ fn a_member_on_an_old_copy_ends_and_is_named() {
         });
         trio.stop(old);
         // The files keep their places, as when a disk returns to a snapshot.
-        for (path, _) in files(&trio.dir_of(old)) {
+        for (path, _) in picture_of_dir(&trio.dir_of(old)) {
             if !copy.iter().any(|(kept, _)| *kept == path) {
                 Env::system(OsOptions::default()).disk.remove(&path).unwrap();
             }

@@ -1,10 +1,10 @@
 //! Founding, and changes of the members.
 
-use super::relays::Link;
 use super::trio::{PATIENCE, RUNTIME, Trio, addresses, ask, settled, start, wait_for};
 use slotcask::Options;
 use slotcask_raft::Error;
 use slotcask_raft::cluster::{Change, Cluster};
+use slotcask_testing::relays::Link;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 

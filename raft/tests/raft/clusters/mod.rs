@@ -1,6 +1,5 @@
 //! Members of a cluster in this process, connected over TCP.
 
-mod addresses;
 #[cfg(feature = "archive")]
 mod archives;
 mod bad_input;
@@ -16,6 +15,5 @@ mod networks;
 mod pipelines;
 mod reads;
 mod recovery;
-mod relays;
 mod routes;
 mod trio;

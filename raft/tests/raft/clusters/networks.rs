@@ -1,8 +1,8 @@
 //! Names that lead to the wrong member, links that work in one direction, and members that vanish during a change.
 
-use super::relays::Link;
 use super::trio::{PATIENCE, RUNTIME, Trio, ask, settled, wait_for};
 use slotcask_raft::cluster::Change;
+use slotcask_testing::relays::Link;
 use std::time::Duration;
 
 #[test]

@@ -1,7 +1,7 @@
 //! Over slow links, the leader compares transactions with the writes of batches that are not committed yet.
 
-use super::relays::Link;
 use super::trio::{Trio, settled};
+use slotcask_testing::relays::Link;
 use std::time::Duration;
 
 #[test]

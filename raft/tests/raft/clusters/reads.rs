@@ -1,12 +1,12 @@
 //! Reads on any member are linearizable, wait for no batch, and never change the member's store.
 
-use super::relays::Link;
 use super::trio::{PATIENCE, RUNTIME, Skewed, Trio, addresses, options, settled, wait_for};
 use crate::planted;
 use bytes::Bytes;
 use slotcask::{CacheLimits, Store, WriteOptions};
 use slotcask_raft::cluster::{Application, ClusterOptions, Evaluated, Running};
 use slotcask_raft::{Cluster, Error};
+use slotcask_testing::relays::Link;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};

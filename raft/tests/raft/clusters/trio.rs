@@ -1,11 +1,12 @@
 //! Three members with small files, and relays between them.
 
-use super::relays::Relays;
 use bytes::Bytes;
 use slotcask::{Options, Secret, Store};
 use slotcask_io::{Clock, SystemClock};
 use slotcask_raft::cluster::{Application, Change, Cluster, ClusterOptions, Evaluated};
 use slotcask_raft::{RaftLogConfig, Result};
+use slotcask_testing::addresses::free_address;
+use slotcask_testing::relays::Relays;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -66,7 +67,7 @@ impl Clock for Skewed {
 
 /// Addresses that were free a moment ago.
 pub fn addresses(count: usize) -> Vec<String> {
-    (0..count).map(|_| super::addresses::free_address().to_string()).collect()
+    (0..count).map(|_| free_address().to_string()).collect()
 }
 
 pub fn options_with(founders: &[String], own: &str, secret: Secret) -> ClusterOptions {

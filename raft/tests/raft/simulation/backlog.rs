@@ -9,6 +9,7 @@ use slotcask_raft::consensus::{Members, Node, NodeConfig};
 use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
 use slotcask_raft::store::Payload;
 use slotcask_raft::{Entry, GroupId, LogId, RaftLog, RaftLogConfig, Result};
+use slotcask_testing::files::status_kib;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,19 +21,12 @@ const COMMAND_LEN: usize = 400 << 10;
 /// Half of the backlog.
 const HELD_MAX: u64 = 12 << 20;
 
-/// A size of this process, in bytes.
-fn bytes_of(field: &str) -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let kib = status.lines().find_map(|line| line.strip_prefix(field)?.trim().strip_suffix(" kB"));
-    kib.unwrap().parse::<u64>().unwrap() << 10
-}
-
 /// Returns the free heap to the system, so that no growth hides in it, and resets the peak. Returns the resident bytes.
 #[allow(clippy::disallowed_methods, reason = "the file belongs to the kernel, not to a node")]
 fn reset_peak() -> u64 {
     slotcask_io::give_back(u64::MAX / 2);
     std::fs::write("/proc/self/clear_refs", "5").unwrap();
-    bytes_of("VmRSS:")
+    status_kib("VmRSS:") << 10
 }
 
 /// Keeps its position, and the first byte and the length of each command.
@@ -114,7 +108,7 @@ async fn apply_backlog(is_committed: bool) -> Result<u64> {
     let node = start().await?;
     node.wait_until(PATIENCE, |state| state.applied >= Some(last)).await?;
     assert_eq!(*node.handler().machine().1.lock().unwrap(), expected);
-    Ok(bytes_of("VmHWM:").saturating_sub(before))
+    Ok((status_kib("VmHWM:") << 10).saturating_sub(before))
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! A client that writes, reads and swaps values, and records the answers.
 
-use super::history::{Action, Event, Value};
 use super::machine::Member;
 use super::network::Network;
 use crate::common::Random;
 use bytes::Bytes;
 use slotcask_raft::Error;
 use slotcask_raft::store::{Command, Expected, Operation, Query, Reply};
+use slotcask_testing::history::{Action, Event, Value};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -148,7 +148,7 @@ impl Client {
             Ok(Some(Reply::Done { .. })) => {
                 known[key] = Some(new);
                 let action =
-                    if compares { Action::Swap(expected, new) } else { Action::Write(new) };
+                    if compares { Action::Swap(expected, Some(new)) } else { Action::Write(new) };
                 (self.now(), action)
             }
             Ok(Some(Reply::Refused { found, .. })) => {

@@ -1,13 +1,12 @@
 //! Runs a simulated cluster, and checks it at the end.
 
 use super::client::{Client, KEPT, KEYS, SHARED, Seen, query};
-use super::history::is_linearizable;
 use super::machine::{Machine, Member, Setup};
 use super::network::Network;
 use crate::common::Random;
 use slotcask_raft::consensus::Members;
 use slotcask_raft::machine::StateMachine;
-use std::hash::Hasher;
+use slotcask_testing::history::{Action, is_linearizable};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -227,8 +226,7 @@ pub async fn finish(cluster: &mut Cluster) -> Result<(), String> {
     tally.snapshots += voters.iter().filter(|node| node.state().snapshot.is_some()).count() as u64;
     let events = std::mem::take(&mut *seen.events.lock().unwrap());
     for (key, events) in events.iter().enumerate() {
-        let reads =
-            events.iter().filter(|event| matches!(event.action, super::history::Action::Read(_)));
+        let reads = events.iter().filter(|event| matches!(event.action, Action::Read(_)));
         let reads = reads.count() as u64;
         tally.reads += reads;
         tally.writes += events.len() as u64 - reads;

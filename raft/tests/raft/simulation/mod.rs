@@ -12,7 +12,6 @@ mod backlog;
 mod batches;
 mod client;
 mod fault;
-mod history;
 mod late_commits;
 mod life;
 mod machine;
@@ -24,17 +23,14 @@ mod witness;
 
 use life::{Tally, live};
 use runtime::simulate;
+use slotcask_testing::random::number_in;
 use std::ops::Range;
 use std::sync::Mutex;
 
-fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
-}
-
 /// The seeds that the environment selects; by default, `count` of them.
 fn seeds(count: u64) -> Range<u64> {
-    let first = number("SLOTCASK_SEED", 1);
-    first..first + number("SLOTCASK_SEEDS", count)
+    let first = number_in("SLOTCASK_SEED").unwrap_or(1);
+    first..first + number_in("SLOTCASK_SEEDS").unwrap_or(count)
 }
 
 /// Simulates a life for each seed, and returns their results. Panics if one fails.

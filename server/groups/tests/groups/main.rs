@@ -1,12 +1,9 @@
 //! Tests of the ownership of hash slots.
 
-#[path = "../../../../tests/common/alone.rs"]
-mod alone;
-#[path = "../../../../tests/common/planted.rs"]
-mod planted;
-
 mod actors;
 mod members;
 mod rules;
 mod simulation;
 mod world;
+
+use slotcask_testing::planted;

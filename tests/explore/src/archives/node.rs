@@ -9,6 +9,7 @@ use slotcask::archive::{Archive, ArchiveOptions, RestoreOptions, Status, Time};
 use slotcask::{Durability, EncryptionKeys, Options, Store};
 use slotcask_io::sim::{CrashPlan, SimClock, env_of};
 use slotcask_io::{Clock, Env, SimDisk, SimOptions};
+use slotcask_testing::clocks::hook_clock;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,25 +35,6 @@ pub const fn settings() -> Settings {
         retain_every: Duration::from_secs(2),
         stall: Duration::from_millis(500),
         object_size: 2 << 10,
-    }
-}
-
-/// A clock that also advances with each reading, so that the shards flush one change at different times.
-#[derive(Debug)]
-struct Ticking(Arc<SimClock>, Duration);
-
-impl Clock for Ticking {
-    fn monotonic(&self) -> Duration {
-        self.0.advance(self.1);
-        self.0.monotonic()
-    }
-
-    fn wall_ms(&self) -> u64 {
-        self.0.wall_ms()
-    }
-
-    fn wall(&self) -> Duration {
-        self.0.wall()
     }
 }
 
@@ -124,8 +106,10 @@ impl Site {
 
     /// The environment of a new process.
     pub fn env(&mut self, disk: &SimDisk) -> Env {
+        let (clock, tick) = (self.clock.clone(), self.tick);
         Env {
-            clock: Arc::new(Ticking(self.clock.clone(), self.tick)),
+            // Each reading advances the clock, so that the shards flush one change at different times.
+            clock: hook_clock(self.clock.clone(), move || clock.advance(tick)),
             ..env_of(self.random.word(), disk)
         }
     }

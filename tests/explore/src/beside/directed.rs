@@ -1,6 +1,6 @@
 //! One situation for each rule of a live opening. Most disturb every attempt, so that a retry cannot hide a broken rule.
 
-use super::tap::{before_open, between_calls, without_pins};
+use super::tap::{before_open, between_calls};
 use super::writer::{ROOT, Shared, Writer, open_reader, state_of, tiny};
 use super::{Outcome, failed};
 use crate::encrypted::on_disk;
@@ -8,6 +8,7 @@ use crate::random::Random;
 use slotcask::{Error, Result, Store};
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
+use slotcask_testing::disk::without_pins;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};

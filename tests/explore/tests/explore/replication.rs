@@ -3,17 +3,16 @@
 
 use slotcask_explore::copies::Scenario;
 use slotcask_explore::replicate;
+use slotcask_testing::random::{number_in, seed_count};
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|text| text.parse().ok())
+/// The first seed and the number of seeds that the environment selects; by default, `count` of them.
+fn seeds(count: u64) -> (u64, u64) {
+    number_in("SLOTCASK_SEED").map_or((1, seed_count(count)), |seed| (seed, 1))
 }
 
 #[test]
 fn followers_are_prefixes_of_their_leader_and_converge() {
-    let (first, seeds) = match number("SLOTCASK_SEED") {
-        Some(seed) => (seed, 1),
-        None => (1, number("SLOTCASK_SEEDS").unwrap_or(20)),
-    };
+    let (first, seeds) = seeds(20);
     let tally = replicate::run(seeds, first, false);
     println!("{tally:?}");
     assert_eq!(tally.violation, None);
@@ -22,10 +21,7 @@ fn followers_are_prefixes_of_their_leader_and_converge() {
 
 #[test]
 fn copies_are_complete_and_successors_keep_order_and_time() {
-    let (first, seeds) = match number("SLOTCASK_SEED") {
-        Some(seed) => (seed, 1),
-        None => (1, number("SLOTCASK_SEEDS").unwrap_or(6)),
-    };
+    let (first, seeds) = seeds(6);
     let violations: Vec<_> = Scenario::ALL.iter().filter_map(|one| one.run(seeds, first)).collect();
     assert!(violations.is_empty(), "{violations:#?}");
 }

@@ -2,105 +2,23 @@
 
 use super::{Rows, World, load, options, ordered, pairs, shuffled};
 use crate::common::ROOT;
-use slotcask_io::{Arrived, DirEntry, Disk, Env, File, FileLock, OpenMode, Result, Stat, Write};
-use std::path::Path;
+use slotcask_io::Env;
+use slotcask_testing::disk::{Call, hook_disk};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
-/// A disk or a file, and the number of bytes that were read from files with these endings.
-#[derive(Debug)]
-struct Counted<T>(T, Arc<AtomicU64>, &'static [&'static str]);
 
 /// Counts the bytes that are read from files with these endings.
 pub fn counting(env: Env, endings: &'static [&'static str]) -> (Env, Arc<AtomicU64>) {
     let read = Arc::new(AtomicU64::new(0));
-    (Env { disk: Arc::new(Counted(env.disk.clone(), read.clone(), endings)), ..env }, read)
-}
-
-impl Disk for Counted<Arc<dyn Disk>> {
-    fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
-        let file = self.0.open(path, mode)?;
-        let is_data = path.extension().is_some_and(|ending| self.2.iter().any(|it| ending == *it));
-        Ok(if is_data { Arc::new(Counted(file, self.1.clone(), self.2)) } else { file })
-    }
-
-    fn list(&self, dir: &Path) -> Result<Vec<DirEntry>> {
-        self.0.list(dir)
-    }
-
-    fn stat(&self, path: &Path) -> Result<Option<Stat>> {
-        self.0.stat(path)
-    }
-
-    fn create_dir(&self, dir: &Path) -> Result<()> {
-        self.0.create_dir(dir)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> Result<()> {
-        self.0.rename(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> Result<()> {
-        self.0.remove(path)
-    }
-
-    fn remove_dir_all(&self, dir: &Path) -> Result<()> {
-        self.0.remove_dir_all(dir)
-    }
-
-    fn sync_dir(&self, dir: &Path) -> Result<()> {
-        self.0.sync_dir(dir)
-    }
-
-    fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>> {
-        self.0.lock(path)
-    }
-
-    fn fallbacks(&self) -> Vec<String> {
-        self.0.fallbacks()
-    }
-}
-
-impl File for Counted<Arc<dyn File>> {
-    fn read_at(&self, offset: u64, buf: &mut [u8]) -> Result<()> {
-        self.1.fetch_add(buf.len() as u64, Relaxed);
-        self.0.read_at(offset, buf)
-    }
-
-    fn read_in_pieces(
-        &self,
-        offset: u64,
-        buf: &mut [u8],
-        piece_len: usize,
-        arrived: &mut Arrived<'_>,
-    ) -> Result<()> {
-        self.1.fetch_add(buf.len() as u64, Relaxed);
-        self.0.read_in_pieces(offset, buf, piece_len, arrived)
-    }
-
-    fn write_at(&self, offset: u64, data: &[u8]) -> Result<()> {
-        self.0.write_at(offset, data)
-    }
-
-    fn write_many(&self, writes: &[Write<'_>]) -> Result<()> {
-        self.0.write_many(writes)
-    }
-
-    fn sync(&self) -> Result<()> {
-        self.0.sync()
-    }
-
-    fn size(&self) -> Result<u64> {
-        self.0.size()
-    }
-
-    fn allocate(&self, size: u64) -> Result<()> {
-        self.0.allocate(size)
-    }
-
-    fn truncate(&self, size: u64) -> Result<()> {
-        self.0.truncate(size)
-    }
+    let count = read.clone();
+    let env = hook_disk(env, move |call, path| {
+        let is_data = path.extension().is_some_and(|ending| endings.iter().any(|it| ending == *it));
+        if let (Call::Read(len), true) = (call, is_data) {
+            count.fetch_add(len as u64, Relaxed);
+        }
+        Ok(())
+    });
+    (env, read)
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! Power cuts during loads, and load records that stay in the log.
 
 use super::{Rows, World, compare, key, load, options, ordered, pairs, put, rows_of, seal};
-use crate::common::crash;
+use crate::common::{crash, moments_during};
 use slotcask_io::SimDisk;
 use slotcask_io::sim::{CrashPlan, NamePlan, SizePlan, WritePlan};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
 
 /// A load of several files over rows in a file and in the log. Returns the disk before each of its steps and after
 /// it, and the rows before and after it.
@@ -14,14 +13,9 @@ fn cut_load(world: &World) -> (Vec<SimDisk>, Rows, Rows) {
     load(&table, &mut old, pairs(1, (0..120).step_by(3), 600));
     put(&table, &mut old, pairs(2, (0..120).step_by(10), 30));
     store.sync().unwrap();
-    let (cuts, mut new) = (Arc::new(Mutex::new(Vec::new())), old.clone());
-    let seen = cuts.clone();
-    world.disk.watch(move |disk| seen.lock().unwrap().push(disk));
-    let before = world.sorted_files().len();
-    load(&table, &mut new, pairs(3, 10..100, 3300));
-    world.disk.unwatch();
+    let (mut new, before) = (old.clone(), world.sorted_files().len());
+    let mut cuts = moments_during(&world.disk, || load(&table, &mut new, pairs(3, 10..100, 3300)));
     assert!(before > 0 && world.sorted_files().len() >= before + 2);
-    let mut cuts = std::mem::take(&mut *cuts.lock().unwrap());
     cuts.push(world.disk.fork());
     (cuts, old, new)
 }

@@ -2,12 +2,9 @@
 
 use super::Kind::{Cask, Indexed, IndexedLarge, Large, Slots, Unordered};
 use super::{ROWS, migrate, open, open_in, records};
-use crate::common::{ROOT, assert_says, crash, world};
+use crate::common::{ROOT, assert_says, crash, timed_world, world};
 use slotcask::backing::{Backing, GuardKind};
 use slotcask::{AsKey, CaskOptions, Error, Options, WriteOptions};
-use slotcask_io::Env;
-use slotcask_io::sim::{SimClock, env_of};
-use std::sync::Arc;
 use std::time::Duration;
 
 #[test]
@@ -95,8 +92,8 @@ fn a_cursor_of_0_2_0_is_resumed() {
 #[test]
 fn rows_that_end_during_their_step_are_left_out() {
     for options in [CaskOptions::new(), CaskOptions::new().pinned(2)] {
-        let clock = Arc::new(SimClock::new());
-        let store = open_in(Env { clock: clock.clone(), ..env_of(1, &world(1).1) }, 4);
+        let (env, _disk, clock) = timed_world(1);
+        let store = open_in(env, 4);
         let old = store.map::<u8, u8>("old").unwrap();
         let new = store.map_with::<u8, u8>("new", options).unwrap();
         let minute = Duration::from_secs(60);

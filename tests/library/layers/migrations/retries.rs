@@ -2,11 +2,10 @@
 
 use super::Kind::Slots;
 use super::{ROWS, convert, failure, open, open_in};
-use crate::common::{assert_says, world};
+use crate::common::{assert_says, timed_world, world};
 use slotcask::{Error, Result, Store};
-use slotcask_io::sim::SimClock;
-use slotcask_io::{Clock, Env, SystemClock};
-use std::sync::{Arc, Barrier};
+use slotcask_io::{Clock, SystemClock};
+use std::sync::Barrier;
 use std::time::Duration;
 
 /// Runs a migration of `map` that fails at the key `last`.
@@ -98,8 +97,8 @@ fn a_new_name_drops_the_copies_of_the_failed_run_and_no_others() {
 
 #[test]
 fn a_caller_stops_waiting_for_a_run_that_hangs() {
-    let clock = Arc::new(SimClock::new());
-    let store = open_in(Env { clock: clock.clone(), ..world(1).0 }, 1);
+    let (env, _disk, clock) = timed_world(1);
+    let store = open_in(env, 1);
     let open = |name: &str| store.map::<u32, u32>(name);
     open("old").unwrap().put(&0, &0).unwrap();
     let gate = Barrier::new(2);

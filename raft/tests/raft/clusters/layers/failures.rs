@@ -4,13 +4,10 @@ use super::super::trio::{Trio, settled, wait_for};
 use super::shared::queues::{check_jobs, jobs_and_counts, push_jobs, work};
 use super::shared::users::{IDS, Write, check, own_user, users};
 use slotcask_raft::{Cluster, Error, Result};
+use slotcask_testing::random::number_in;
 use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-
-fn number_in(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
 
 fn random(seed: u64) -> impl FnMut(u64) -> u64 {
     let mut state = seed << 16;
@@ -61,7 +58,7 @@ fn member(trio: &RwLock<Trio>, at: u64) -> Cluster {
 
 #[test]
 fn indexes_and_rows_agree_on_all_members() {
-    let (trio, seed) = (RwLock::new(Trio::new()), number_in("SLOTCASK_SEED", 1));
+    let (trio, seed) = (RwLock::new(Trio::new()), number_in("SLOTCASK_SEED").unwrap_or(1));
     let (is_over, is_built, writes) =
         (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
     let first = member(&trio, 0);
@@ -123,7 +120,8 @@ fn indexes_and_rows_agree_on_all_members() {
 #[test]
 fn each_job_has_its_effect_exactly_once() {
     let (trio, is_over) = (RwLock::new(Trio::new()), AtomicBool::new(false));
-    let (count, seed) = (number_in("SLOTCASK_JOBS", 3000), number_in("SLOTCASK_SEED", 1));
+    let (count, seed) =
+        (number_in("SLOTCASK_JOBS").unwrap_or(3000), number_in("SLOTCASK_SEED").unwrap_or(1));
     push_jobs(&member(&trio, 0), count as u32);
     let done = || member(&trio, 0).store().open_cask("done").map_or(0, |table| table.len());
     std::thread::scope(|scope| {

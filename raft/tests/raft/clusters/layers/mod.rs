@@ -2,14 +2,13 @@
 
 mod dropped;
 mod failures;
-#[path = "../../../../../tests/common/layers/mod.rs"]
+#[path = "../../../../../tests/library/layers/shared/mod.rs"]
 mod shared;
-#[path = "../../../../../tests/common/layers/values.rs"]
+#[path = "../../../../../tests/library/layers/shared/values.rs"]
 mod shared_values;
 mod tables;
 
 use super::trio::{PATIENCE, addresses, options};
-use crate::common::random::Random;
 use slotcask_raft::as_store as db;
 
 /// A cluster of one member.

@@ -2,52 +2,26 @@
 
 #![allow(dead_code)]
 
-use slotcask::{Options, Store, Table, TableOptions};
-use slotcask_io::sim::{CrashPlan, env_of};
+#[cfg(feature = "replication")]
+pub mod copies;
+mod disk;
+mod world;
+
+pub use disk::{calls_of, fill_disk, moments_during, reads_during};
+pub use slotcask_testing::files::picture_of_dir;
+pub use slotcask_testing::random::{Random, seed_count, with_seeds};
+pub use world::{Running, World};
+
+use slotcask::{CaskOptions, Options, ShardStats, Store, Table, TableOptions, WriteOptions};
+use slotcask_io::sim::{CrashPlan, SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions, sim_env};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Directory of the stores.
 pub const ROOT: &str = "/store";
-
-/// SplitMix64 (Steele, Lea, Flood 2014).
-pub struct Random(pub u64);
-
-impl Random {
-    /// Random number below `bound`.
-    pub fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut word = self.0;
-        word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (word ^ (word >> 31)) % bound
-    }
-}
-
-/// Number in an environment variable.
-fn number_in(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok()?.parse().ok()
-}
-
-/// Runs `live` with the seeds from 1 to `count`. With `SLOTCASK_SEED`, runs that seed alone, or `SLOTCASK_SEEDS` seeds
-/// from it on. The first failure panics.
-pub fn with_seeds(count: u64, live: impl Fn(u64)) {
-    let seeds = match number_in("SLOTCASK_SEED") {
-        Some(seed) => seed..seed + number_in("SLOTCASK_SEEDS").unwrap_or(1),
-        None => 1..count + 1,
-    };
-    for seed in seeds {
-        println!("SLOTCASK_SEED={seed}");
-        crate::planted::begin_case();
-        live(seed);
-    }
-}
-
-/// Number of seeds to try: `SLOTCASK_SEEDS`, or `default`.
-pub fn seed_count(default: u64) -> u64 {
-    number_in("SLOTCASK_SEEDS").unwrap_or(default)
-}
 
 /// Options for a store with a tiny log and without threads.
 pub fn tiny(shards: u32) -> Options {
@@ -66,9 +40,39 @@ pub fn store(seed: u64, shards: u32) -> (Store, SimDisk) {
     (tiny(shards).open_in(env, ROOT).unwrap(), disk)
 }
 
+/// Opens a tiny store with the cask table `c` and the fixed table `f`, whose keys and values have `len` bytes.
+pub fn both_kinds(len: usize) -> Running {
+    let world = World::new(tiny(1)).run();
+    world.store.create_table("f", TableOptions::fixed(len, len).deadlines(true)).unwrap();
+    world.store.create_cask("c", &CaskOptions::new()).unwrap();
+    world
+}
+
+/// Runs a test with each table of [`both_kinds`].
+macro_rules! for_both {
+    ($world:ident, $table:ident => $body:block) => {
+        let $table = $world.store.open_table("f").unwrap();
+        $body
+        let $table = $world.store.open_cask("c").unwrap();
+        $body
+    };
+}
+pub(crate) use for_both;
+
 /// Creates a simulated environment and its disk.
 pub fn world(seed: u64) -> (Env, SimDisk) {
     world_with(seed, SimOptions::default())
+}
+
+/// As [`world`], and also returns the clock.
+pub fn timed_world(seed: u64) -> (Env, SimDisk, Arc<SimClock>) {
+    let ((env, disk), clock) = (world(seed), Arc::new(SimClock::new()));
+    (Env { clock: clock.clone(), ..env }, disk, clock)
+}
+
+/// As [`world`], with a disk of this many blocks.
+pub fn limited_world(seed: u64, blocks: u64) -> (Env, SimDisk) {
+    world_with(seed, SimOptions { capacity_bytes: Some(blocks << 12), ..SimOptions::default() })
 }
 
 /// Set in a process whose simulated disks are to be encrypted.
@@ -80,11 +84,8 @@ pub fn world_with(seed: u64, options: SimOptions) -> (Env, SimDisk) {
     if std::env::var_os(ENCRYPTED).is_some() {
         slotcask_io::sim::layer_disks(|disk| {
             let entropy = slotcask_io::sim::SimEntropy::new(disk.io_count() ^ disk.trace_hash());
-            let (disk, clock) = (
-                std::sync::Arc::new(disk.clone()),
-                std::sync::Arc::new(slotcask_io::sim::SimClock::new()),
-            );
-            let env = Env { disk, clock, entropy: std::sync::Arc::new(entropy) };
+            let (disk, clock) = (Arc::new(disk.clone()), Arc::new(SimClock::new()));
+            let env = Env { disk, clock, entropy: Arc::new(entropy) };
             slotcask::EncryptionKeys::new([7; 32]).wrap(env).disk
         });
     }
@@ -99,6 +100,28 @@ pub fn reopen(disk: &SimDisk, shards: u32) -> slotcask::Result<Store> {
 /// Creates a table with keys and values of 8 bytes.
 pub fn table(store: &Store, name: &str) -> Table {
     store.create_table(name, TableOptions::fixed(8, 8)).unwrap()
+}
+
+/// Options for a value that expires after this many seconds.
+pub fn ttl(seconds: u64) -> WriteOptions {
+    WriteOptions::new().ttl(Duration::from_secs(seconds))
+}
+
+/// Does upkeep until none is left.
+pub fn settle(store: &Store) {
+    while store.poll().unwrap() {}
+}
+
+/// Moves all records out of the log.
+#[track_caller]
+pub fn seal(store: &Store) {
+    store.rotate().unwrap();
+    store.checkpoint().unwrap();
+}
+
+/// The statistics of the first shard.
+pub fn first_shard(store: &Store) -> ShardStats {
+    store.stats().unwrap().shards.remove(0)
 }
 
 /// Simulates a power loss that keeps only synced writes.
@@ -120,25 +143,6 @@ pub fn picture(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
             (path, bytes)
         })
         .collect()
-}
-
-/// Content of all files below `dir` on the real disk.
-pub fn picture_of_dir(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut files = BTreeMap::new();
-    let mut dirs = vec![dir.to_owned()];
-    while let Some(dir) = dirs.pop() {
-        for entry in std::fs::read_dir(dir).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                dirs.push(path);
-            } else {
-                #[expect(clippy::disallowed_methods, reason = "a test looks at the real files")]
-                let bytes = std::fs::read(&path).unwrap();
-                files.insert(path, bytes);
-            }
-        }
-    }
-    files
 }
 
 /// Files in the directory of a shard whose names contain `part`.
@@ -163,4 +167,9 @@ pub fn assert_says(error: &slotcask::Error, words: &[&str]) {
 /// Encodes a number as a key or value.
 pub fn b(n: u64) -> [u8; 8] {
     n.to_le_bytes()
+}
+
+/// Decodes the result of [`b`].
+pub fn number(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(bytes.try_into().unwrap())
 }

@@ -2,10 +2,11 @@
 
 use super::db::{Index, Result, Retry};
 use super::shared::{HOUR, PATIENCE, futures};
-use super::{Random, open, plain};
+use super::{open, plain};
 use serde::{Deserialize, Serialize};
 use slotcask::backing::Backing;
-use slotcask::{AsValue, Serde, Value};
+use slotcask::{AsValue, Serde};
+use slotcask_testing::random::Random;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::CString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

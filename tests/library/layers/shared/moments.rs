@@ -2,36 +2,29 @@
 
 use super::db::backing::Pool;
 use super::until;
+use slotcask_testing::wait::waker;
 use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::task::{Context, Poll, Wake, Waker};
-
-#[derive(Default)]
-struct Woken(AtomicBool);
-
-impl Wake for Woken {
-    fn wake(self: Arc<Self>) {
-        self.0.store(true, SeqCst);
-    }
-}
+use std::task::{Context, Poll};
 
 /// A future that the test polls by hand.
-pub struct Task<'a, T>(Pin<Box<dyn Future<Output = T> + Send + 'a>>, Arc<Woken>);
+pub struct Task<'a, T>(Pin<Box<dyn Future<Output = T> + Send + 'a>>, Arc<AtomicBool>);
 
 impl<'a, T> Task<'a, T> {
     pub fn new(future: impl Future<Output = T> + Send + 'a) -> Self {
-        Self(Box::pin(future), Arc::new(Woken(true.into())))
+        Self(Box::pin(future), Arc::new(true.into()))
     }
 
     pub fn is_woken(&self) -> bool {
-        self.1.0.load(SeqCst)
+        self.1.load(SeqCst)
     }
 
     /// Polls the future if it is new or was woken.
     pub fn step(&mut self) -> Option<T> {
-        let waker = self.1.0.swap(false, SeqCst).then(|| Waker::from(Arc::clone(&self.1)))?;
+        let is_woken = self.1.swap(false, SeqCst).then(|| Arc::clone(&self.1))?;
+        let waker = waker(move || is_woken.store(true, SeqCst));
         match self.0.as_mut().poll(&mut Context::from_waker(&waker)) {
             Poll::Ready(output) => Some(output),
             Poll::Pending => None,

@@ -3,31 +3,13 @@
 use super::db::{MapChange, Retry};
 use super::users::{CITY, EMAIL, user, users};
 use super::{HOUR, PATIENCE, open};
-use std::pin::pin;
-use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
-use std::task::{Context, Poll, Wake, Waker};
+use slotcask_testing::wait::block_on_beside;
+use std::sync::mpsc::channel;
 use std::time::Duration;
 
-pub struct Bell(pub Sender<()>);
-
-impl Wake for Bell {
-    fn wake(self: Arc<Self>) {
-        let _ = self.0.send(());
-    }
-}
-
-/// Polls a future only when it was woken, and calls `meanwhile` each time that it is pending.
-fn run_beside<T>(future: impl Future<Output = T> + Send, mut meanwhile: impl FnMut()) -> T {
-    let (bell, rung) = channel();
-    let (waker, mut future) = (Waker::from(Arc::new(Bell(bell))), pin!(future));
-    loop {
-        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            return output;
-        }
-        meanwhile();
-        rung.recv_timeout(PATIENCE).expect("the future is woken");
-    }
+/// Like [`block_on_beside`], and checks that the future is `Send`.
+fn run_beside<T>(future: impl Future<Output = T> + Send, meanwhile: impl FnMut()) -> T {
+    block_on_beside(future, meanwhile)
 }
 
 pub fn run<T>(future: impl Future<Output = T> + Send) -> T {

@@ -14,22 +14,11 @@ pub mod users;
 mod waiters;
 mod watches;
 
-use super::{db, open, plain, reopen, snapshots};
-use slotcask_io::{Clock, SystemClock};
+use super::{db, open, plain, reopen};
+pub use slotcask_testing::wait::{PATIENCE, until};
 use std::time::Duration;
 
 pub const HOUR: Duration = Duration::from_secs(3600);
-pub const PATIENCE: Duration = Duration::from_secs(120);
-
-/// Repeats `look` until it returns true.
-#[track_caller]
-pub fn until(what: &str, mut look: impl FnMut() -> bool) {
-    let clock = SystemClock::new();
-    while !look() {
-        assert!(clock.monotonic() < PATIENCE, "waited too long for {what}");
-        std::thread::sleep(std::time::Duration::from_millis(1));
-    }
-}
 
 /// The keys of the rows that an iterator returns.
 fn ids<K, V>(rows: impl Iterator<Item = db::Result<(K, V)>>) -> Vec<K> {

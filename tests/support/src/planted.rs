@@ -7,8 +7,6 @@
 //! cargo test --workspace --tests planted -- --ignored --nocapture
 //! ```
 
-#![allow(dead_code, reason = "each crate needs a part of it")]
-
 use slotcask_format::mutants;
 use std::panic::{self, Location};
 use std::path::Path;
@@ -19,12 +17,13 @@ use std::time::Duration;
 /// Defines the ignored test `planted_bugs_are_caught` from rows of the form
 /// `test { "bug" => "failure" | "other failure", }`. A failure is a fragment of the panic's message, or of the line of
 /// code that panics.
+#[macro_export]
 macro_rules! searches {
     ($($test:path { $($bug:literal => $($failure:literal)|+,)+ })+) => {
         #[test]
         #[ignore = "repeats other tests with planted bugs"]
         fn planted_bugs_are_caught() {
-            planted::assert_caught(&[$(planted::Search {
+            $crate::planted::assert_caught(&[$($crate::planted::Search {
                 name: stringify!($test),
                 test: $test,
                 bugs: &[$(($bug, &[$($failure),+])),+],
@@ -32,7 +31,7 @@ macro_rules! searches {
         }
     };
 }
-pub(crate) use searches;
+pub use searches;
 
 /// Searches measure the default seeds and sizes.
 const USE_DEFAULTS: &str = "unset SLOTCASK_SEED SLOTCASK_SEEDS SLOTCASK_TEST_SEEDS SLOTCASK_TEST_CUTS \
@@ -53,20 +52,25 @@ pub fn patience(usual: Duration) -> Duration {
 
 /// A test, and the bugs that it must catch, each with the failures that count.
 pub struct Search {
+    /// The name of the test.
     pub name: &'static str,
+    /// The test.
     pub test: fn(),
+    /// Each bug with its failures.
     pub bugs: &'static [(&'static str, &'static [&'static str])],
 }
 
 /// Activates bugs. The tests of this harness have their own.
 pub struct Switch {
+    /// Activates one bug, or none.
     pub pick: fn(Option<&str>),
+    /// True if the code of the active bug has run.
     pub was_reached: fn() -> bool,
 }
 
 /// Runs the searches in their own process, and prints one line for each bug.
 pub fn assert_caught(searches: &[Search]) {
-    super::alone::alone_after(USE_DEFAULTS, || {
+    crate::alone::alone_after(USE_DEFAULTS, || {
         IS_SEARCHING.store(true, Relaxed);
         let switch = Switch { pick: mutants::pick, was_reached: mutants::was_reached };
         let mut faults = Vec::new();

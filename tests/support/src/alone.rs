@@ -1,8 +1,6 @@
 //! Runs a test in its own process. The tests of a crate share one, so a test needs this if it forks, or if it changes or
 //! counts something of the whole process: limits, descriptors, memory, the working directory, planted bugs.
 
-#![allow(dead_code, reason = "each crate needs a part of it")]
-
 use std::process::Command;
 
 /// Holds the name of the test that this process was started for.

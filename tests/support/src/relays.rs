@@ -3,7 +3,7 @@
 //! Member `n` listens on `127.0.0.(n + 2)` and connects from that address, so a relay can identify both ends of a
 //! connection.
 
-use super::addresses::reserve;
+use crate::addresses::reserve;
 use std::io::{Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::{Arc, Condvar, Mutex, Weak};
@@ -12,6 +12,7 @@ use std::time::Duration;
 /// State of the link between two members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Link {
+    /// Data passes at once.
     Open,
     /// Each chunk of data is delayed by this duration.
     Slow(Duration),
@@ -38,6 +39,7 @@ struct Shared {
     changed: Condvar,
 }
 
+/// One relay in front of each member.
 pub struct Relays {
     shared: Arc<Shared>,
     /// For each member, the address of its relay and the address on which it listens.
@@ -55,6 +57,7 @@ fn close(streams: &[TcpStream; 2]) {
 }
 
 impl Relays {
+    /// Starts the relays of `count` members, with open links.
     pub fn new(count: usize) -> Self {
         let shared = Arc::<Shared>::default();
         shared.state.lock().unwrap().links = vec![vec![Link::Open; count]; count];
@@ -84,10 +87,12 @@ impl Relays {
         self.shared.changed.notify_all();
     }
 
+    /// Cuts all links of a member.
     pub fn isolate(&self, member: usize) {
         self.set(Link::Cut, |from, to| from == member || to == member);
     }
 
+    /// Opens all links.
     pub fn heal(&self) {
         self.set(Link::Open, |_, _| true);
     }

@@ -8,19 +8,28 @@ pub type Value = Option<u64>;
 /// A request with its outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
+    /// Stored this value.
     Write(u64),
+    /// Found this value, and changed nothing.
     Read(Value),
     /// Successful swap: replaced the first value by the second.
-    Swap(Value, u64),
+    Swap(Value, Value),
     /// A swap with an unknown outcome.
     MaybeSwap(Value, u64),
+    /// Found some value, and changed nothing. Only for histories in which every write has an answer.
+    Exists,
+    /// Removed some value. Only for histories in which every write has an answer.
+    Delete,
 }
 
-/// A request between its start and its end in logical time. The end is `u64::MAX` if there was no answer.
+/// A request between its start and its end in logical time.
 #[derive(Debug, Clone, Copy)]
 pub struct Event {
+    /// The start.
     pub called: u64,
+    /// The end, or `u64::MAX` if there was no answer.
     pub returned: u64,
+    /// The request and its outcome.
     pub action: Action,
 }
 
@@ -30,9 +39,11 @@ impl Action {
         match self {
             Self::Write(new) => Some(Some(new)),
             Self::Read(found) => (found == value).then_some(value),
-            Self::Swap(expected, new) => (expected == value).then_some(Some(new)),
+            Self::Swap(expected, new) => (expected == value).then_some(new),
             Self::MaybeSwap(expected, new) if expected == value => Some(Some(new)),
             Self::MaybeSwap(..) => Some(value),
+            Self::Exists => value.map(Some),
+            Self::Delete => value.map(|_| None),
         }
     }
 }
@@ -41,7 +52,7 @@ impl Action {
 fn seen(events: &[Event]) -> Vec<Event> {
     let saw = |event: &Event| match event.action {
         Action::Read(value) | Action::Swap(value, _) | Action::MaybeSwap(value, _) => value,
-        Action::Write(_) => None,
+        Action::Write(_) | Action::Exists | Action::Delete => None,
     };
     let seen: BTreeSet<u64> = events.iter().filter_map(saw).collect();
     let matters = |event: &&Event| match event.action {
@@ -56,28 +67,31 @@ fn seen(events: &[Event]) -> Vec<Event> {
 }
 
 /// Searches for an order of all requests that explains every answer and preserves the order of requests that did not
-/// overlap.
+/// overlap (Wing and Gong, 1993).
 pub fn is_linearizable(events: &[Event]) -> bool {
     let events = seen(events);
-    // In each search state, all requests before `from` and those in the set have taken effect.
-    let mut open = vec![(0, BTreeSet::<usize>::new(), None)];
+    // In each search state, all requests before `next` have taken effect, except the `open` ones.
+    let mut states = vec![(0, Vec::<usize>::new(), None)];
     let mut tried = HashSet::new();
-    while let Some((from, done, value)) = open.pop() {
-        let left = || (from..events.len()).filter(|at| !done.contains(at));
-        let Some(horizon) = left().map(|at| events[at].returned).min() else { return true };
-        let next: Vec<usize> = left().take_while(|at| events[*at].called <= horizon).collect();
-        // Try the request that returned first.
-        let mut next = next;
-        next.sort_by_key(|at| std::cmp::Reverse(events[*at].returned));
-        for at in next {
-            let Some(value) = events[at].action.after(value) else { continue };
-            let (mut from, mut done) = (from, done.clone());
-            done.insert(at);
-            while done.remove(&from) {
-                from += 1;
-            }
-            if tried.insert((from, done.clone(), value)) {
-                open.push((from, done, value));
+    while let Some((mut next, mut open, value)) = states.pop() {
+        // A request can come next if it was called before any of the remaining ones returned.
+        while next < events.len()
+            && open.iter().all(|at| events[next].called <= events[*at].returned)
+        {
+            open.push(next);
+            next += 1;
+        }
+        if open.is_empty() {
+            return true;
+        }
+        // The request that returned first is pushed last, and so tried first.
+        open.sort_by_key(|at| std::cmp::Reverse((events[*at].returned, *at)));
+        if !tried.insert((next, open.clone(), value)) {
+            continue;
+        }
+        for at in &open {
+            if let Some(value) = events[*at].action.after(value) {
+                states.push((next, open.iter().copied().filter(|it| it != at).collect(), value));
             }
         }
     }
@@ -86,10 +100,10 @@ pub fn is_linearizable(events: &[Event]) -> bool {
 
 #[test]
 fn the_checker_refuses_what_it_must() {
-    use Action::{MaybeSwap, Read, Swap, Write};
+    use Action::{Delete, Exists, MaybeSwap, Read, Swap, Write};
     let event = |called, returned, action| Event { called, returned, action };
     let never = u64::MAX;
-    let good: [&[Event]; 5] = [
+    let good: [&[Event]; 7] = [
         &[event(0, 5, Write(1)), event(1, 2, Read(None)), event(3, 4, Read(Some(1)))],
         &[event(0, never, Write(1)), event(6, 7, Read(None)), event(8, 9, Read(Some(1)))],
         &[
@@ -97,23 +111,41 @@ fn the_checker_refuses_what_it_must() {
             event(2, never, MaybeSwap(Some(1), 2)),
             event(3, 4, Read(Some(1))),
         ],
-        &[event(0, 1, Write(1)), event(2, 5, Swap(Some(1), 2)), event(3, 4, Read(Some(2)))],
+        &[event(0, 1, Write(1)), event(2, 5, Swap(Some(1), Some(2))), event(3, 4, Read(Some(2)))],
         &[event(0, never, Write(1)), event(1, 2, Write(2)), event(3, 4, Read(Some(2)))],
+        &[
+            event(0, 9, Write(2)),
+            event(0, 9, Write(1)),
+            event(1, 8, Read(Some(1))),
+            event(10, 11, Read(Some(2))),
+        ],
+        &[event(0, 1, Write(1)), event(2, 5, Delete), event(3, 4, Exists), event(6, 7, Read(None))],
     ];
     for events in good {
         assert!(is_linearizable(events), "{events:?}");
     }
-    let bad: [&[Event]; 5] = [
+    let bad: [&[Event]; 9] = [
         // A lost write.
         &[event(0, 1, Write(1)), event(2, 3, Read(None))],
         // A read of an older value after a newer one was read.
         &[event(0, 9, Write(1)), event(1, 2, Read(Some(1))), event(3, 4, Read(None))],
         // Two swaps of the same value.
-        &[event(0, 1, Write(1)), event(2, 9, Swap(Some(1), 2)), event(2, 9, Swap(Some(1), 3))],
+        &[
+            event(0, 1, Write(1)),
+            event(2, 9, Swap(Some(1), Some(2))),
+            event(2, 9, Swap(Some(1), Some(3))),
+        ],
         // A write that took effect twice.
         &[event(0, 1, Write(1)), event(2, 3, Write(2)), event(4, 5, Read(Some(1)))],
         // A value that was not written.
         &[event(0, 1, Read(Some(7)))],
+        &[event(0, 1, Write(1)), event(2, 3, Read(Some(7)))],
+        // Two writers that both found no value.
+        &[event(0, 9, Swap(None, Some(1))), event(1, 8, Swap(None, Some(2)))],
+        // Two deletes of the same value.
+        &[event(0, 1, Write(1)), event(2, 9, Delete), event(3, 8, Delete)],
+        // A value that outlives its delete.
+        &[event(0, 1, Write(1)), event(2, 3, Delete), event(4, 5, Exists)],
     ];
     for events in bad {
         assert!(!is_linearizable(events), "{events:?}");
