@@ -9,9 +9,9 @@ use slotcask_fixed::{
 use slotcask_format::StoreId;
 use slotcask_format::checksum::route_hash;
 use slotcask_format::manifest::TableState;
-use slotcask_format::schema::{Placement, TableKind, TableSchema};
 use slotcask_format::slot::SlotKind;
 use slotcask_io::{Clock, Env, OsOptions, SystemClock};
+use slotcask_testing::schema::fixed_schema;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -30,19 +30,7 @@ fn main() -> Result<(), FixedError> {
         (number(if is_measured { 1_000_000 } else { 10_000 }), number(16).max(8), number(64));
     let env = Env::system(OsOptions::default());
     let clock = SystemClock::new();
-    let schema = TableSchema {
-        name: "load".to_owned(),
-        kind: TableKind::Fixed,
-        placement: Placement::Hashed,
-        key_len,
-        value_len,
-        deadlines: false,
-        ordered: false,
-        slot_count_max: count,
-        compression: None,
-        rows_max: None,
-        size_max: None,
-    };
+    let schema = fixed_schema(key_len, value_len, count);
     let options = FixedOptions::default();
     env.disk.create_dir(&dir)?;
     let budget = SlotBudget::new(&schema);

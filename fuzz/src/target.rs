@@ -41,6 +41,25 @@ pub struct Target {
     pub layout: Option<Layout>,
 }
 
+impl Target {
+    /// Creates a target without checksums and layout.
+    const fn new(
+        name: &'static str,
+        run: fn(&[u8]) -> Outcome,
+        seeds: fn() -> Vec<Vec<u8>>,
+    ) -> Self {
+        Self { name, run, seeds, reseal: None, layout: None }
+    }
+
+    const fn with_reseal(self, reseal: fn(&mut [u8])) -> Self {
+        Self { reseal: Some(reseal), ..self }
+    }
+
+    const fn with_layout(self, layout: Layout) -> Self {
+        Self { layout: Some(layout), ..self }
+    }
+}
+
 /// Seeds from golden files.
 macro_rules! golden {
     ($($name:literal),*) => {
@@ -76,59 +95,32 @@ macro_rules! listed {
 
 /// All targets.
 pub const TARGETS: &[Target] = &[
-    Target {
-        name: "record",
-        run: record::target,
-        seeds: golden!("record", "load_record", "large_record", "large_load_record"),
-        reseal: Some(record::reseal),
-        layout: Some(slotcask_format::record::RecordHeader::LAYOUT),
-    },
-    Target {
-        name: "extension",
-        run: extension::target,
-        seeds: golden!("extension"),
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "compressed_value",
-        run: compressed::target,
-        seeds: compressed::seeds,
-        reseal: None,
-        layout: Some(slotcask_format::compressed::CompressedHeader::LAYOUT),
-    },
-    Target {
-        name: "flush",
-        run: flush::target,
-        seeds: golden!("flush", "wave_flush"),
-        reseal: Some(flush::reseal),
-        layout: Some(slotcask_format::flush::FlushHeader::LAYOUT),
-    },
-    Target {
-        name: "segment_header",
-        run: segment::target,
-        seeds: golden!("segment_header"),
-        reseal: Some(segment::reseal),
-        layout: Some(slotcask_format::segment::SegmentHeader::LAYOUT),
-    },
-    Target {
-        name: "manifest_header",
-        run: manifest::header,
-        seeds: golden!("manifest_header"),
-        reseal: Some(manifest::reseal_header),
-        layout: Some(slotcask_format::manifest::ManifestHeader::LAYOUT),
-    },
-    Target {
-        name: "manifest_record",
-        run: manifest::record,
-        seeds: golden!("manifest_record"),
-        reseal: Some(manifest::reseal_record),
-        layout: Some(slotcask_format::manifest::ManifestRecordHeader::LAYOUT),
-    },
-    Target {
-        name: "manifest_state",
-        run: manifest::state,
-        seeds: golden!(
+    Target::new(
+        "record",
+        record::target,
+        golden!("record", "load_record", "large_record", "large_load_record"),
+    )
+    .with_reseal(record::reseal)
+    .with_layout(slotcask_format::record::RecordHeader::LAYOUT),
+    Target::new("extension", extension::target, golden!("extension")),
+    Target::new("compressed_value", compressed::target, compressed::seeds)
+        .with_layout(slotcask_format::compressed::CompressedHeader::LAYOUT),
+    Target::new("flush", flush::target, golden!("flush", "wave_flush"))
+        .with_reseal(flush::reseal)
+        .with_layout(slotcask_format::flush::FlushHeader::LAYOUT),
+    Target::new("segment_header", segment::target, golden!("segment_header"))
+        .with_reseal(segment::reseal)
+        .with_layout(slotcask_format::segment::SegmentHeader::LAYOUT),
+    Target::new("manifest_header", manifest::header, golden!("manifest_header"))
+        .with_reseal(manifest::reseal_header)
+        .with_layout(slotcask_format::manifest::ManifestHeader::LAYOUT),
+    Target::new("manifest_record", manifest::record, golden!("manifest_record"))
+        .with_reseal(manifest::reseal_record)
+        .with_layout(slotcask_format::manifest::ManifestRecordHeader::LAYOUT),
+    Target::new(
+        "manifest_state",
+        manifest::state,
+        golden!(
             "manifest_state",
             "manifest_data",
             "manifest_history",
@@ -136,247 +128,88 @@ pub const TARGETS: &[Target] = &[
             "manifest_sorted",
             "manifest_large"
         ),
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "schema",
-        run: schema::schema,
-        seeds: golden!(
-            "schema",
-            "cask_schema",
-            "compressed_schema",
-            "ordered_schema",
-            "large_schema"
-        ),
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "range_delete",
-        run: range_delete::target,
-        seeds: golden!("range_delete", "range_delete_slots", "range_delete_large"),
-        reseal: None,
-        layout: Some(slotcask_format::range_delete::RangeDeleteHeader::LAYOUT),
-    },
+    ),
+    Target::new(
+        "schema",
+        schema::schema,
+        golden!("schema", "cask_schema", "compressed_schema", "ordered_schema", "large_schema"),
+    ),
+    Target::new(
+        "range_delete",
+        range_delete::target,
+        golden!("range_delete", "range_delete_slots", "range_delete_large"),
+    )
+    .with_layout(slotcask_format::range_delete::RangeDeleteHeader::LAYOUT),
     Target { name: "ddl", run: schema::ddl, seeds: golden!("ddl"), reseal: None, layout: None },
-    Target {
-        name: "slot",
-        run: slot::target,
-        seeds: slot::seeds,
-        reseal: Some(slot::reseal),
-        layout: Some(slotcask_format::slot::SlotHeader::LAYOUT),
-    },
-    Target {
-        name: "slot_file_header",
-        run: slot_file::slots,
-        seeds: golden!("slot_file_header"),
-        reseal: Some(slot_file::reseal_slots),
-        layout: Some(slotcask_format::slot_file::SlotFileHeader::LAYOUT),
-    },
-    Target {
-        name: "map_file_header",
-        run: slot_file::map,
-        seeds: golden!("map_file_header"),
-        reseal: Some(slot_file::reseal_map),
-        layout: Some(slotcask_format::slot_file::SlotFileHeader::LAYOUT),
-    },
-    Target {
-        name: "page_map_block",
-        run: page_map::target,
-        seeds: golden!("page_map_block"),
-        reseal: Some(page_map::reseal),
-        layout: Some(slotcask_format::page_map::MapBlockHeader::LAYOUT),
-    },
-    Target {
-        name: "double_write",
-        run: double_write::target,
-        seeds: golden!("double_write"),
-        reseal: Some(double_write::reseal),
-        layout: Some(slotcask_format::double_write::DoubleWriteHeader::LAYOUT),
-    },
-    Target {
-        name: "hint",
-        run: hint::target,
-        seeds: golden!("hint", "sorted_hint", "short_hint"),
-        reseal: Some(hint::reseal),
-        layout: Some(slotcask_format::hint::HintHeader::LAYOUT),
-    },
-    Target {
-        name: "hint_keys",
-        run: hint_keys::target,
-        seeds: golden!("hint_keys"),
-        reseal: Some(hint_keys::reseal),
-        layout: Some(slotcask_format::hint_keys::HintKeysHeader::LAYOUT),
-    },
-    Target {
-        name: "sorted_header",
-        run: sorted::header,
-        seeds: golden!("sorted_header"),
-        reseal: Some(sorted::reseal_header),
-        layout: Some(slotcask_format::sorted::SortedHeader::LAYOUT),
-    },
-    Target {
-        name: "row_block",
-        run: sorted::block,
-        seeds: sorted::block_seeds,
-        reseal: Some(sorted::reseal_block),
-        layout: Some(slotcask_format::sorted::RowBlockHeader::LAYOUT),
-    },
-    Target {
-        name: "rows",
-        run: sorted::rows,
-        seeds: sorted::block_seeds,
-        reseal: Some(sorted::reseal_block),
-        layout: None,
-    },
+    Target::new("slot", slot::target, slot::seeds)
+        .with_reseal(slot::reseal)
+        .with_layout(slotcask_format::slot::SlotHeader::LAYOUT),
+    Target::new("slot_file_header", slot_file::slots, golden!("slot_file_header"))
+        .with_reseal(slot_file::reseal_slots)
+        .with_layout(slotcask_format::slot_file::SlotFileHeader::LAYOUT),
+    Target::new("map_file_header", slot_file::map, golden!("map_file_header"))
+        .with_reseal(slot_file::reseal_map)
+        .with_layout(slotcask_format::slot_file::SlotFileHeader::LAYOUT),
+    Target::new("page_map_block", page_map::target, golden!("page_map_block"))
+        .with_reseal(page_map::reseal)
+        .with_layout(slotcask_format::page_map::MapBlockHeader::LAYOUT),
+    Target::new("double_write", double_write::target, golden!("double_write"))
+        .with_reseal(double_write::reseal)
+        .with_layout(slotcask_format::double_write::DoubleWriteHeader::LAYOUT),
+    Target::new("hint", hint::target, golden!("hint", "sorted_hint", "short_hint"))
+        .with_reseal(hint::reseal)
+        .with_layout(slotcask_format::hint::HintHeader::LAYOUT),
+    Target::new("hint_keys", hint_keys::target, golden!("hint_keys"))
+        .with_reseal(hint_keys::reseal)
+        .with_layout(slotcask_format::hint_keys::HintKeysHeader::LAYOUT),
+    Target::new("sorted_header", sorted::header, golden!("sorted_header"))
+        .with_reseal(sorted::reseal_header)
+        .with_layout(slotcask_format::sorted::SortedHeader::LAYOUT),
+    Target::new("row_block", sorted::block, sorted::block_seeds)
+        .with_reseal(sorted::reseal_block)
+        .with_layout(slotcask_format::sorted::RowBlockHeader::LAYOUT),
+    Target::new("rows", sorted::rows, sorted::block_seeds).with_reseal(sorted::reseal_block),
     Target { name: "load", run: sorted::load, seeds: golden!("load"), reseal: None, layout: None },
-    Target {
-        name: "sorted_file",
-        run: sorted_file::target,
-        seeds: sorted_file::seeds,
-        reseal: Some(sorted_file::reseal),
-        layout: None,
-    },
-    Target {
-        name: "layer_block",
-        run: layer::block,
-        seeds: layer::block_seeds,
-        reseal: Some(layer::reseal_block),
-        layout: Some(slotcask_format::layer::LayerBlockHeader::LAYOUT),
-    },
-    Target {
-        name: "layer_rows",
-        run: layer::rows,
-        seeds: layer::row_seeds,
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "layer_index",
-        run: layer::index,
-        seeds: layer::index_seeds,
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "layer_filter",
-        run: layer::filter,
-        seeds: layer::filter_seeds,
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "layer_state",
-        run: layer::state,
-        seeds: layer::state_seeds,
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "layer_file",
-        run: layer_file::target,
-        seeds: layer_file::seeds,
-        reseal: Some(layer_file::reseal),
-        layout: None,
-    },
-    Target {
-        name: "superblock",
-        run: superblock::target,
-        seeds: superblock::seeds,
-        reseal: Some(superblock::reseal),
-        layout: Some(slotcask_format::superblock::Superblock::LAYOUT),
-    },
-    Target {
-        name: "key_header",
-        run: key::header,
-        seeds: golden!("key_header"),
-        reseal: Some(key::reseal),
-        layout: Some(slotcask_format::key_header::KeyHeader::LAYOUT),
-    },
-    Target {
-        name: "secret_file",
-        run: key::secrets,
-        seeds: key::files,
-        reseal: None,
-        layout: None,
-    },
+    Target::new("sorted_file", sorted_file::target, sorted_file::seeds)
+        .with_reseal(sorted_file::reseal),
+    Target::new("layer_block", layer::block, layer::block_seeds)
+        .with_reseal(layer::reseal_block)
+        .with_layout(slotcask_format::layer::LayerBlockHeader::LAYOUT),
+    Target::new("layer_rows", layer::rows, layer::row_seeds),
+    Target::new("layer_index", layer::index, layer::index_seeds),
+    Target::new("layer_filter", layer::filter, layer::filter_seeds),
+    Target::new("layer_state", layer::state, layer::state_seeds),
+    Target::new("layer_file", layer_file::target, layer_file::seeds)
+        .with_reseal(layer_file::reseal),
+    Target::new("superblock", superblock::target, superblock::seeds)
+        .with_reseal(superblock::reseal)
+        .with_layout(slotcask_format::superblock::Superblock::LAYOUT),
+    Target::new("key_header", key::header, golden!("key_header"))
+        .with_reseal(key::reseal)
+        .with_layout(slotcask_format::key_header::KeyHeader::LAYOUT),
+    Target::new("secret_file", key::secrets, key::files),
     Target { name: "key_file", run: key::file, seeds: key::files, reseal: None, layout: None },
-    Target {
-        name: "history",
-        run: history::target,
-        seeds: golden!("history"),
-        reseal: Some(history::reseal),
-        layout: Some(slotcask_format::history::HistoryHeader::LAYOUT),
-    },
-    Target {
-        name: "file_name",
-        run: file_name::target,
-        seeds: file_name::seeds,
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "reader",
-        run: reader::target,
-        seeds: reader::seeds,
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "log_scan",
-        run: log_scan::target,
-        seeds: log_scan::seeds,
-        reseal: Some(log_scan::reseal),
-        layout: None,
-    },
-    Target {
-        name: "slot_load",
-        run: slot_load::target,
-        seeds: slot_load::seeds,
-        reseal: Some(slot_load::reseal),
-        layout: None,
-    },
-    Target {
-        name: "frame",
-        run: frame::target,
-        seeds: frame::seeds,
-        reseal: Some(frame::reseal),
-        layout: Some(wire::FrameHeader::LAYOUT),
-    },
+    Target::new("history", history::target, golden!("history"))
+        .with_reseal(history::reseal)
+        .with_layout(slotcask_format::history::HistoryHeader::LAYOUT),
+    Target::new("file_name", file_name::target, file_name::seeds),
+    Target::new("reader", reader::target, reader::seeds),
+    Target::new("log_scan", log_scan::target, log_scan::seeds).with_reseal(log_scan::reseal),
+    Target::new("slot_load", slot_load::target, slot_load::seeds).with_reseal(slot_load::reseal),
+    Target::new("frame", frame::target, frame::seeds)
+        .with_reseal(frame::reseal)
+        .with_layout(wire::FrameHeader::LAYOUT),
     payload!("sync_request", SyncRequest, SyncPayload),
     payload!("shard_info", ShardInfo, InfoHeader),
     payload!("ack", Ack, AckPayload),
     payload!("slot_batch", SlotBatch, BatchHeader),
     payload!("error", Error, ErrorHeader),
-    Target {
-        name: "batch_records",
-        run: frame::records,
-        seeds: frame::runs,
-        reseal: Some(frame::reseal_records),
-        layout: Some(slotcask_format::record::RecordHeader::LAYOUT),
-    },
-    Target {
-        name: "typed_key",
-        run: typed_key::target,
-        seeds: typed_key::seeds,
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "serde_value",
-        run: typed_key::serde_value,
-        seeds: typed_key::serde_values,
-        reseal: None,
-        layout: None,
-    },
-    Target {
-        name: "index_list",
-        run: typed_key::index_list,
-        seeds: typed_key::index_lists,
-        reseal: None,
-        layout: None,
-    },
+    Target::new("batch_records", frame::records, frame::runs)
+        .with_reseal(frame::reseal_records)
+        .with_layout(slotcask_format::record::RecordHeader::LAYOUT),
+    Target::new("typed_key", typed_key::target, typed_key::seeds),
+    Target::new("serde_value", typed_key::serde_value, typed_key::serde_values),
+    Target::new("index_list", typed_key::index_list, typed_key::index_lists),
     listed!("resp", server::resp),
     listed!("restore", rdb::payload),
     listed!("rdb", rdb::file),
@@ -399,34 +232,21 @@ pub const TARGETS: &[Target] = &[
     listed!("lua_pattern", lua::pattern),
     listed!("lua_script", lua::script),
     listed!("raft_log", raft::log),
-    Target {
-        name: "raft_file",
-        run: |data| cluster::file(data).into(),
-        seeds: raft::file_seeds,
-        reseal: Some(raft::reseal_file),
-        layout: None,
-    },
+    Target::new("raft_file", |data| cluster::file(data).into(), raft::file_seeds)
+        .with_reseal(raft::reseal_file),
     listed!("member_message", cluster::member_message),
-    Target {
-        name: "archive_object",
-        run: |data| slotcask::archive::parts::fuzzing::decode_any(data).into(),
-        seeds: archive::seeds,
-        reseal: None,
-        layout: None,
-    },
+    Target::new(
+        "archive_object",
+        |data| slotcask::archive::parts::fuzzing::decode_any(data).into(),
+        archive::seeds,
+    ),
     listed!("archive_text", archive::text),
     listed!("s3_listing", archive::listing),
     listed!("write_set", cluster::write_set),
     listed!("etcd_rows", etcd::rows),
     listed!("etcd_snapshot", etcd::snapshot),
     listed!("etcd_json", |data| slotcask_etcd::check_json(data) > 0),
-    Target {
-        name: "bbolt",
-        run: bolt::target,
-        seeds: bolt::seeds,
-        reseal: Some(bolt::reseal),
-        layout: None,
-    },
+    Target::new("bbolt", bolt::target, bolt::seeds).with_reseal(bolt::reseal),
     listed!("etcd_token", etcd::token),
     listed!("etcd_users", etcd::users),
 ];

@@ -1,6 +1,6 @@
 //! Encrypted stores. `base/crypt/` tests the files, and the explorer's `--encrypted` the crashes.
 
-use crate::common::{ENCRYPTED, ROOT, b, picture, picture_of_dir, tiny, world};
+use crate::common::{ENCRYPTED, ROOT, b, picture, picture_of_dir, store_with, tiny};
 use crate::planted;
 use slotcask::tools::{self, Severity};
 use slotcask::{CaskOptions, EncryptionKeys, Error, Options, Store, TableOptions};
@@ -58,8 +58,7 @@ fn small() -> Options {
 }
 
 fn closed(options: Options) -> SimDisk {
-    let (env, disk) = world(1);
-    let store = options.open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options);
     fill(&store);
     store.close().unwrap();
     disk

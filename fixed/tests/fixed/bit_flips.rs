@@ -8,9 +8,7 @@ use slotcask_fixed::FixedError;
 fn every_flip_is_reported_or_harmless() {
     let build = || {
         let mut rig = Rig::small();
-        for number in 0..50 {
-            rig.put(number, number).unwrap();
-        }
+        rig.put_all(0..50, 0);
         rig.delete(3);
         rig.checkpoint().unwrap();
         rig.put(4, 40).unwrap();

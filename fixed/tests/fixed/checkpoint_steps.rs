@@ -8,9 +8,7 @@ use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, Profile};
 #[test]
 fn it_asks_for_the_highest_sequence_in_the_batch() {
     let mut rig = Rig::small();
-    for number in 0..10 {
-        rig.put(number, number).unwrap();
-    }
+    rig.put_all(0..10, 0);
     let (mut checkpoint, _) = rig.begin();
     assert_eq!((checkpoint.pages_total(), checkpoint.pages_done()), (1, 0));
     rig.put(3, 33).unwrap();
@@ -38,9 +36,7 @@ fn after_a_clear_it_asks_for_the_clear_even_when_no_slot_names_it() {
 #[test]
 fn a_batch_ends_when_the_buffer_is_full() {
     let mut rig = Rig::small();
-    for number in 0..10 * rig.layout().slots_per_page as u64 {
-        rig.put(number, number).unwrap();
-    }
+    rig.put_all(0..10 * rig.layout().slots_per_page as u64, 0);
     let (mut checkpoint, redo) = rig.begin();
     assert!(checkpoint.copy_batch(&rig.table, 3) && !checkpoint.batch_is_full());
     assert!(checkpoint.copy_batch(&rig.table, 3) && checkpoint.batch_is_full());
@@ -61,9 +57,7 @@ fn ten_pages_of_which_dirty(dirty: &[u64]) -> (Rig, u64) {
 
 fn pages_of_which_dirty(mut rig: Rig, count: u64, dirty: &[u64]) -> (Rig, u64) {
     let slots = rig.layout().slots_per_page as u64;
-    for number in 0..count * slots {
-        rig.put(number, number).unwrap();
-    }
+    rig.put_all(0..count * slots, 0);
     rig.checkpoint().unwrap();
     for page in dirty {
         rig.put(page * slots, 1000 + page).unwrap();
@@ -138,14 +132,8 @@ fn up_to_four_clean_pages_are_written_where_twice_as_many_are_dirty() {
 fn any_failure_leaves_the_table_as_it_was() {
     for kind in [OpKind::Write, OpKind::Sync] {
         for at in 0..8 {
-            let mut rig = Rig::small();
-            for number in 0..200 {
-                rig.put(number, number).unwrap();
-            }
-            rig.checkpoint().unwrap();
-            for number in 0..200 {
-                rig.put(number, number + 5).unwrap();
-            }
+            let mut rig = Rig::filled(200);
+            rig.put_all(0..200, 5);
             rig.disk.inject(Fault::once(OpFilter::Kind(kind), at, FaultError::Eio));
             let (mut checkpoint, redo) = rig.begin();
             let mut result = Ok(true);

@@ -2,18 +2,9 @@
 
 use crate::common::Rig;
 
-fn filled() -> Rig {
-    let mut rig = Rig::small();
-    for number in 0..300 {
-        rig.put(number, number).unwrap();
-    }
-    rig.checkpoint().unwrap();
-    rig
-}
-
 #[test]
 fn before_a_checkpoint_the_clear_is_replayed() {
-    let mut rig = filled();
+    let mut rig = Rig::filled(300);
     rig.clear();
     rig.put(5, 50).unwrap();
     assert_eq!(rig.table.room().used_pages, 1);
@@ -24,7 +15,7 @@ fn before_a_checkpoint_the_clear_is_replayed() {
 
 #[test]
 fn after_a_checkpoint_of_the_empty_table_nothing_is_read() {
-    let mut rig = filled();
+    let mut rig = Rig::filled(300);
     rig.clear();
     assert!(rig.table.has_dirty(), "a cleared table needs a checkpoint");
     rig.checkpoint().unwrap();
@@ -38,7 +29,7 @@ fn after_a_checkpoint_of_the_empty_table_nothing_is_read() {
 
 #[test]
 fn a_running_checkpoint_notices_it() {
-    let mut rig = filled();
+    let mut rig = Rig::filled(300);
     for number in 0..300 {
         rig.put(number, 9).unwrap();
     }
@@ -57,7 +48,7 @@ fn a_running_checkpoint_notices_it() {
 
 #[test]
 fn one_that_finished_before_it_does_not_hide_it() {
-    let mut rig = filled();
+    let mut rig = Rig::filled(300);
     rig.put(1, 9).unwrap();
     let (mut checkpoint, redo) = rig.begin();
     while rig.batch(&mut checkpoint).unwrap() {}
@@ -78,9 +69,7 @@ fn slots_and_budget_come_back() {
         crate::common::schema(16, 64, 100),
         crate::common::options(),
     );
-    for number in 0..100 {
-        rig.put(number, number).unwrap();
-    }
+    rig.put_all(0..100, 0);
     assert!(rig.put(100, 0).is_err());
     rig.clear();
     assert_eq!(rig.budget.taken(), 0);

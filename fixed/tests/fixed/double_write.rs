@@ -11,13 +11,9 @@ fn protected() -> FixedOptions {
 /// One committed checkpoint, and a second one whose pages are written but not committed.
 fn in_flight() -> Rig {
     let mut rig = Rig::new(Profile::Block4k, schema(16, 64, 5000), protected());
-    for number in 0..100 {
-        rig.put(number, number).unwrap();
-    }
+    rig.put_all(0..100, 0);
     rig.checkpoint().unwrap();
-    for number in 0..100 {
-        rig.put(number, number + 7).unwrap();
-    }
+    rig.put_all(0..100, 7);
     let (mut checkpoint, _) = rig.begin();
     while rig.batch(&mut checkpoint).unwrap() {}
     rig
@@ -45,9 +41,7 @@ fn a_destroyed_page_comes_back_once() {
 fn a_good_page_is_left_alone() {
     let rig = in_flight();
     let mut other = Rig::new(Profile::Block4k, schema(16, 64, 5000), options());
-    for number in 0..100 {
-        other.put(number, number + 9).unwrap();
-    }
+    other.put_all(0..100, 9);
     other.checkpoint().unwrap();
     let (path, at) = (rig.slots_path(), rig.slot_at(0));
     let good = other.disk.read_raw(&path, at, 4096);

@@ -5,9 +5,7 @@ use crate::common::Rig;
 
 fn two_pages() -> Rig {
     let mut rig = Rig::small();
-    for number in 0..2 * rig.layout().slots_per_page as u64 {
-        rig.put(number, number).unwrap();
-    }
+    rig.put_all(0..2 * rig.layout().slots_per_page as u64, 0);
     rig.checkpoint().unwrap();
     rig
 }

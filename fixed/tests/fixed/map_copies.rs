@@ -71,9 +71,7 @@ fn many_blocks() {
         crate::common::schema(16, 3000, 3000),
         crate::common::options(),
     );
-    for number in 0..1200 {
-        rig.put(number, number).unwrap();
-    }
+    rig.put_all(0..1200, 0);
     rig.checkpoint().unwrap();
     assert_eq!(rig.state.checkpoint.pages, 1200);
     for number in [0, 600, 1199] {

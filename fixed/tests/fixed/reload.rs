@@ -7,9 +7,7 @@ use slotcask_io::sim::Profile;
 fn everything_comes_back_without_redo() {
     for (key_len, value_len) in [(16, 64), (5, 900), (13, 0), (16, 9000), (1, 1), (4096, 0)] {
         let mut rig = Rig::new(Profile::Sector512, schema(key_len, value_len, 5000), options());
-        for number in 0..200 {
-            rig.put(number, number).unwrap();
-        }
+        rig.put_all(0..200, 0);
         for number in (0..200).step_by(3) {
             rig.delete(number);
         }
@@ -82,9 +80,7 @@ fn pages_that_were_handed_out_and_never_put_leave_no_hole() {
 #[test]
 fn redo_alone_builds_a_table_that_no_checkpoint_has() {
     let mut rig = Rig::small();
-    for number in 0..100 {
-        rig.put(number, number).unwrap();
-    }
+    rig.put_all(0..100, 0);
     let (mut rig, report) = rig.close().open_and_compare("redo");
     assert_eq!(report.records_redone, 100);
     rig.checkpoint().unwrap();

@@ -5,11 +5,7 @@ use slotcask_fixed::Verdict;
 
 #[test]
 fn a_rotten_page_is_found_and_written_again() {
-    let mut rig = Rig::small();
-    for number in 0..100 {
-        rig.put(number, number).unwrap();
-    }
-    rig.checkpoint().unwrap();
+    let mut rig = Rig::filled(100);
     rig.put(99, 1).unwrap();
     rig.disk.flip_bit(&rig.slots_path(), (rig.slot_at(0) + 50) * 8);
     let reader = rig.table.page_reader().unwrap();

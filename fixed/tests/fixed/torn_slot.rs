@@ -7,13 +7,9 @@ use slotcask_io::sim::{CrashPlan, Profile};
 fn in_flight(key_len: u32, value_len: u32) -> Rig {
     let mut rig = Rig::new(Profile::Sector512, schema(key_len, value_len, 5000), options());
     let count = 3 * rig.layout().slots_per_page as u64;
-    for number in 0..count {
-        rig.put(number, number).unwrap();
-    }
+    rig.put_all(0..count, 0);
     rig.checkpoint().unwrap();
-    for number in (0..count).step_by(2) {
-        rig.put(number, number + 1000).unwrap();
-    }
+    rig.put_all((0..count).step_by(2), 1000);
     rig.delete(1);
     let (mut checkpoint, _) = rig.begin();
     while rig.batch(&mut checkpoint).unwrap() {}

@@ -11,7 +11,7 @@ use slotcask_format::manifest::{TableCheckpoint, TableState};
 use slotcask_format::page_map::{
     MAP_BLOCK_MAGIC, MAP_ENTRIES, MapBlockHeader, map_block_offset, map_seed,
 };
-use slotcask_format::schema::{Placement, TableKind, TableSchema};
+use slotcask_format::schema::TableSchema;
 use slotcask_format::slot::{SlotKind, SlotLayout, seal_slot, slot_seed};
 use slotcask_format::slot_file::{
     MAP_FILE_MAGIC, SLOT_FILE_DATA_OFFSET, SLOT_FILE_MAGIC, SlotFileHeader,
@@ -19,6 +19,7 @@ use slotcask_format::slot_file::{
 use slotcask_format::{BLOCK_SIZE, checksum::StoreId};
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions, sim_env};
+use slotcask_testing::schema::fixed_schema;
 use std::path::Path;
 use zerocopy::FromBytes;
 
@@ -35,19 +36,7 @@ fn ident() -> ShardIdent {
 }
 
 fn schema() -> TableSchema {
-    TableSchema {
-        name: "things".to_owned(),
-        kind: TableKind::Fixed,
-        placement: Placement::Hashed,
-        key_len: 8,
-        value_len: 20,
-        deadlines: true,
-        ordered: false,
-        slot_count_max: 1000,
-        compression: None,
-        rows_max: None,
-        size_max: None,
-    }
+    TableSchema { deadlines: true, ..fixed_schema(8, 20, 1000) }
 }
 
 fn options() -> FixedOptions {

@@ -1,18 +1,13 @@
 //! Columns in an unusual order or number. They are found by name, or the line is refused; values never get into the
 //! wrong column.
 
-use crate::common::{Place, Run, slotcask, slotcask_with_input, sorted};
-
-fn load(place: &Place, more: &[&str], text: &str) -> Run {
-    let db = place.db();
-    slotcask_with_input(&[&["load", &db, "t"], more].concat(), text.as_bytes())
-}
+use crate::common::{Place, Run, slotcask_with_input, sorted};
 
 #[track_caller]
 fn loads(more: &[&str], text: &str, rows: &[&str]) -> Run {
     let place = Place::with_cask();
-    let run = load(&place, more, text).exits(0);
-    let scanned = slotcask(&["scan", &place.db(), "t"]).exits(0).stdout;
+    let run = place.load(more, text).exits(0);
+    let scanned = place.scan();
     assert_eq!(sorted(&scanned), rows, "{run:#?}");
     run
 }
@@ -20,7 +15,7 @@ fn loads(more: &[&str], text: &str, rows: &[&str]) -> Run {
 #[track_caller]
 fn refuses(more: &[&str], text: &str, why: &[&str]) {
     let place = Place::with_cask();
-    let run = load(&place, more, text).fails(2);
+    let run = place.load(more, text).fails(2);
     for why in why {
         assert!(run.stderr.contains(why), "{why:?} is not in {run:#?}");
     }

@@ -1,26 +1,13 @@
 //! Field delimiters. An option or the file itself determines them. If a file seems to use another delimiter, the load
 //! is refused.
 
-use crate::common::{Place, Run, slotcask, slotcask_with_input, sorted};
-
-fn load(place: &Place, more: &[&str], text: &str) -> Run {
-    let db = place.db();
-    let load = [&["load", &db, "t"], more].concat();
-    slotcask_with_input(&load, text.as_bytes())
-}
-
-#[track_caller]
-fn rows(more: &[&str], text: &str) -> String {
-    let place = Place::with_cask();
-    load(&place, more, text).exits(0);
-    slotcask(&["scan", &place.db(), "t"]).exits(0).stdout
-}
+use crate::common::{Place, loaded_rows as rows, sorted};
 
 #[track_caller]
 fn refused(more: &[&str], text: &str, why: &str, help: &str) {
     let place = Place::with_cask();
-    load(&place, more, text).fails(2).says(why).says(help);
-    assert_eq!(slotcask(&["scan", &place.db(), "t"]).exits(0).stdout, "");
+    place.load(more, text).fails(2).says(why).says(help);
+    assert_eq!(place.scan(), "");
 }
 
 #[test]
@@ -31,8 +18,8 @@ fn an_option_names_it() {
     assert_eq!(rows(&["--delimiter", "|"], "a|\"b|c\"\n"), "a\tb|c\n");
     assert_eq!(rows(&["--format", "tsv", "--delimiter", "|"], "a|\"b\n"), "a\t\"b\n");
     let place = Place::with_cask();
-    load(&place, &["--delimiter", "x"], "").fails(2).says("one character");
-    load(&place, &["--format", "ndjson", "--delimiter", ";"], "").fails(2).says("leave out");
+    place.load(&["--delimiter", "x"], "").fails(2).says("one character");
+    place.load(&["--format", "ndjson", "--delimiter", ";"], "").fails(2).says("leave out");
 }
 
 /// Spreadsheets write semicolons in countries with a decimal comma, and tabs for copied cells.
@@ -46,7 +33,7 @@ fn csv_may_be_divided_by_semicolons_or_tabs() {
     // A later line that does not fit is refused with its line number.
     let place = Place::with_cask();
     let text = format!("{}k;a;b\n", "k;v\n".repeat(100));
-    load(&place, &csv, &text).fails(2).says("line 101").says("with a semicolon in it");
+    place.load(&csv, &text).fails(2).says("line 101").says("with a semicolon in it");
 }
 
 #[test]
@@ -57,7 +44,7 @@ fn semicolons_are_not_read_as_a_part_of_the_key() {
     refused(&[], "ann,one\nbob,two\n", "a comma seems to divide", "--format csv");
     // Both characters could be the delimiter. The load uses the comma, and says so.
     let place = Place::with_cask();
-    load(&place, &csv, "ann;hello, world\n").exits(0).says("its keys hold a semicolon");
+    place.load(&csv, "ann;hello, world\n").exits(0).says("its keys hold a semicolon");
     assert_eq!(rows(&["--format", "csv", "--delimiter", ","], "1;3,50\n"), "1;3\t50\n");
     let quiet = load(&Place::with_cask(), &csv, "k1,one; two\n\"a;b\",c\n").exits(0);
     assert_eq!(quiet.stderr, "");
@@ -72,16 +59,16 @@ fn the_line_of_a_spreadsheet_names_it() {
     assert_eq!(rows(&[], "sep=\t\nann\tone\n"), "ann\tone\n");
     assert_eq!(rows(&["--key", "line"], "sep=;\n"), "000000000001\tsep=;\n");
     let place = Place::with_cask();
-    load(&place, &csv, "sep=;\na;b\nonly\n").fails(2).says("line 3: it has no semicolon");
+    place.load(&csv, "sep=;\na;b\nonly\n").fails(2).says("line 3: it has no semicolon");
 }
 
 #[test]
 fn a_quote_that_the_next_one_closes_is_named_with_its_line() {
     let place = Place::with_cask();
     let text = "zoe,1\nann,\"one\nbob,two\ncat,\"three\"\n";
-    let run = load(&place, &["--format", "csv"], text).fails(2);
+    let run = place.load(&["--format", "csv"], text).fails(2);
     run.says("line 2: text follows a closing quote in line 4");
-    assert_eq!(slotcask(&["scan", &place.db(), "t"]).exits(0).stdout, "zoe\t1\n");
+    assert_eq!(place.scan(), "zoe\t1\n");
     let blank = load(&Place::with_cask(), &["--format", "csv"], "ann, \"one, two\"\n").fails(2);
     blank.says("a blank stands before an opening quote in line 1");
 }

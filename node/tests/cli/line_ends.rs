@@ -1,15 +1,6 @@
 //! TSV files may use the line ends of Windows, Unix or old Macs. Empty lines are skipped.
 
-use crate::common::{Place, slotcask, slotcask_with_input, sorted};
-
-#[track_caller]
-fn rows(more: &[&str], text: &str) -> String {
-    let place = Place::with_cask();
-    let db = place.db();
-    let load = [&["load", &db, "t"], more].concat();
-    slotcask_with_input(&load, text.as_bytes()).exits(0);
-    slotcask(&["scan", &place.db(), "t"]).exits(0).stdout
-}
+use crate::common::{Place, loaded_rows as rows, slotcask, sorted};
 
 #[test]
 fn windows_line_ends_are_line_ends() {

@@ -1,21 +1,12 @@
 //! Selects key and value by name: columns of a header, or fields of objects.
 
-use crate::common::{Place, Run, slotcask, slotcask_with_input, sorted};
+use crate::common::{Place, loaded_rows, sorted};
 
 const CSV: &str = "id,name,city\n7,\"Ann, of X\",Oslo\n8,Bob,Quito\n";
 
-fn load(place: &Place, more: &[&str], text: &str) -> Run {
-    let db = place.db();
-    let load = [&["load", &db, "t"], more].concat();
-    slotcask_with_input(&load, text.as_bytes())
-}
-
 #[track_caller]
 fn rows(more: &[&str], text: &str) -> Vec<String> {
-    let place = Place::with_cask();
-    load(&place, more, text).exits(0);
-    let scanned = slotcask(&["scan", &place.db(), "t"]).exits(0).stdout;
-    sorted(&scanned).into_iter().map(str::to_owned).collect()
+    sorted(&loaded_rows(more, text)).into_iter().map(str::to_owned).collect()
 }
 
 #[test]
@@ -36,12 +27,12 @@ fn columns_of_a_header() {
 fn names_that_are_not_there_are_refused() {
     let place = Place::with_cask();
     let csv = ["--format", "csv", "--key-field"];
-    let run = load(&place, &[&csv[..], &["nmae"]].concat(), CSV).fails(2);
+    let run = place.load(&[&csv[..], &["nmae"]].concat(), CSV).fails(2);
     run.says("no column nmae").says("id, name, city");
-    let twice = load(&place, &[&csv[..], &["a"]].concat(), "a,b,a\n1,2,3\n").fails(2);
+    let twice = place.load(&[&csv[..], &["a"]].concat(), "a,b,a\n1,2,3\n").fails(2);
     twice.says("the header has 2 columns a");
-    load(&place, &["--key-field", "a", "--key", "1"], "").fails(2).says("--key");
-    assert_eq!(slotcask(&["scan", &place.db(), "t"]).exits(0).stdout, "");
+    place.load(&["--key-field", "a", "--key", "1"], "").fails(2).says("--key");
+    assert_eq!(place.scan(), "");
 }
 
 #[test]
@@ -56,7 +47,7 @@ fn fields_of_objects() {
     assert_eq!(ndjson(&["--key-field", "id"]), [whole]);
     let place = Place::with_cask();
     let refused = |field: &str, text: &str, why: &str| {
-        load(&place, &["--format", "ndjson", "--key-field", field], text).fails(2).says(why);
+        place.load(&["--format", "ndjson", "--key-field", field], text).fails(2).says(why);
     };
     refused("idd", lines, "no field idd; its fields are id, name, tags");
     refused("a", "{\"a\":null}\n", "its field a is null");

@@ -16,6 +16,7 @@ mod machine;
 #[cfg(feature = "openraft")]
 mod members;
 mod mutants;
+mod notes;
 #[cfg(feature = "openraft")]
 mod openraft_suite;
 mod refusals;

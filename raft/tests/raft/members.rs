@@ -1,10 +1,11 @@
 //! Three members on real files refuse invalid commands and votes, and resolve conflicts between their logs.
 
+use crate::notes::Notes;
 use bytes::Bytes;
 use slotcask::Options;
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::consensus::{Call, Members, Node, NodeConfig, NodeState, Transport};
-use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
+use slotcask_raft::machine::{Handler, SnapshotPolicy, StateMachine};
 use slotcask_raft::store::{Command, Operation, Payload, Reply, StoreMachine};
 use slotcask_raft::{Entry, Error, GroupId, LogId, RaftLog, RaftLogConfig, Result, Vote};
 use std::collections::BTreeMap;
@@ -231,43 +232,10 @@ async fn a_snapshot_replaces_a_shorter_log_of_a_later_term() {
     assert!(has(&node, "new"));
 }
 
-/// Replies with the length of each entry.
-#[derive(Default)]
-struct Lengths(Mutex<Option<LogId>>);
-
-impl StateMachine for Lengths {
-    type Ready = ();
-
-    fn applied(&self) -> Result<Applied> {
-        Ok(Applied { last: *self.0.lock().unwrap(), members: None })
-    }
-
-    fn apply(&self, entries: &[Entry]) -> Result<Vec<Bytes>> {
-        *self.0.lock().unwrap() = entries.last().map(|entry| entry.id);
-        Ok(entries.iter().map(|entry| entry.payload.len().to_string().into()).collect())
-    }
-
-    fn read(&self, _: &[u8]) -> Result<Option<Bytes>> {
-        Ok(None)
-    }
-
-    fn image(&self, _: &Path) -> Result<Applied> {
-        self.applied()
-    }
-
-    fn prepare(&self, _: &Path) -> Result<()> {
-        Ok(())
-    }
-
-    fn install(&self, (): ()) -> Result<Applied> {
-        self.applied()
-    }
-}
-
 /// Sending and storing this entry takes longer than a heartbeat.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_largest_command_reaches_all_members() {
-    let cluster = Cluster::new(|_, _| Lengths::default()).await;
+    let cluster = Cluster::new(|_, _| Notes::default()).await;
     let leader = cluster.leader().await;
     let largest = Bytes::from(vec![7; leader.command_len_max()]);
     let reply = leader.propose(largest).await.unwrap();
@@ -284,7 +252,7 @@ async fn followers_take_commands_into_the_last_fifth_of_their_logs() {
     const SEGMENT: u64 = 64 << 10;
     // Two segments are reserved.
     let config = RaftLogConfig::default().segment_size(SEGMENT).size_max(12 * SEGMENT);
-    let cluster = Cluster::with(|_, _| Lengths::default(), config).await;
+    let cluster = Cluster::with(|_, _| Notes::default(), config).await;
     let leader = cluster.leader().await;
     while cluster.logs[&leader.id()].stat().log.used_bytes < 10 * SEGMENT * 85 / 100 {
         let proposed = leader.propose(Bytes::from(vec![7; 4096]));

@@ -7,6 +7,7 @@
 
 use crate::common::machine::{command, fresh, get, put};
 use crate::common::{Random, entry};
+use crate::notes::Notes;
 use bytes::Bytes;
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
@@ -220,42 +221,13 @@ fn a_command_that_the_store_cannot_hold_is_refused() {
     assert_eq!(reply, Reply::Done { removed: 60 });
 }
 
-struct Nothing;
-
-impl StateMachine for Nothing {
-    type Ready = ();
-
-    fn applied(&self) -> Result<Applied> {
-        Ok(Applied::default())
-    }
-
-    fn apply(&self, entries: &[Entry]) -> Result<Vec<Bytes>> {
-        Ok(vec![Bytes::new(); entries.len()])
-    }
-
-    fn read(&self, _: &[u8]) -> Result<Option<Bytes>> {
-        Ok(None)
-    }
-
-    fn image(&self, _: &Path) -> Result<Applied> {
-        Ok(Applied::default())
-    }
-
-    fn prepare(&self, _: &Path) -> Result<()> {
-        Ok(())
-    }
-
-    fn install(&self, (): ()) -> Result<Applied> {
-        Ok(Applied::default())
-    }
-}
-
 /// The timeout covers the whole wait, and does not start again with each applied entry.
 #[test]
 fn a_wait_ends_although_entries_are_applied() {
     let dir = tempfile::tempdir().unwrap();
     let env = Env::system(OsOptions::default());
-    let handler = Handler::new(&env, Nothing, dir.path(), SnapshotPolicy::never()).unwrap();
+    let handler =
+        Handler::new(&env, Notes::default(), dir.path(), SnapshotPolicy::never()).unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| handler.wait_applied(u64::MAX, Duration::from_millis(50)));
         let index = std::cell::Cell::new(0);

@@ -1,7 +1,8 @@
 //! Batches are atomic, for all kinds of changes and at every power loss.
 
 use crate::common::{
-    ROOT, b, crash, crash_keeping_all, reopen, store, table, timed_world, tiny, world,
+    ROOT, b, crash, crash_keeping_all, put_numbers, reopen, store, store_with, table, timed_world,
+    tiny,
 };
 use slotcask::{Error, TableOptions, WriteOptions};
 use slotcask_io::sim::{CrashPlan, env_of};
@@ -45,12 +46,9 @@ fn batches_of_nothing_are_fine() {
 #[test]
 fn a_batch_survives_a_crash_at_any_call_whole_or_not_at_all() {
     for stop in 0..200 {
-        let (env, disk) = world(3);
-        let store = tiny(1).open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(3, tiny(1));
         let t = table(&store, "t");
-        for n in 0..20 {
-            t.put(b(n), b(n)).unwrap();
-        }
+        put_numbers(&t, 0..20);
         disk.stop_after(disk.io_count() + stop);
         let mut acknowledged = 0;
         for round in 1..4_u64 {

@@ -2,7 +2,8 @@
 //! none, and the id of a dropped table is never reused.
 
 use crate::common::{
-    ROOT, b, crash, crash_keeping_all, files_named, reopen, store, table, tiny, world,
+    ROOT, b, crash, crash_keeping_all, files_named, put_numbers, reopen, store, store_with, table,
+    tiny, world,
 };
 use slotcask::{CaskOptions, Error, Placement, Store, TableOptions, WriteOptions};
 use slotcask_io::SimDisk;
@@ -94,13 +95,9 @@ fn pinned_tables_live_on_one_shard() {
 fn a_clear_survives_and_takes_only_what_was_there() {
     let (store, disk) = store(4, 2);
     let t = table(&store, "t");
-    for n in 0..100 {
-        t.put(b(n), b(n)).unwrap();
-    }
+    put_numbers(&t, 0..100);
     store.checkpoint().unwrap();
-    for n in 100..150 {
-        t.put(b(n), b(n)).unwrap();
-    }
+    put_numbers(&t, 100..150);
     store.clear_table("t").unwrap();
     assert!(t.is_empty());
     for n in 50..60 {
@@ -157,12 +154,9 @@ fn interrupted_in(
     name: &str,
 ) {
     let prepared = {
-        let (env, disk) = world(5);
-        let store = tiny(3).independent_shards(is_independent).open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(5, tiny(3).independent_shards(is_independent));
         let t = table(&store, "t");
-        for n in 0..30 {
-            t.put(b(n), b(n)).unwrap();
-        }
+        put_numbers(&t, 0..30);
         store.close().unwrap();
         disk
     };
@@ -233,8 +227,7 @@ fn an_interrupted_clear_is_on_all_shards_or_none() {
 #[test]
 fn a_change_that_failed_on_one_shard_is_completed_in_memory_too() {
     use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind};
-    let (env, disk) = world(8);
-    let store = tiny(2).independent_shards(true).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(8, tiny(2).independent_shards(true));
     table(&store, "t");
     disk.inject(
         Fault::once(OpFilter::Kind(OpKind::Sync), 0, FaultError::Eio).on_path("shard-001/log"),

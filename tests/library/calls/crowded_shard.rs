@@ -1,6 +1,6 @@
 //! Several threads write to one shard, so that the holder of the lock applies the puts of the others.
 
-use crate::common::{ROOT, b, tiny, world};
+use crate::common::{ROOT, b, store_with, tiny, world};
 use crate::planted;
 use slotcask::{CaskOptions, Durability, Error, Expiry, Store, TableOptions, WriteOptions};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind};
@@ -105,9 +105,8 @@ fn a_put_that_another_writer_cannot_apply_gets_its_own_result() {
 
 #[test]
 fn no_writer_applies_a_put_to_a_table_whose_clear_was_interrupted() {
-    let (env, disk) = world(1);
     let options = tiny(2).independent_shards(true).durability(Durability::Buffered);
-    let store = options.open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options);
     store.create_table("gate", TableOptions::fixed(1, 1).pinned(0)).unwrap();
     let on_first = |name| store.create_cask(name, &CaskOptions::new().pinned(0)).unwrap();
     let (cleared, kept) = (on_first("cleared"), on_first("kept"));

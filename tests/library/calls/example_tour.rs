@@ -5,6 +5,7 @@
 mod tour;
 
 use crate::alone::test_name;
+use crate::common::real_store;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use slotcask::{Options, TableOptions};
@@ -75,8 +76,7 @@ fn the_tour_fails_if_the_restart_loses_a_row() {
 #[test]
 fn the_comparison_finds_each_kind_of_difference() {
     let (rows, _) = parse(b"a,1\nb,1").unwrap();
-    let dir = tempfile::tempdir().unwrap();
-    let store = Options::new().log_size(16 << 20).open(dir.path()).unwrap();
+    let (_dir, store) = real_store(Options::new().log_size(16 << 20));
     let table = store.create_table("rows", TableOptions::fixed(1, rows.value_len())).unwrap();
     let error = |acknowledged| rows.check(&table, acknowledged, 0).unwrap_err().to_string();
     table.put("a", rows.value(0)).unwrap();
@@ -97,8 +97,7 @@ fn the_comparison_finds_each_kind_of_difference() {
 
 #[test]
 fn the_check_of_the_accounts_finds_lost_money() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = Options::new().log_size(16 << 20).open(dir.path()).unwrap();
+    let (_dir, store) = real_store(Options::new().log_size(16 << 20));
     store.map::<u64, (i64, u64)>("accounts").unwrap().put(&0, &(15_990, 1)).unwrap();
     let error = tour::bank::check(&store).unwrap_err();
     assert_eq!(error.to_string(), "the balances add up to 15990 instead of 16000");

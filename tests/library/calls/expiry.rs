@@ -2,7 +2,7 @@
 //! them. Expiry is exact across openings, crashes and changes of the clock. Expiry times can be read, changed and
 //! removed.
 
-use crate::common::{ROOT, Running, World, both_kinds, first_shard, settle, tiny};
+use crate::common::{ROOT, Running, World, both_kinds, first_shard, settle, store_with, tiny};
 use slotcask::{CaskOptions, CaskTable, Error, Expiry, Options, Result, Table};
 use slotcask::{FixedMap, TableOptions, WriteOptions};
 use slotcask_io::sim::{SimClock, env_of};
@@ -360,10 +360,9 @@ fn clearing_and_dropping_tables_leaves_deadlines_of_nothing() {
 
 #[test]
 fn memory_of_deadlines_is_bounded_however_often_values_are_put() {
-    let (env, _disk) = crate::common::world(1);
     let options = Options::new().shards(1).segment_size(256 << 10).log_size(2 << 20);
     let options = options.background(false).huge_pages(false);
-    let store = options.durability(slotcask::Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(1, options.durability(slotcask::Durability::Buffered));
     let fixed = store.create_table("f", TableOptions::fixed(4, 4).deadlines(true)).unwrap();
     let cask = store.create_cask("c", &CaskOptions::new()).unwrap();
     for table in [Any::Fixed(fixed), Any::Cask(cask)] {

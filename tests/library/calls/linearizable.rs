@@ -1,6 +1,6 @@
 //! Single keys are linearizable: the histories of real threads, with new segments and checkpoints in between.
 
-use crate::common::{b, number};
+use crate::common::{b, number, real_store};
 use slotcask::{Durability, Options, Table, TableOptions};
 use slotcask_testing::history::{Action, Event, is_linearizable};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -53,15 +53,14 @@ fn histories_of_four_threads_are_linearizable() {
     for (round, durability) in
         [Durability::Buffered, Durability::Buffered, Durability::Sync].into_iter().enumerate()
     {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Options::new()
-            .shards(1)
-            .segment_size(32 << 10)
-            .log_size(6 * (32 << 10))
-            .durability(durability)
-            .huge_pages(false)
-            .open(dir.path())
-            .unwrap();
+        let (_dir, store) = real_store(
+            Options::new()
+                .shards(1)
+                .segment_size(32 << 10)
+                .log_size(6 * (32 << 10))
+                .durability(durability)
+                .huge_pages(false),
+        );
         let table = store.create_table("t", TableOptions::fixed(8, 200)).unwrap();
         let clock = AtomicU64::new(1);
         let stop = AtomicBool::new(false);

@@ -1,6 +1,6 @@
 //! `Lock`: one holder at a time, with ascending tokens.
 
-use crate::common::{World, reopen, tiny};
+use crate::common::{World, real_store, reopen, tiny};
 use slotcask::{CaskOptions, Error, Lock, Options, WriteOptions};
 use std::time::Duration;
 
@@ -44,8 +44,7 @@ fn one_holds_it_and_tokens_rise_over_releases_losses_and_restarts() {
 
 #[test]
 fn many_threads_hold_it_one_after_the_other() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = Options::new().shards(1).log_size(4 << 20).open(dir.path()).unwrap();
+    let (_dir, store) = real_store(Options::new().shards(1).log_size(4 << 20));
     let table = store.create_cask("locks", &CaskOptions::new()).unwrap();
     let lock = Lock::new(&table, "count", Duration::from_secs(60));
     table.put("sum", "0").unwrap();

@@ -1,7 +1,7 @@
 //! A read-only opening loads only the listed tables. They have all their rows, and the other tables are refused.
 
 use crate::cask::counting;
-use crate::common::{ROOT, assert_says, b, crash_keeping_all, files_named, tiny, world};
+use crate::common::{ROOT, assert_says, b, crash_keeping_all, files_named, store_with, tiny};
 use slotcask::{CaskOptions, Durability, Error, Index, Options, Store};
 use slotcask_io::SimDisk;
 use slotcask_io::sim::env_of;
@@ -19,8 +19,7 @@ fn open(disk: &SimDisk, names: &[&str]) -> Store {
 
 /// Tables of each kind with the keys 10 to 199, as a crash and a closing leave them.
 fn images() -> [SimDisk; 2] {
-    let (env, disk) = world(1);
-    let store = tiny(2).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(2));
     let fixed = store.map::<u64, u64>("fixed").unwrap();
     let cask = store.map::<u64, String>("cask").unwrap();
     let large = store.large_map::<u64, u64>("large").unwrap();
@@ -108,9 +107,8 @@ fn a_table_is_found_under_the_name_that_the_log_gives_it() {
 
 /// A file with the two rows of `small` among many others, and a file with only others.
 fn shared_files() -> SimDisk {
-    let (env, disk) = world(1);
     let options = tiny(1).segment_size(4 << 20).log_size(32 << 20).durability(Durability::Buffered);
-    let store = options.open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options);
     let small = store.cask("small").unwrap();
     let big = store.create_cask("big", &CaskOptions::new()).unwrap();
     small.put("a", "1").and(small.put("b", "2")).unwrap();

@@ -1,7 +1,7 @@
 //! A store that was not closed is opened for reading. It is recovered in memory, without any write, and has the same
 //! content and report as after an opening for writing.
 
-use crate::common::{ROOT, assert_says, b, crash, files_named, picture, tiny, world};
+use crate::common::{ROOT, assert_says, b, crash, files_named, picture, store_with, tiny, world};
 use slotcask::{
     CaskOptions, Durability, Error, Options, RecoveryReport, Store, TableOptions, WriteOptions,
 };
@@ -129,8 +129,7 @@ fn with_torn_page_protection_too() {
 }
 
 fn dirty(seed: u64) -> SimDisk {
-    let (env, disk) = world(seed);
-    let store = tiny(2).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(seed, tiny(2));
     let t = store.create_table("t", TableOptions::fixed(8, 8)).unwrap();
     let c = store.create_cask("c", &CaskOptions::new()).unwrap();
     for n in 0..50 {

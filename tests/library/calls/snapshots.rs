@@ -1,6 +1,6 @@
 //! Snapshots with concurrent writers, and the conditions under which a snapshot ends.
 
-use crate::common::{ROOT, assert_says, b, number, reopen, seal, store, table, tiny, world};
+use crate::common::{ROOT, assert_says, b, number, reopen, seal, store, store_with, table, tiny};
 use slotcask::{CaskOptions, Durability, Error, Options, Snapshot, SnapshotStats, TableOptions};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -151,8 +151,7 @@ fn a_loop_over_a_map_that_moves_its_keys_ends() {
 #[test]
 fn an_index_that_transactions_change_has_each_entry_once() {
     const PLAYERS: u64 = 200;
-    let (env, _disk) = world(13);
-    let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(13, tiny(1).durability(Durability::Buffered));
     let scores = store.map::<u64, i64>("scores").unwrap();
     let order = store.map::<(i64, u64), ()>("order").unwrap();
     let set = |player: u64, score: i64| {
@@ -190,9 +189,8 @@ fn an_index_that_transactions_change_has_each_entry_once() {
 
 #[test]
 fn the_oldest_snapshot_ends_at_the_limit_and_says_what_to_do() {
-    let (env, _disk) = world(3);
     let options = tiny(1).snapshot_size(64 << 10).durability(Durability::Buffered);
-    let store = options.open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(3, options);
     let table = table(&store, "t");
     let write = |round| (0..400).for_each(|key| table.put(b(key), b(round)).unwrap());
     write(0);

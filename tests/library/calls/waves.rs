@@ -1,7 +1,7 @@
 //! Stores with several shards: when they get waves, and what real threads see of writes over shards. The explorer's `waves`
 //! has the crashes.
 
-use crate::common::{ROOT, assert_says, crash, tiny, world};
+use crate::common::{ROOT, assert_says, crash, real_store, store_with, tiny, world};
 use slotcask::{Durability, Error, Index, IndexedMap, Map, Options, Result, Store};
 use slotcask_io::sim::env_of;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -56,8 +56,7 @@ fn only_new_stores_with_several_shards_begin_with_waves() {
 
 #[test]
 fn an_earlier_store_gets_waves_with_its_first_write_over_shards() {
-    let (env, disk) = world(1);
-    let store = tiny(4).independent_shards(true).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(4).independent_shards(true));
     assert!(store.has_independent_shards());
     store.close().unwrap();
 
@@ -100,9 +99,8 @@ fn waves_begin_beside_synced_writers() {
 
 #[test]
 fn readers_of_all_shards_see_whole_transfers() {
-    let dir = tempfile::tempdir().unwrap();
     let options = Options::new().shards(4).log_size(4 << 20).durability(Durability::Buffered);
-    let store = options.open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options);
     let (map, total) =
         (accounts(&store), |rows: Vec<(u64, i64)>| rows.iter().map(|row| row.1).sum::<i64>());
     under_load(
@@ -121,9 +119,8 @@ fn readers_of_all_shards_see_whole_transfers() {
 
 #[test]
 fn a_range_misses_no_pair_of_put_many() {
-    let dir = tempfile::tempdir().unwrap();
     let options = Options::new().shards(4).log_size(16 << 20).durability(Durability::Buffered);
-    let store = options.open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options);
     let feed = store.map::<u64, String>("feed").unwrap();
     let pairs = |n: u64| Vec::from_iter((16 * n..16 * (n + 1)).map(|id| (id, "post")));
     under_load(
@@ -142,8 +139,7 @@ fn a_range_misses_no_pair_of_put_many() {
 #[test]
 fn a_map_on_all_shards_gets_a_unique_index() {
     const VALUE: Index<u64, u64> = Index::unique("value", 1, |value| vec![*value]);
-    let (env, disk) = world(1);
-    let store = tiny(4).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(4));
     let plain = store.map_with::<u64, u64>("rows", slotcask::CaskOptions::new()).unwrap();
     (0..40).for_each(|id| plain.put(&id, &(id + 100)).unwrap());
     let open =
@@ -207,9 +203,8 @@ fn no_flush_holds_more_than_the_largest_batch() {
 
 #[test]
 fn the_scan_of_a_watch_has_whole_transfers() {
-    let dir = tempfile::tempdir().unwrap();
     let options = Options::new().shards(4).log_size(16 << 20).durability(Durability::Buffered);
-    let store = options.open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options);
     let scan = || {
         let (rows, _) = accounts(&store).watch().scan().unwrap();
         assert_eq!(rows.iter().map(|(_, balance)| balance).sum::<i64>(), 0);

@@ -1,6 +1,6 @@
 //! Cask tables that serve as caches: their limits hold under random writes, and rows that are in use stay longer.
 
-use crate::common::{ROOT, Random, crash_keeping_all, reopen, store, tiny, with_seeds};
+use crate::common::{ROOT, Random, crash_keeping_all, real_store, reopen, store, tiny, with_seeds};
 use slotcask::watch::{EventKind, Previous};
 use slotcask::{
     CacheLimits, CaskOptions, CaskTable, Eviction, Follower, FollowerOptions, Leader,
@@ -255,8 +255,7 @@ fn a_follower_and_a_backup_have_the_rows_of_the_leader() {
 
 #[test]
 fn many_writers_stay_within_the_limits() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     let limits = CaskOptions::new().rows_max(1_000).size_max(1 << 20);
     let table = store.create_cask("cache", &limits).unwrap();
     let buffered = WriteOptions::new().durability(slotcask::Durability::Buffered);

@@ -1,7 +1,7 @@
 //! Edge cases of cask tables: conditional writes during deletes of the same key, unlimited timeouts, ranges up to the
 //! longest keys, and truncated data files.
 
-use crate::common::{ROOT, store, tiny, world};
+use crate::common::{ROOT, real_store, store, store_with, tiny, world};
 use slotcask::{CaskOptions, CaskTable, Durability, Error, Options, Store, WriteOptions};
 use slotcask_io::Env;
 use slotcask_testing::clocks::{Still, hook_clock};
@@ -62,8 +62,7 @@ fn a_swap_undoes_no_delete() {
 /// Reused log segments contain intact records from earlier use, in places where new records are not flushed yet.
 #[test]
 fn iteration_passes_over_what_stood_in_a_file_before() {
-    let (env, _disk) = world(3);
-    let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(3, tiny(1).durability(Durability::Buffered));
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     for round in 0..1500_u32 {
         table.put((round % 40).to_le_bytes(), [round as u8; 300]).unwrap();
@@ -91,9 +90,8 @@ fn batches_and_range_deletes_may_wait_for_ever() {
 
 #[test]
 fn ranges_begin_and_end_at_the_longest_keys() {
-    let dir = tempfile::tempdir().unwrap();
     let options = Options::new().shards(1).log_size(8 << 20).durability(Durability::Buffered);
-    let store = options.open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options);
     let shape = CaskOptions::new().key_len_max(65_535).ordered(true);
     let table = store.create_cask("c", &shape).unwrap();
     let (middle, last) = ([&[1; 65_534][..], &[7]].concat(), vec![255_u8; 65_535]);

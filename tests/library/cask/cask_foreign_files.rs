@@ -1,7 +1,7 @@
 //! Data files and hints that are missing, truncated, or belong to another store. Hints are rebuilt. For data files, the
 //! opening or the read returns an error. No read returns a wrong value.
 
-use crate::common::{ROOT, assert_says, b, files_named, picture, seal, tiny, world};
+use crate::common::{ROOT, assert_says, b, files_named, picture, seal, store_with, tiny};
 use slotcask::{CaskOptions, Durability, Error, Options, Store};
 use slotcask_format::StoreId;
 use slotcask_format::history::{Epoch, EpochKind, History};
@@ -21,8 +21,7 @@ fn options() -> Options {
 
 /// Creates a closed store with several merged files.
 fn closed(seed: u64, salt: u8) -> SimDisk {
-    let (env, disk) = world(seed);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(seed, options());
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     for round in 0..3 {
         for key in (0..KEYS).filter(|key| round == 0 || key % 2 == 0) {

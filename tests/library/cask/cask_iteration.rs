@@ -1,7 +1,7 @@
 //! Iteration during fast writes. It begins without delay, looks up only records that a merge has moved since, and
 //! returns each key exactly once.
 
-use crate::common::{ROOT, tiny, world};
+use crate::common::{store_with, tiny};
 use slotcask::{CaskTable, Durability};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,8 +41,7 @@ fn write(table: &CaskTable, over: &AtomicBool) {
 
 #[test]
 fn an_iteration_begins_while_somebody_writes() {
-    let (env, _disk) = world(73);
-    let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(73, tiny(1).durability(Durability::Buffered));
     let table = store.cask("c").unwrap();
     for number in 0..KEYS + HOT {
         table.put(key(number), [0; 8]).unwrap();

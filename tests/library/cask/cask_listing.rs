@@ -1,7 +1,9 @@
 //! The store lists the records of a log segment as it writes them. So the segment can become a data file without being
 //! read, and its hint is still correct.
 
-use crate::common::{ROOT, b, files_named, reads_during, reopen, table, timed_world, tiny, world};
+use crate::common::{
+    ROOT, b, files_named, reads_during, reopen, store_with, table, timed_world, tiny,
+};
 use slotcask::{CaskOptions, CaskTable, Durability, Options, Store, WriteOptions};
 use slotcask_io::SimDisk;
 use slotcask_io::sim::env_of;
@@ -71,9 +73,8 @@ fn segments_are_not_read_and_their_hints_are_right() {
 
 #[test]
 fn small_records_are_read_again() {
-    let (env, disk) = world(71);
     let options = tiny(1).segment_size(256 << 10).log_size(6 * (256 << 10));
-    let store = options.durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(71, options.durability(Durability::Buffered));
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     put(&table, 0..900, 100);
     assert!(leave(&store, &disk) > 0);
@@ -105,8 +106,7 @@ fn a_table_that_was_cleared_meanwhile_is_not_listed() {
 }
 
 fn two_tables() -> (Store, SimDisk, CaskTable) {
-    let (env, disk) = world(72);
-    let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(72, tiny(1).durability(Durability::Buffered));
     let stays = store.create_cask("stays", &CaskOptions::new()).unwrap();
     let goes = store.create_cask("goes", &CaskOptions::new()).unwrap();
     put(&goes, 0..3, 600);
@@ -116,8 +116,7 @@ fn two_tables() -> (Store, SimDisk, CaskTable) {
 
 #[test]
 fn what_an_opening_wrote_again_is_listed() {
-    let (env, disk) = world(73);
-    let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(73, tiny(1).durability(Durability::Buffered));
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     put(&table, 0..8, 600);
     store.sync().unwrap();

@@ -1,7 +1,7 @@
 //! Tables with compressed values. All reads return the original values, also after openings, the tables need less
 //! space, and a build without the compression reports that it cannot open them.
 
-use crate::common::seal;
+use crate::common::{seal, store_with};
 
 #[cfg(feature = "lz4")]
 mod with {
@@ -46,8 +46,7 @@ mod with {
 
     #[test]
     fn all_ways_in_and_all_ways_out() {
-        let (env, disk) = world(1);
-        let store = tiny(2).open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(1, tiny(2));
         let table = store.create_cask("c", &options()).unwrap();
         let mut model = Model::new();
         let mut next = 0;
@@ -149,8 +148,7 @@ mod with {
 
     #[test]
     fn limits_are_those_of_the_value_itself() {
-        let (env, _disk) = world(4);
-        let store = tiny(1).open_in(env, ROOT).unwrap();
+        let (store, _disk) = store_with(4, tiny(1));
         let table = store.create_cask("c", &options().value_len_max(1000)).unwrap();
         table.put("k", vec![0; 1000]).unwrap();
         let error = table.put("k", vec![0; 1001]).unwrap_err();

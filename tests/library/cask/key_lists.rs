@@ -2,7 +2,7 @@
 
 use super::counting;
 use crate::common::{
-    ROOT, crash, crash_keeping_all, files_named, moments_during, seal, tiny, world,
+    ROOT, crash, crash_keeping_all, files_named, moments_during, seal, store_with, tiny,
 };
 use slotcask::{Durability, Map, Options, Store, WriteOptions, tools};
 use slotcask_io::SimDisk;
@@ -76,8 +76,7 @@ fn assert_skips_values(disk: &SimDisk, rows: &Rows, what: &str) {
 }
 
 fn sealed() -> (SimDisk, Rows) {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     let rows = fill(&store, 1024);
     seal(&store);
     store.close().unwrap();
@@ -88,8 +87,7 @@ fn sealed() -> (SimDisk, Rows) {
 fn an_opening_reads_no_long_values() {
     // Pages hold the first length, and the value cache the second.
     for len in [1024, 3000] {
-        let (env, disk) = world(1);
-        let store = options().open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(1, options());
         let rows = fill(&store, len);
         store.sync().unwrap();
         // These segments have no hints in memory.
@@ -106,8 +104,7 @@ fn an_opening_reads_no_long_values() {
 
 #[test]
 fn an_opening_reads_no_long_values_of_a_load_in_the_log() {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     map(&store).load(pairs(1024)).unwrap();
     assert!(!files_named(&disk, 0, "cask").is_empty());
     assert_skips_values(&disk, &pairs(1024).collect(), "loaded");
@@ -150,8 +147,7 @@ fn the_rows_replace_a_damaged_or_missing_list() {
 
 #[test]
 fn a_hint_without_room_for_its_list_is_written_alone() {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     let rows = fill(&store, 1024);
     disk.inject(Fault::once(OpFilter::Kind(OpKind::Write), 1, FaultError::Enospc).on_path(".hint"));
     seal(&store);
@@ -165,8 +161,7 @@ fn a_hint_without_room_for_its_list_is_written_alone() {
 /// The files of the explorer are too small for key lists.
 #[test]
 fn a_power_loss_at_any_call_of_a_checkpoint_or_merge_loses_no_key() {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     // Merges keep values of this length out of sorted files.
     let rows = Rows::from_iter(pairs(33_000).take(12));
     rows.iter()

@@ -1,7 +1,7 @@
 //! An opening reads segments and hints through windows. Files that are longer than a window lose no row, and their
 //! damage is found wherever it lies.
 
-use crate::common::{ROOT, b, crash, crash_keeping_all, files_named, seal, tiny, world};
+use crate::common::{ROOT, b, crash, crash_keeping_all, files_named, seal, store_with, tiny};
 use slotcask::{Durability, Options};
 use slotcask_io::sim::env_of;
 
@@ -11,8 +11,7 @@ fn options() -> Options {
 
 #[test]
 fn a_flush_may_be_longer_than_a_window() {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     let table = store.cask("c").unwrap();
     let lens = [vec![100_000; 40], vec![5 << 20], vec![10; 3]].concat();
     for (number, len) in (0..).zip(&lens) {
@@ -37,8 +36,7 @@ fn a_flush_may_be_longer_than_a_window() {
 #[test]
 fn a_hint_that_is_damaged_after_the_first_round_is_rebuilt() {
     const ROWS: u64 = 50_000;
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     let table = store.cask("c").unwrap();
     (0..ROWS).for_each(|number| table.put(b(number), b(number)).unwrap());
     seal(&store);

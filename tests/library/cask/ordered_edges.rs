@@ -3,7 +3,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "one test runs for a second of real time")]
 
-use crate::common::{ROOT, store, tiny, world};
+use crate::common::{ROOT, real_store, store, store_with, tiny, world};
 use proptest::prelude::*;
 use slotcask::{
     CaskOptions, CaskTable, Error, Expiry, Options, Range, Table, TableOptions, WriteOptions,
@@ -220,8 +220,7 @@ fn a_scan_that_is_at_its_end_stays_there() {
 
 #[test]
 fn after_a_key_before_the_range_a_scan_begins_again() {
-    let (env, _disk) = world(8);
-    let store = tiny(2).open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(8, tiny(2));
     let table = store.create_table("f", TableOptions::fixed(1, 0).ordered(true)).unwrap();
     (0..30_u8).for_each(|key| table.put([key], []).unwrap());
     let keys = |scan: Range<Table>| scan.map(|pair| pair.unwrap().0[0]).collect::<Vec<_>>();
@@ -309,14 +308,13 @@ fn write(number: u64, fixed: &Table, cask: &CaskTable) {
 
 #[test]
 fn scans_beside_writers_show_what_stays() {
-    let dir = tempfile::tempdir().unwrap();
     let options = Options::new()
         .shards(2)
         .segment_size(256 << 10)
         .log_size(4 << 20)
         .huge_pages(false)
         .durability(slotcask::Durability::Buffered);
-    let store = options.open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options);
     let shape = TableOptions::fixed(4, 12).deadlines(true).ordered(true);
     let fixed = store.create_table("f", shape).unwrap();
     let cask = store.create_cask("c", &cask_options()).unwrap();

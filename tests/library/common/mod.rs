@@ -7,7 +7,8 @@ pub mod copies;
 mod disk;
 mod world;
 
-pub use disk::{calls_of, fill_disk, moments_during, reads_during};
+pub use disk::{calls_of, moments_during, reads_during};
+pub use slotcask_testing::disk::fill_disk;
 pub use slotcask_testing::files::picture_of_dir;
 pub use slotcask_testing::random::{Random, seed_count, with_seeds};
 pub use world::{Running, World};
@@ -19,6 +20,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tempfile::TempDir;
 
 /// Directory of the stores.
 pub const ROOT: &str = "/store";
@@ -36,8 +38,23 @@ pub fn tiny(shards: u32) -> Options {
 
 /// Creates a tiny store on its own simulated disk.
 pub fn store(seed: u64, shards: u32) -> (Store, SimDisk) {
+    store_with(seed, tiny(shards))
+}
+
+/// Creates a store with these options on its own simulated disk.
+#[track_caller]
+pub fn store_with(seed: u64, options: Options) -> (Store, SimDisk) {
     let (env, disk) = world(seed);
-    (tiny(shards).open_in(env, ROOT).unwrap(), disk)
+    (options.open_in(env, ROOT).unwrap(), disk)
+}
+
+/// Creates a store on the real disk, in the folder `store` of a temporary directory. The directory comes first, so that
+/// a `let` drops it last.
+#[track_caller]
+pub fn real_store(options: Options) -> (TempDir, Store) {
+    let dir = tempfile::tempdir().unwrap();
+    let store = options.open(dir.path().join("store")).unwrap();
+    (dir, store)
 }
 
 /// Opens a tiny store with the cask table `c` and the fixed table `f`, whose keys and values have `len` bytes.
@@ -100,6 +117,14 @@ pub fn reopen(disk: &SimDisk, shards: u32) -> slotcask::Result<Store> {
 /// Creates a table with keys and values of 8 bytes.
 pub fn table(store: &Store, name: &str) -> Table {
     store.create_table(name, TableOptions::fixed(8, 8)).unwrap()
+}
+
+/// Puts each number as a key with itself as the value.
+#[track_caller]
+pub fn put_numbers(table: &Table, numbers: impl IntoIterator<Item = u64>) {
+    for n in numbers {
+        table.put(b(n), b(n)).unwrap();
+    }
 }
 
 /// Options for a value that expires after this many seconds.

@@ -1,6 +1,7 @@
 //! A store that has led keeps the log that its followers and watchers lack, without a setting.
 
 use crate::common::copies::lead;
+use crate::common::real_store;
 use crate::layers::until;
 use slotcask::{Durability, Error, Options, Store};
 use slotcask_testing::wait::PATIENCE;
@@ -166,8 +167,7 @@ fn without_a_history_a_follower_resumes_from_the_last_segment_of_a_closed_leader
 
 #[test]
 fn a_watcher_of_a_lone_store_resumes_after_a_closing_and_another_short_run() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = Options::new().durability(Durability::Buffered).open(dir.path()).unwrap();
+    let (_dir, store) = real_store(Options::new().durability(Durability::Buffered));
     let posts = store.map::<u32, Vec<u8>>("posts").unwrap();
     let position = posts.watch().start().unwrap().position();
     (0..3000).for_each(|_| posts.put(&0, &[1; 1000]).unwrap());

@@ -1,6 +1,6 @@
 //! Under a demand for followers, every call that may write waits for them.
 
-use crate::common::copies;
+use crate::common::{copies, real_store};
 use slotcask::{
     CaskOptions, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options, PromotionLoss,
     Store, SyncLevel, TableOptions, WriteOptions,
@@ -21,8 +21,7 @@ fn lead(store: &Store, timeout: Duration) -> Leader {
 
 #[test]
 fn without_a_follower_they_take_effect_and_fail() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     let (table, lease) = (store.cask("t").unwrap(), store.leases().grant(PATIENCE).unwrap());
     table.put("key", "").unwrap();
     let _leader = lead(&store, Duration::ZERO);
@@ -67,8 +66,7 @@ fn the_follower_has_them_when_they_return() {
 
 #[test]
 fn without_a_follower_maps_are_renamed_and_loaded() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     store.map::<u32, u32>("old").unwrap().put(&1, &2).unwrap();
     let _leader = lead(&store, Duration::ZERO);
     assert!(matches!(store.rename_table("old", "new"), Err(Error::NotEnoughReplicas { .. })));
@@ -95,8 +93,7 @@ fn assert_all_lack_followers(results: &[slotcask::Result<()>]) {
 
 #[test]
 fn a_call_that_finds_its_work_done_waits_too() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     let (map, large) =
         (store.map::<u32, u32>("map").unwrap(), store.large_map::<u32, u32>("large").unwrap());
     let table = store.create_cask("ordered", &CaskOptions::new().ordered(true)).unwrap();
@@ -180,8 +177,7 @@ fn a_promoted_store_has_the_demand_of_its_options() {
 
 #[test]
 fn a_leader_ends_only_its_own_demand() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     let (table, demanding) = (store.cask("t").unwrap(), lead(&store, Duration::ZERO));
     drop(copies::lead(&store));
     assert_all_lack_followers(&[table.put("key", "")]);
@@ -222,8 +218,7 @@ fn a_follower_doubts_the_end_of_a_store_that_leads_again_elsewhere() {
 
 #[test]
 fn a_repeated_migration_waits_for_the_followers_that_the_first_call_lacked() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     let open = |name: &str| store.map::<u32, u32>(name);
     let (old, new) = (open("old").unwrap(), open("new").unwrap());
     old.put(&1, &1).and(open("kept").unwrap().put(&1, &1)).unwrap();
@@ -242,8 +237,7 @@ fn a_repeated_migration_waits_for_the_followers_that_the_first_call_lacked() {
 
 #[test]
 fn a_timeout_or_the_close_ends_the_wait_for_followers() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().sync_replicas(1, Duration::MAX).open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options().sync_replicas(1, Duration::MAX));
     let table = store.cask("t").unwrap();
     let (ticket, awaited) = (table.write("a", "").unwrap(), table.write("b", "").unwrap());
     let short = WriteOptions::new().timeout(Duration::from_millis(20));

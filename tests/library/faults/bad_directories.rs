@@ -1,8 +1,8 @@
 //! Damaged, foreign and incomplete directories. The error names the problem, and the directory does not change.
 
 use crate::common::{
-    ROOT, assert_says, b, crash_keeping_all, files_named, picture, reopen, store, table, tiny,
-    world,
+    ROOT, assert_says, b, crash_keeping_all, files_named, picture, put_numbers, reopen, store,
+    table, tiny, world,
 };
 use slotcask::{Error, Options, Store, StoreId};
 use slotcask_format::checksum::Seed;
@@ -18,9 +18,7 @@ use zerocopy::IntoBytes;
 fn closed_store(seed: u64) -> SimDisk {
     let (store, disk) = store(seed, 2);
     let t = table(&store, "t");
-    for n in 0..100 {
-        t.put(b(n), b(n)).unwrap();
-    }
+    put_numbers(&t, 0..100);
     store.close().unwrap();
     disk
 }

@@ -1,7 +1,7 @@
 //! Lack of space, quota, file size or descriptors. Writes are refused before they change anything, while reads and
 //! deletes continue. Writes work again once there is room. No acknowledged write is lost.
 
-use crate::common::{ROOT, b, crash, table, tiny, world};
+use crate::common::{ROOT, b, crash, put_numbers, store_with, table, tiny, world};
 use slotcask::{Error, Store, Table, TableOptions};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions, sim_env};
@@ -66,8 +66,7 @@ fn a_full_disk_refuses_inserts_and_serves_the_rest() {
 }
 
 fn full_for_a_while(seed: u64, error: FaultError) {
-    let (env, disk) = world(seed);
-    let store = tiny(1).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(seed, tiny(1));
     let t = table(&store, "t");
     let mut model = BTreeMap::new();
     for n in 0..100 {
@@ -157,9 +156,7 @@ fn a_catalogue_change_without_room_leaves_the_catalogue_as_it_was() {
             table(&store, "u");
         }
         let u = store.open_table("u").unwrap();
-        for n in 0..30 {
-            u.put(b(n), b(n)).unwrap();
-        }
+        put_numbers(&u, 0..30);
         let image = crash(&disk);
         let store = tiny(3).open_in(env_of(22, &image), ROOT).unwrap();
         assert_eq!(store.tables().unwrap().len(), 1, "at {at}");

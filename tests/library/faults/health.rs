@@ -1,7 +1,7 @@
 //! `Store::health` names each fault while it lasts.
 
 use crate::alone::alone;
-use crate::common::{ROOT, b, table, tiny, world};
+use crate::common::{ROOT, b, store_with, table, tiny, world};
 use crate::layers::until;
 use slotcask::{Store, Verdict};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, SimClock};
@@ -31,8 +31,7 @@ fn a_disk_is_low_and_then_full() {
 
 #[test]
 fn one_failed_shard_and_a_closed_store_are_failing() {
-    let (env, disk) = world(1);
-    let store = tiny(4).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(4));
     let table = table(&store, "t");
     let calls = disk.io_count();
     assert_eq!((store.health().verdict(), disk.io_count()), (Verdict::Healthy, calls));

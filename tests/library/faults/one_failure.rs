@@ -1,15 +1,14 @@
 //! One disk call fails, and then the power fails. The test does this for every call. No write that was acknowledged
 //! before or after the failure is lost, and the store can be opened.
 
-use crate::common::{ROOT, b, tiny, world};
+use crate::common::{ROOT, b, store_with, tiny};
 use slotcask::TableOptions;
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, env_of};
 
 const KEYS: u64 = 12;
 
 fn run(at: u64, error: FaultError) -> bool {
-    let (env, disk) = world(1);
-    let store = tiny(1).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(1));
     let t = store.create_table("t", TableOptions::fixed(8, 500)).unwrap();
     disk.inject(Fault::once(OpFilter::Events, at, error));
     let mut acknowledged = [0_u16; KEYS as usize];

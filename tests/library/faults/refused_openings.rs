@@ -1,7 +1,9 @@
 //! An opening that is refused because of one shard has written nothing to the others. They can still be recovered
 //! later.
 
-use crate::common::{ROOT, b, crash_keeping_all, files_named, picture, table, tiny, world};
+use crate::common::{
+    ROOT, b, crash_keeping_all, files_named, picture, put_numbers, store_with, table, tiny, world,
+};
 use slotcask::{Options, TableOptions};
 use slotcask_format::file_name::LOCK;
 use slotcask_io::SimDisk;
@@ -31,8 +33,7 @@ fn refused(disk: &SimDisk, root: &str, options: Options) {
 
 #[test]
 fn tables_that_only_the_log_knows_are_not_made() {
-    let (env, disk) = world(1);
-    let store = tiny(2).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(2));
     let t = table(&store, "t");
     let pairs: Vec<_> = (0..200).map(|n| (b(n), b(n))).collect();
     t.put_many(&pairs).unwrap();
@@ -53,8 +54,7 @@ fn tables_that_only_the_log_knows_are_not_made() {
 #[test]
 fn files_that_are_too_short_for_the_log_do_not_grow() {
     let options = || tiny(2).log_size(2 << 20);
-    let (env, disk) = world(2);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(2, options());
     let t = store.create_table("t", TableOptions::fixed(8, 1000)).unwrap();
     (0..8).for_each(|n| t.put(b(n), [0; 1000]).unwrap());
     store.checkpoint().unwrap();
@@ -78,13 +78,10 @@ fn files_that_are_too_short_for_the_log_do_not_grow() {
 fn torn_pages_are_not_restored() {
     let mut restored = 0;
     for seed in 0..40 {
-        let (env, disk) = world(seed);
         let options = tiny(2).torn_page_protection(true);
-        let store = options.clone().open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(seed, options.clone());
         let t = table(&store, "t");
-        for n in 0..100 {
-            t.put(b(n), b(n)).unwrap();
-        }
+        put_numbers(&t, 0..100);
         store.checkpoint().unwrap();
         for n in 0..100 {
             t.put(b(n), b(n + 1)).unwrap();
@@ -130,8 +127,7 @@ fn torn_pages_are_not_restored() {
 
 #[test]
 fn a_copy_that_is_not_whole_is_not_taken_over() {
-    let (env, disk) = world(5);
-    let store = tiny(2).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(5, tiny(2));
     table(&store, "t").put(b(1), b(1)).unwrap();
     store.close().unwrap();
     for (path, bytes) in picture(&disk) {

@@ -1,7 +1,7 @@
 //! A scrub finds slot pages that were damaged while the store is open, and writes them again from memory. It runs on
 //! request, or on the store's threads.
 
-use crate::common::{ROOT, b, files_named, reopen, table, tiny, world};
+use crate::common::{ROOT, b, files_named, reopen, store_with, table, tiny, world};
 use slotcask::{Error, Store, Table, TableOptions};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, env_of};
 use slotcask_io::{Env, SimDisk, SystemClock};
@@ -87,8 +87,7 @@ fn a_page_that_cannot_be_read_is_written_again() {
 
 #[test]
 fn pages_of_any_size_are_read() {
-    let (env, _disk) = world(4);
-    let store = tiny(1).segment_size(4 << 20).log_size(24 << 20).open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(4, tiny(1).segment_size(4 << 20).log_size(24 << 20));
     let t = store.create_table("t", TableOptions::fixed(8, 1 << 20).slot_count_max(16)).unwrap();
     t.put(b(1), vec![7; 1 << 20]).unwrap();
     t.put(b(2), vec![8; 1 << 20]).unwrap();

@@ -1,7 +1,7 @@
 //! A store in a directory without write permission. It opens for reading, but cannot be locked. Concurrent writes of
 //! another process are detected, and never reported as damage.
 
-use crate::common::{ROOT, b, picture, store, table, tiny};
+use crate::common::{ROOT, b, picture, put_numbers, store, table, tiny};
 use slotcask::{CaskTable, Error, Store, Table, tools};
 #[cfg(unix)]
 use slotcask::{Options, TableOptions};
@@ -32,9 +32,7 @@ fn unwritable(disk: &SimDisk, act: impl Fn(&Path) + Send + Sync + 'static) -> En
 fn foreign(seed: u64, writer_comes: bool) -> (SimDisk, Env) {
     let (store, disk) = store(seed, 2);
     let t = table(&store, "t");
-    for n in 0..50 {
-        t.put(b(n), b(n)).unwrap();
-    }
+    put_numbers(&t, 0..50);
     store.close().unwrap();
     let (own, writer_comes) = (disk.clone(), AtomicBool::new(writer_comes));
     let env = unwritable(&disk, move |path| {

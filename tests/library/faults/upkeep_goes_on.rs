@@ -1,7 +1,7 @@
 //! Long or failing upkeep of a shard delays other work no longer than necessary.
 
 use crate::common::{
-    ROOT, b, crash_keeping_all, files_named, seal, table, timed_world, tiny, world,
+    ROOT, b, crash_keeping_all, files_named, seal, store_with, table, timed_world, tiny, world,
 };
 use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, WriteOptions};
 use slotcask_format::BLOCK_SIZE;
@@ -46,8 +46,7 @@ fn fill_two_pages(store: &Store, table: &slotcask::Table) {
 #[test]
 fn rounds_flush_where_they_cannot_make_room() {
     for of_slots in [true, false] {
-        let (env, disk) = world(2);
-        let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(2, tiny(1).durability(Durability::Buffered));
         let table = table(&store, "t");
         let (kind, path) = if of_slots {
             fill_two_pages(&store, &table);
@@ -71,9 +70,8 @@ fn rounds_flush_where_they_cannot_make_room() {
 
 #[test]
 fn the_log_that_an_opening_finds_counts_when_a_checkpoint_is_due() {
-    let (env, disk) = world(4);
     let options = tiny(1).log_size(12 * (16 << 10)).durability(Durability::Buffered);
-    let store = options.clone().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(4, options.clone());
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let shard = |store: &Store| store.stats().unwrap().shards[0].clone();
     let mut key = 0;
@@ -117,8 +115,7 @@ fn slots_of_four_pages(store: &Store) -> u64 {
 
 #[test]
 fn who_may_not_wait_does_not_wait_for_slots() {
-    let (env, _disk) = world(6);
-    let store = roomy().open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(6, roomy());
     let table = table(&store, "t");
     begin(&table);
     let refused = (FIRST..10_000).find_map(|n| Some((n, table.try_write(b(n), b(n)).err()?)));
@@ -134,8 +131,7 @@ fn a_batch_of_two_in_one_slot(
     fault: Option<FaultError>,
     left_is_given_back: bool,
 ) -> Option<Error> {
-    let (env, disk) = world(10);
-    let store = roomy().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(10, roomy());
     let table = table(&store, "t");
     begin(&table);
     let slots = slots_of_four_pages(&store);
@@ -254,9 +250,8 @@ fn a_merge_gives_back_what_expired_before_the_opening() {
 /// When no segment can be made, writers wait for the running merge. It must then ignore its rate limit.
 #[test]
 fn a_slow_merge_does_not_keep_writers_from_being_refused() {
-    let (env, disk) = world(10);
     let options = tiny(1).durability(Durability::Buffered);
-    let store = options.clone().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(10, options.clone());
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     for round in 0..6_u8 {
         for key in (0..600).filter(|key| round == 0 || key % 5 != 0) {

@@ -1,7 +1,7 @@
 //! Version 0.1.0 created all segments and spares at their full size. Such stores can be opened, and so can stores that
 //! were killed while a segment grew.
 
-use crate::common::{ROOT, b, picture, table, tiny, world};
+use crate::common::{ROOT, b, picture, store_with, table, tiny};
 use slotcask::{CaskOptions, Store};
 use slotcask_format::file_name::shard_dir;
 use slotcask_io::SimDisk;
@@ -48,8 +48,7 @@ fn lengthen(disk: &SimDisk) -> usize {
 #[test]
 fn a_store_with_whole_segments_is_opened() {
     for is_closed in [true, false] {
-        let (env, disk) = world(1);
-        let store = tiny(1).open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(1, tiny(1));
         fill(&store);
         if is_closed {
             store.close().unwrap();

@@ -2,7 +2,7 @@
 
 use super::{fill, filled, key, rows, stats, value};
 use crate::common::copies::lead;
-use crate::common::{ROOT, store, tiny, world};
+use crate::common::{ROOT, store, store_with, tiny, world};
 use crate::layers::until;
 use slotcask::{
     Durability, Follower, FollowerOptions, LargeMap, Leader, LeaderOptions, Options, Store,
@@ -138,8 +138,7 @@ fn wait_for(follower: &Follower, key: &str) {
 
 #[test]
 fn a_backup_spills_each_table_before_it_fills_the_next() {
-    let (env, disk) = world(4);
-    let store = tiny(1).segment_size(512 << 10).log_size(4 << 20).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(4, tiny(1).segment_size(512 << 10).log_size(4 << 20));
     (0..10).for_each(|number| fill(&store.large(&format!("t{number}")).unwrap(), 100, 1));
     let files = AtomicU64::new(0);
     let count = |_| {

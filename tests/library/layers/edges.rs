@@ -2,7 +2,7 @@
 
 use super::open;
 use super::shared::users::{CITY, User, own_user};
-use crate::common::{ROOT, assert_says, crash, tiny, world};
+use crate::common::{ROOT, assert_says, crash, real_store, store_with, tiny, world};
 use slotcask::{
     CacheLimits, CaskOptions, Durability, Error, Index, IndexedMap, Options, WriteOptions,
 };
@@ -55,9 +55,7 @@ fn a_load_and_a_split_transaction_meet_the_guard() {
 
 #[test]
 fn plain_writers_of_a_fixed_table_stop_at_the_guard() {
-    let dir = tempfile::tempdir().unwrap();
-    let store =
-        Options::new().durability(Durability::Buffered).open(dir.path().join("store")).unwrap();
+    let (_dir, store) = real_store(Options::new().durability(Durability::Buffered));
     for round in 0..10 {
         let plain = store.map::<u64, u64>(&format!("map-{round}")).unwrap();
         plain.put_with(&1000, &1, &WriteOptions::new().ttl(Duration::from_secs(3600))).unwrap();
@@ -79,8 +77,7 @@ fn plain_writers_of_a_fixed_table_stop_at_the_guard() {
 
 #[test]
 fn a_value_in_memory_is_read_at_the_first_poll() {
-    let (env, _disk) = world(1);
-    let store = tiny(1).open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(1, tiny(1));
     let (fixed, cask) =
         (store.map::<u64, u64>("fixed").unwrap(), store.map::<String, u64>("cask").unwrap());
     fixed.put(&1, &2).and(cask.put("a", &3)).unwrap();
@@ -92,8 +89,7 @@ fn a_value_in_memory_is_read_at_the_first_poll() {
 
 #[test]
 fn a_range_of_any_size_is_deleted_from_both_kinds_of_tables() {
-    let (env, disk) = world(1);
-    let store = tiny(1).log_size(1 << 20).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(1).log_size(1 << 20));
     let maps = [
         store.map::<u32, u8>("fixed").unwrap(),
         store.map_with("cask", CaskOptions::new()).unwrap(),
@@ -110,8 +106,7 @@ fn a_range_of_any_size_is_deleted_from_both_kinds_of_tables() {
 
 #[test]
 fn a_drop_ends_the_wait_of_a_worker_whatever_the_number_of_shards() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = Options::new().shards(4).log_size(32 << 20).open(dir.path().join("store")).unwrap();
+    let (_dir, store) = real_store(Options::new().shards(4).log_size(32 << 20));
     for _ in 0..10 {
         let queue = store.queue::<u8>("queue", slotcask::Retry::attempts(1)).unwrap();
         let (bell, rung) = std::sync::mpsc::channel();

@@ -1,7 +1,7 @@
 //! Renames under power losses, and in the copies that tools make.
 
 use super::shared::users::{EMAIL, User, own_user};
-use crate::common::{ROOT, crash, crash_keeping_all, tiny, world};
+use crate::common::{ROOT, crash, crash_keeping_all, store_with, tiny, world};
 use slotcask::{Durability, Error, Options, Result, Store, tools};
 use slotcask_io::sim::env_of;
 use std::path::Path;
@@ -48,8 +48,7 @@ fn is_renamed(store: &Store) -> bool {
 fn a_rename_is_whole_wherever_the_power_fails() {
     let mut outcomes = Vec::new();
     for calls in 0.. {
-        let (env, disk) = world(1);
-        let store = options().open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(1, options());
         prepare(&store);
         disk.stop_after(disk.io_count() + calls);
         let is_acknowledged = store.rename_table("import", "live").is_ok();
@@ -72,8 +71,7 @@ fn a_rename_is_whole_wherever_the_power_fails() {
 #[test]
 fn a_rename_never_outlasts_the_buffered_rows_of_another_shard() {
     for calls in 0..40 {
-        let (env, disk) = world(1);
-        let store = options().durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(1, options().durability(Durability::Buffered));
         let fill = |count: u8| {
             let import = store.cask("import").unwrap();
             (0..count).for_each(|key| import.put([key], "").unwrap());
@@ -91,8 +89,7 @@ fn a_rename_never_outlasts_the_buffered_rows_of_another_shard() {
 
 #[test]
 fn a_replaced_handle_never_clears_the_table_that_replaces_it() {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     prepare(&store);
     let (old, (sender, clears)) = (store.cask("old").unwrap(), std::sync::mpsc::channel());
     store.cask("new").and_then(|new| new.put("key", "value")).unwrap();
@@ -115,8 +112,7 @@ fn a_replaced_handle_never_clears_the_table_that_replaces_it() {
 
 #[test]
 fn salvage_and_reshard_keep_names_and_guards() {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     prepare(&store);
     store.checkpoint().and_then(|()| store.rename_table("import", "live")).unwrap();
     let env = env_of(2, &crash(&disk));

@@ -1,4 +1,4 @@
-//! A wrapper of any disk, with a hook that observes or refuses its calls.
+//! Wraps any disk with a hook that observes or refuses its calls, and fills a disk.
 
 use slotcask_io::{
     Arrived, DirEntry, Disk, Env, File, FileLock, OpenMode, PinUser, Pins, Result, Stat, Write,
@@ -36,6 +36,22 @@ pub fn hook_disk(
 pub fn without_pins(env: Env) -> Env {
     let disk = HookedDisk { inner: env.disk, hook: Hook(Arc::new(|_, _| Ok(()))), has_pins: false };
     Env { disk: Arc::new(disk), ..env }
+}
+
+/// Gives all free blocks of a disk with a capacity to the file `/other`, and returns that file.
+pub fn fill_disk(disk: &dyn Disk) -> Arc<dyn File> {
+    let path = Path::new("/other");
+    let mode =
+        if disk.stat(path).unwrap().is_some() { OpenMode::ReadWrite } else { OpenMode::Create };
+    let file = disk.open(path, mode).unwrap();
+    let mut size = file.size().unwrap();
+    for step in [256 << 10, 4096] {
+        while file.allocate(size + step).is_ok() {
+            size += step;
+            assert!(size < 1 << 30, "the disk does not become full");
+        }
+    }
+    file
 }
 
 type HookFn = dyn Fn(Call<'_>, &Path) -> Result<()> + Send + Sync;

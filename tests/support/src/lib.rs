@@ -12,5 +12,6 @@ pub mod history;
 pub mod planted;
 pub mod random;
 pub mod relays;
+pub mod schema;
 pub mod skip;
 pub mod wait;

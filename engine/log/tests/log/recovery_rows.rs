@@ -1,20 +1,16 @@
 //! One scenario for each row of the recovery table: a written log, then the damage that the row describes.
 
-use slotcask_format::StoreId;
+use crate::common::{self, ident};
 use slotcask_format::flush::{FLUSH_IDLE, FlushHeader, flush_seed};
-use slotcask_format::record::{Record, RecordKind, record_size};
+use slotcask_format::record::Record;
 use slotcask_io::sim::env_of;
-use slotcask_io::{Env, SimDisk, SimOptions, sim_env};
+use slotcask_io::{Env, SimDisk, SimOptions};
 use slotcask_log::recovery::{LogVisitor, Opening, ROWS, ScanReport};
-use slotcask_log::{Append, LogConfig, LogError, LogIdent, ShardLog, Urgency};
+use slotcask_log::{LogConfig, LogError, ShardLog};
 use std::path::{Path, PathBuf};
 use zerocopy::{FromBytes, IntoBytes};
 
 const BLOCK: u64 = 4096;
-
-fn ident() -> LogIdent {
-    LogIdent::new(Path::new("/"), StoreId([5; 16]), 0)
-}
 
 fn config() -> LogConfig {
     LogConfig::new(32 << 10, 6)
@@ -42,41 +38,12 @@ impl LogVisitor for Seen {
 }
 
 fn fresh() -> (Env, SimDisk, ShardLog<()>) {
-    let (env, disk) = sim_env(1, SimOptions::default());
-    env.disk.create_dir(&ident().dir).unwrap();
-    Opening::create(&env, &ident(), &config()).unwrap();
-    let mut opening = Opening::read(&env, &ident(), &config()).unwrap();
-    opening.scan(1, &mut Seen::default()).unwrap();
-    let log = opening.start(()).unwrap();
-    log.lock().set_epoch(1);
-    (env, disk, log)
+    common::fresh(&config(), SimOptions::default())
 }
 
 /// Appends a record and makes it durable, in a flush of its own.
 fn write(log: &ShardLog<()>) -> u64 {
-    let sequence = append(log);
-    log.sync().unwrap();
-    sequence
-}
-
-fn append(log: &ShardLog<()>) -> u64 {
-    loop {
-        let mut guard = log.lock();
-        let (key, value) = ([1; 8], [2; 100]);
-        if guard.reserve(record_size(0, 8, 100), Urgency::Normal).is_ok() {
-            return guard.append(Append {
-                table: 1,
-                slot: 0,
-                kind: RecordKind::Put,
-                flags: 0,
-                extension: &[],
-                key: &key,
-                value: &value,
-            });
-        }
-        drop(guard);
-        log.prepare().unwrap();
-    }
+    common::write(log, 1, 100)
 }
 
 fn written(count: usize) -> (Env, SimDisk, ShardLog<()>) {
@@ -265,7 +232,7 @@ fn a_clean_end_that_is_not_there() {
 #[test]
 fn a_watermark_in_the_middle_of_a_flush() {
     let (_, disk, log) = fresh();
-    append(&log);
+    common::append(&log, 1, 100);
     write(&log);
     write(&log);
     drop(log);

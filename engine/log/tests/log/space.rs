@@ -5,25 +5,13 @@ use slotcask_format::flush::FLUSH_IDLE;
 use slotcask_io::sim::CrashPlan;
 use slotcask_io::{Env, File, OpenMode, SimOptions};
 use slotcask_log::{LogConfig, LogError, Refusal, ShardLog, Urgency};
+use slotcask_testing::disk::fill_disk;
 use std::path::Path;
-use std::sync::Arc;
 
 const SEGMENT: u64 = 16 << 20;
 
 fn bytes_on_disk(env: &Env) -> u64 {
     env.disk.list(&ident().dir).unwrap().iter().map(|entry| entry.stat.len).sum()
-}
-
-/// Fills the disk.
-fn fill_up(env: &Env) -> Arc<dyn File> {
-    let file = env.disk.open(Path::new("/filler"), OpenMode::Create).unwrap();
-    let mut size = 0;
-    for step in [1 << 20, 64 << 10, 4 << 10] {
-        while file.allocate(size + step).is_ok() {
-            size += step;
-        }
-    }
-    file
 }
 
 fn prepare_all(log: &ShardLog<()>) {
@@ -87,7 +75,7 @@ fn an_opening_of_a_full_disk_has_room_for_the_largest_flush() {
         write(&log, 1, 100);
         prepare_all(&log);
         let last = write(&log, 1, len);
-        let _filler = fill_up(&env);
+        let _filler = fill_disk(&*env.disk);
         // No flush follows this one, so the next opening has to write it again.
         let killed = disk.fork();
         let log = open(&killed, &config).unwrap_or_else(|error| panic!("{len}: {error}"));
@@ -102,7 +90,7 @@ fn a_full_disk_refuses_what_can_wait_and_takes_what_gives_space_back() {
     let (env, disk, log) = fresh(&config, capacity);
     write(&log, 1, 100);
     prepare_all(&log);
-    let filler = fill_up(&env);
+    let filler = fill_disk(&*env.disk);
     let reserve = |urgency| -> Result<(), LogError> {
         loop {
             let refusal = match log.lock().reserve(1000, urgency) {
@@ -161,7 +149,7 @@ fn a_large_write_that_was_refused_costs_later_ones_no_history() {
             leave();
         }
         let used: u64 = disk.files().iter().map(|(_, len)| len).sum();
-        let filler = env.disk.open(Path::new("/filler"), OpenMode::Create).unwrap();
+        let filler = env.disk.open(Path::new("/other"), OpenMode::Create).unwrap();
         filler.allocate((25 << 20) - used).unwrap();
         if is_refused {
             while log.lock().reserve(10 << 20, Urgency::Normal).is_err() {

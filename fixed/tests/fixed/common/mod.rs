@@ -10,11 +10,12 @@ use slotcask_format::StoreId;
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::manifest::{TableCheckpoint, TableState};
 use slotcask_format::record::{Record, RecordKind, deadline_extension};
-use slotcask_format::schema::{Placement, TableKind, TableSchema};
+use slotcask_format::schema::TableSchema;
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_format::slot_file::SLOT_FILE_DATA_OFFSET;
 use slotcask_io::Env;
 use slotcask_io::sim::{Profile, SimDisk, SimOptions, env_of, sim_env};
+use slotcask_testing::schema::fixed_schema;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -22,19 +23,7 @@ pub const TABLE: u32 = 7;
 pub const IDENT: ShardIdent = ShardIdent { store: StoreId([9; 16]), shard: 3 };
 
 pub fn schema(key_len: u32, value_len: u32, slot_count_max: u32) -> TableSchema {
-    TableSchema {
-        name: "things".to_owned(),
-        kind: TableKind::Fixed,
-        placement: Placement::Hashed,
-        key_len,
-        value_len,
-        deadlines: key_len % 2 == 1,
-        ordered: false,
-        slot_count_max,
-        compression: None,
-        rows_max: None,
-        size_max: None,
-    }
+    TableSchema { deadlines: key_len % 2 == 1, ..fixed_schema(key_len, value_len, slot_count_max) }
 }
 
 pub fn options() -> FixedOptions {
@@ -137,6 +126,19 @@ impl Rig {
 
     pub fn small() -> Self {
         Self::new(Profile::Sector512, schema(16, 64, 100_000), options())
+    }
+
+    /// A small table whose first `count` keys are in a checkpoint.
+    pub fn filled(count: u64) -> Self {
+        let mut rig = Self::small();
+        rig.put_all(0..count, 0);
+        rig.checkpoint().unwrap();
+        rig
+    }
+
+    /// Puts each key with a value that is `plus` higher.
+    pub fn put_all(&mut self, numbers: impl Iterator<Item = u64>, plus: u64) {
+        numbers.for_each(|number| _ = self.put(number, number + plus).unwrap());
     }
 
     pub fn layout(&self) -> SlotLayout {

@@ -144,6 +144,17 @@ impl Place {
         self.path("db")
     }
 
+    /// Loads `text` into the table `t`, with `more` options.
+    pub fn load(&self, more: &[&str], text: &str) -> Run {
+        slotcask_with_input(&[&["load", &self.db(), "t"], more].concat(), text.as_bytes())
+    }
+
+    /// Returns the output of a scan of the table `t`.
+    #[track_caller]
+    pub fn scan(&self) -> String {
+        slotcask(&["scan", &self.db(), "t"]).exits(0).stdout
+    }
+
     /// Path of a file in this directory.
     pub fn path(&self, name: &str) -> String {
         self.outer.path().join(name).to_str().expect("temporary paths are UTF-8").to_owned()
@@ -199,4 +210,12 @@ pub fn wait_until_gone(arguments: &[&str]) {
             "it is still there: {run:#?}"
         );
     }
+}
+
+/// Loads `text` into a new cask table, with `more` options, and returns the output of a scan.
+#[track_caller]
+pub fn loaded_rows(more: &[&str], text: &str) -> String {
+    let place = Place::with_cask();
+    place.load(more, text).exits(0);
+    place.scan()
 }

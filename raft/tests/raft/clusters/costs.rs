@@ -1,22 +1,14 @@
 //! Transactions, expiring keys and timeouts of a member stay within their limits.
 
-use super::trio::{PATIENCE, SEGMENT, Trio, addresses, options, settled};
+use super::trio::{PATIENCE, SEGMENT, Trio, options, settled, sole};
 use slotcask::Options;
 use slotcask_io::sim::{OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::cluster::Lock;
-use slotcask_raft::machine::StateMachine;
 use slotcask_raft::store::{Head, Payload, Stamp, TableMachine, Write, WriteSet, Writes};
-use slotcask_raft::{Cluster, Entry, Error, LogId};
+use slotcask_raft::{Entry, Error, LogId};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-fn sole() -> (Cluster, tempfile::TempDir) {
-    let (dir, own) = (tempfile::tempdir().unwrap(), addresses(1));
-    let member = Cluster::open(dir.path(), &options(&own, &own[0])).unwrap();
-    member.wait_ready(PATIENCE).unwrap();
-    (member, dir)
-}
 
 #[test]
 fn pops_and_ranges_of_a_transaction_agree_with_a_model() {

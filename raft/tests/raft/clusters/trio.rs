@@ -83,6 +83,14 @@ pub fn options(founders: &[String], own: &str) -> ClusterOptions {
     options_with(founders, own, SECRET.clone())
 }
 
+/// A cluster of one member.
+pub fn sole() -> (Cluster, tempfile::TempDir) {
+    let (dir, own) = (tempfile::tempdir().unwrap(), addresses(1));
+    let member = Cluster::open(dir.path(), &options(&own, &own[0])).unwrap();
+    member.wait_ready(PATIENCE).unwrap();
+    (member, dir)
+}
+
 pub fn start(dir: &Path, founders: &[String], own: &str) -> Result<Cluster> {
     Cluster::start(dir, &options(founders, own), Arc::new(Counters::default()))
 }

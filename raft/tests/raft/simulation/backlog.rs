@@ -2,16 +2,15 @@
 
 use super::network::{Network, Port};
 use crate::alone::alone;
-use bytes::Bytes;
+use crate::notes::Notes;
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::consensus::{Members, Node, NodeConfig};
-use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
+use slotcask_raft::machine::{Handler, SnapshotPolicy};
 use slotcask_raft::store::Payload;
 use slotcask_raft::{Entry, GroupId, LogId, RaftLog, RaftLogConfig, Result};
 use slotcask_testing::files::status_kib;
-use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -27,48 +26,6 @@ fn reset_peak() -> u64 {
     slotcask_io::give_back(u64::MAX / 2);
     std::fs::write("/proc/self/clear_refs", "5").unwrap();
     status_kib("VmRSS:") << 10
-}
-
-/// Keeps its position, and the first byte and the length of each command.
-#[derive(Default)]
-struct Notes(Mutex<Applied>, Mutex<Vec<(Option<u8>, usize)>>);
-
-impl StateMachine for Notes {
-    type Ready = ();
-
-    fn applied(&self) -> Result<Applied> {
-        Ok(self.0.lock().unwrap().clone())
-    }
-
-    fn apply(&self, entries: &[Entry]) -> Result<Vec<Bytes>> {
-        for entry in entries {
-            match Payload::decode(&entry.payload)? {
-                Payload::Command(it) => {
-                    self.1.lock().unwrap().push((it.first().copied(), it.len()))
-                }
-                Payload::Members(it) => self.0.lock().unwrap().members = Some((entry.id, it)),
-                _ => {}
-            }
-            self.0.lock().unwrap().last = Some(entry.id);
-        }
-        Ok(vec![Bytes::new(); entries.len()])
-    }
-
-    fn read(&self, _: &[u8]) -> Result<Option<Bytes>> {
-        Ok(None)
-    }
-
-    fn image(&self, _: &Path) -> Result<Applied> {
-        self.applied()
-    }
-
-    fn prepare(&self, _: &Path) -> Result<()> {
-        Ok(())
-    }
-
-    fn install(&self, (): ()) -> Result<Applied> {
-        self.applied()
-    }
 }
 
 /// Starts a sole voter on a log with a backlog. Returns the most bytes that it has held until all was applied.

@@ -1,17 +1,18 @@
 //! The leader's evaluator increments counters while members are killed, lose power and are partitioned. No increment
 //! may be lost or applied twice, and all members must have the same counters at the end.
 
+use super::machine::{disk_after, open_log};
 use super::network::{Network, Port};
 use crate::common::Random;
 use bytes::Bytes;
 use slotcask::{Options, Store};
-use slotcask_io::sim::{CrashPlan, env_of};
+use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::cluster::{Application, Evaluated, Evaluator, Uncommitted};
 use slotcask_raft::consensus::{Members, Node, NodeConfig};
 use slotcask_raft::machine::{Handler, SnapshotPolicy};
 use slotcask_raft::store::{Head, Stamp, TableMachine, WriteSet};
-use slotcask_raft::{Error, GroupId, RaftLog, RaftLogConfig};
+use slotcask_raft::{Error, GroupId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -112,12 +113,7 @@ impl World {
             return Ok(());
         }
         let (id, env) = (machine.id, env_of(machine.id, &machine.disk));
-        let config = RaftLogConfig::default()
-            .segment_size(64 << 10)
-            .size_max(64 << 20)
-            .cache(64, 64 << 10)
-            .background(false);
-        let log = RaftLog::open_in(env.clone(), "/log", config)?;
+        let log = open_log(&env, 64 << 20)?;
         let options = Options::new().log_size(1 << 20).background(false);
         let tables = TableMachine::open(&env, "/machine", options)?;
         let handler = Handler::new(&env, tables, "/snapshots", SnapshotPolicy::default())?;
@@ -151,11 +147,7 @@ impl World {
         let machine = &mut self.machines[at];
         let Some(Running { node, tasks }) = machine.running.take() else { return };
         tasks[0].abort();
-        machine.disk.stop_after(machine.disk.io_count());
-        machine.disk = match power_loss {
-            Some(seed) => machine.disk.crash(&mut CrashPlan::random(seed)),
-            None => machine.disk.after_kill(),
-        };
+        machine.disk = disk_after(&machine.disk, power_loss);
         self.network.wires().nodes.remove(&machine.id);
         self.evaluators.lock().unwrap().remove(&machine.id);
         // Errors of a killed node do not matter.

@@ -4,10 +4,10 @@ use super::network::{Network, Port};
 use super::witness::{Ledger, Quirks, Witness};
 use slotcask::Options;
 use slotcask_io::sim::{CrashPlan, env_of};
-use slotcask_io::{SimDisk, SimOptions};
+use slotcask_io::{Env, SimDisk, SimOptions};
 use slotcask_raft::cluster::upkeep::{self, Health, Surroundings};
 use slotcask_raft::consensus::{Node, NodeConfig};
-use slotcask_raft::machine::{Handler, SnapshotPolicy, StateMachine};
+use slotcask_raft::machine::{Handler, SnapshotPolicy};
 use slotcask_raft::store::StoreMachine;
 use slotcask_raft::{GroupId, RaftLog, RaftLogConfig, Result};
 use std::sync::Arc;
@@ -88,6 +88,18 @@ impl Surroundings for View {
     }
 }
 
+/// Opens a log that flushes only when it is polled.
+pub fn open_log(env: &Env, size_max: u64) -> Result<RaftLog> {
+    let config = RaftLogConfig::default().segment_size(64 << 10).size_max(size_max);
+    RaftLog::open_in(env.clone(), "/log", config.cache(64, 64 << 10).background(false))
+}
+
+/// Stops a disk, and returns what a kill leaves of it, or a power loss with this seed.
+pub fn disk_after(disk: &SimDisk, power_loss: Option<u64>) -> SimDisk {
+    disk.stop_after(disk.io_count());
+    power_loss.map_or_else(|| disk.after_kill(), |seed| disk.crash(&mut CrashPlan::random(seed)))
+}
+
 impl Machine {
     pub fn new(
         (id, seed): (u64, u64),
@@ -108,12 +120,7 @@ impl Machine {
     /// Starts a node with the files on the disk.
     pub async fn start(&mut self) -> Result<String> {
         let env = env_of(self.options.seed, &self.disk);
-        let config = RaftLogConfig::default()
-            .segment_size(64 << 10)
-            .size_max(self.setup.log_size)
-            .cache(64, 64 << 10)
-            .background(false);
-        let log = RaftLog::open_in(env.clone(), "/log", config)?;
+        let log = open_log(&env, self.setup.log_size)?;
         let options = Options::new().log_size(1 << 20).background(false);
         let machine = StoreMachine::open(&env, "/machine", options)?;
         let is_durable = self.setup.are_members;
@@ -150,12 +157,7 @@ impl Machine {
     pub async fn die(&mut self, power_loss: Option<u64>) {
         let Some(node) = self.node.take() else { return };
         self.upkeep.take().inspect(JoinHandle::abort);
-        self.disk.stop_after(self.disk.io_count());
-        let left = match power_loss {
-            Some(seed) => self.disk.crash(&mut CrashPlan::random(seed)),
-            None => self.disk.after_kill(),
-        };
-        self.disk = left;
+        self.disk = disk_after(&self.disk, power_loss);
         self.network.wires().nodes.remove(&self.id);
         // Stop the node's tasks. Their errors do not matter.
         drop(tokio::time::timeout(Duration::from_secs(1), node.stop()).await);

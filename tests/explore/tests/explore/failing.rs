@@ -5,15 +5,15 @@ use slotcask_explore::life::{ROOT, options};
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
 
-fn open(disk: &SimDisk) -> Store {
+pub fn open(disk: &SimDisk) -> Store {
     options(false).open_in(env_of(1, disk), ROOT).unwrap()
 }
 
-fn durable() -> WriteOptions {
+pub fn durable() -> WriteOptions {
     WriteOptions::new().durability(Durability::Sync)
 }
 
-fn seal(store: &Store) {
+pub fn seal(store: &Store) {
     for _ in 0..3 {
         store.rotate().unwrap();
         store.checkpoint().unwrap();

@@ -1,6 +1,7 @@
 //! Operations during which the store is closed or their table is cleared.
 
-use slotcask::{CaskOptions, CaskTable, Durability, Error, Store, WriteOptions};
+use crate::failing::{durable, open, seal};
+use slotcask::{CaskOptions, CaskTable, Error, Store, WriteOptions};
 use slotcask_explore::life::{ROOT, options};
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind, SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
@@ -14,20 +15,12 @@ const PATIENCE: Duration = Duration::from_millis(4);
 /// Timeout for an event that must occur.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-fn open(disk: &SimDisk) -> Store {
-    options(false).open_in(env_of(1, disk), ROOT).unwrap()
-}
-
 fn disk() -> SimDisk {
     SimDisk::new(SimOptions::default())
 }
 
 fn key(n: u32) -> [u8; 4] {
     n.to_le_bytes()
-}
-
-fn durable() -> WriteOptions {
-    WriteOptions::new().durability(Durability::Sync)
 }
 
 /// Creates a data file that is mostly of table `b`, with five records of table `a`.
@@ -43,13 +36,6 @@ fn two_tables(store: &Store, of_a: &WriteOptions) -> (CaskTable, CaskTable) {
     }
     store.sync().unwrap();
     (a, b)
-}
-
-fn seal(store: &Store) {
-    for _ in 0..3 {
-        store.rotate().unwrap();
-        store.checkpoint().unwrap();
-    }
 }
 
 fn void(store: &Store, drops: bool) {

@@ -8,16 +8,8 @@ mod shared;
 mod shared_values;
 mod tables;
 
-use super::trio::{PATIENCE, addresses, options};
+use super::trio::{PATIENCE, options, sole as open};
 use slotcask_raft::as_store as db;
-
-/// A cluster of one member.
-fn open() -> (db::Store, tempfile::TempDir) {
-    let (dir, own) = (tempfile::tempdir().unwrap(), addresses(1));
-    let member = db::Store::open(dir.path(), &options(&own, &own[0])).unwrap();
-    member.wait_ready(PATIENCE).unwrap();
-    (member, dir)
-}
 
 fn reopen(member: &db::Store, dir: &std::path::Path) -> db::Store {
     let own = [member.status().members.remove(0).address];
