@@ -74,28 +74,12 @@ impl SlotBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use slotcask_format::schema::{Placement, TableKind};
-
-    fn schema(slot_count_max: u32) -> TableSchema {
-        TableSchema {
-            name: "t".to_owned(),
-            kind: TableKind::Fixed,
-            placement: Placement::Hashed,
-            key_len: 16,
-            value_len: 64,
-            deadlines: false,
-            ordered: false,
-            slot_count_max,
-            compression: None,
-            rows_max: None,
-            size_max: None,
-        }
-    }
+    use slotcask_testing::schema::fixed_schema;
 
     #[test]
     fn gives_exactly_the_maximum() {
         for max in [1, 63, 64, 100, 1000, 4001] {
-            let budget = SlotBudget::new(&schema(max));
+            let budget = SlotBudget::new(&fixed_schema(16, 64, max));
             let mut total = 0;
             loop {
                 let grant = budget.take();
@@ -112,7 +96,7 @@ mod tests {
 
     #[test]
     fn more_in_use_than_allowed_leaves_nothing() {
-        let budget = SlotBudget::new(&schema(10));
+        let budget = SlotBudget::new(&fixed_schema(16, 64, 10));
         budget.take_used(12);
         assert_eq!(budget.take(), 0);
     }

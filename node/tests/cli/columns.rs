@@ -72,7 +72,7 @@ fn columns_without_a_name() {
 #[test]
 fn what_may_be_meant_otherwise_is_said() {
     let said = |more: &[&str], text: &str, what: &str| {
-        load(&Place::with_cask(), more, text).exits(0).says(what);
+        Place::with_cask().load(more, text).exits(0).says(what);
     };
     said(&CSV, "id,age\nann,41\nbob,37\n", "line 1 reads like a header");
     said(&CSV, "k,v,\na,b,\n", "all lines end with a comma");

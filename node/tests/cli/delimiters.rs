@@ -46,7 +46,7 @@ fn semicolons_are_not_read_as_a_part_of_the_key() {
     let place = Place::with_cask();
     place.load(&csv, "ann;hello, world\n").exits(0).says("its keys hold a semicolon");
     assert_eq!(rows(&["--format", "csv", "--delimiter", ","], "1;3,50\n"), "1;3\t50\n");
-    let quiet = load(&Place::with_cask(), &csv, "k1,one; two\n\"a;b\",c\n").exits(0);
+    let quiet = Place::with_cask().load(&csv, "k1,one; two\n\"a;b\",c\n").exits(0);
     assert_eq!(quiet.stderr, "");
 }
 
@@ -69,6 +69,6 @@ fn a_quote_that_the_next_one_closes_is_named_with_its_line() {
     let run = place.load(&["--format", "csv"], text).fails(2);
     run.says("line 2: text follows a closing quote in line 4");
     assert_eq!(place.scan(), "zoe\t1\n");
-    let blank = load(&Place::with_cask(), &["--format", "csv"], "ann, \"one, two\"\n").fails(2);
+    let blank = Place::with_cask().load(&["--format", "csv"], "ann, \"one, two\"\n").fails(2);
     blank.says("a blank stands before an opening quote in line 1");
 }

@@ -109,4 +109,4 @@ mod waiters;
 mod waiting;
 mod watching;
 
-use slotcask_testing::{addresses, alone, planted, relays, skip};
+use slotcask_testing::{addresses, planted, relays, skip};

@@ -2,7 +2,7 @@
 //! error, and other sessions are not affected.
 
 use crate::common::{
-    PATIENCE, caught_up, env, fill, follow, follow_with, follower, leader, loopback, serve,
+    PATIENCE, caught_up, connect, env, fill, follow, follow_with, follower, leader, loopback, serve,
 };
 use slotcask_format::StoreId;
 use slotcask_format::history::EpochKind;
@@ -56,9 +56,7 @@ fn is_code(end: &SessionEnd, wanted: ErrorCode) -> bool {
 #[test]
 fn what_is_no_frame_is_named_and_followers_go_on() {
     let (store, copy) = (leader(1), follower(1));
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 1);
+    let (server, client) = connect(&store, &copy, 1);
     let frame = |is: fn(&FrameError) -> bool| move |end: &SessionEnd| matches!(end, SessionEnd::Frame(error) if is(error));
     refused(&server, b"GET / HTTP/1.1\r\n", frame(|error| *error == FrameError::Http));
     refused(&server, &[0x16, 3, 1, 2, 0, 1], frame(|error| *error == FrameError::Tls));
@@ -227,9 +225,7 @@ fn other_machines_need_a_secret() {
 #[test]
 fn a_stop_ends_sessions_that_wait_and_may_be_called_twice() {
     let (store, copy) = (leader(2), follower(1));
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 2);
+    let (server, client) = connect(&store, &copy, 2);
     server.stop();
     server.stop();
     assert!(TcpStream::connect(server.address()).is_err(), "nobody listens any more");

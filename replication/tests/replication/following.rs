@@ -1,24 +1,22 @@
 //! A follower receives an image and then the log, and resumes from its position after every interruption.
 
 use crate::common::{
-    PATIENCE, STORE, caught_up, epochs, fill, follow, follow_with, follower, leader, loopback,
-    serve,
+    PATIENCE, STORE, caught_up, connect, epochs, fill, follow, follow_with, follower, leader,
+    loopback, serve,
 };
 use slotcask_format::history::EpochKind;
 use slotcask_format::schema::DdlAction;
 use slotcask_replication::client::{ClientOptions, ShardStatus};
 use slotcask_replication::memory::MemoryStore;
 use slotcask_replication::progress::NotEnoughReplicas;
-use slotcask_replication::store::{FollowerStore, LeaderStore};
+use slotcask_replication::store::LeaderStore;
 use std::time::Duration;
 
 #[test]
 fn an_empty_follower_gets_an_image_and_then_the_log() {
     let (store, copy) = (leader(3), follower(1));
     fill(&store, 3, 0, 500);
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 3);
+    let (_server, client) = connect(&store, &copy, 3);
     fill(&store, 3, 500, 500);
     caught_up(&client, &store, &copy, 3);
     assert_eq!(epochs(&copy), epochs(&store));
@@ -43,9 +41,7 @@ fn a_write_waits_for_followers_that_have_it_durable() {
 fn a_follower_that_was_away_goes_on_where_it_was() {
     let (store, copy) = (leader(2), follower(1));
     fill(&store, 2, 0, 100);
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 2);
+    let (server, client) = connect(&store, &copy, 2);
     client.stop();
     client.stop();
     copy.crash();
@@ -64,9 +60,7 @@ fn a_follower_that_was_away_goes_on_where_it_was() {
 fn a_follower_connects_again_by_itself() {
     let (store, copy) = (leader(2), follower(1));
     fill(&store, 2, 0, 10);
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 2);
+    let (server, client) = connect(&store, &copy, 2);
     let mut options = loopback();
     options.address = server.address();
     drop(server);
@@ -81,9 +75,7 @@ fn a_follower_connects_again_by_itself() {
 fn a_follower_that_fell_behind_gets_an_image() {
     let (store, copy) = (leader(1), follower(1));
     fill(&store, 1, 0, 100);
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 1);
+    let (server, client) = connect(&store, &copy, 1);
     drop(client);
     fill(&store, 1, 100, 100);
     store.forget(0, 150);
@@ -95,9 +87,7 @@ fn a_follower_that_fell_behind_gets_an_image() {
 #[test]
 fn an_epoch_that_begins_in_a_session_reaches_idle_shards() {
     let (store, copy) = (leader(3), follower(1));
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 3);
+    let (_server, client) = connect(&store, &copy, 3);
     store.lead(EpochKind::Reopened, [2; 16]);
     // Only one shard has records of the new epoch. The others must still pass its barrier.
     fill(&store, 1, 0, 10);
@@ -108,9 +98,7 @@ fn an_epoch_that_begins_in_a_session_reaches_idle_shards() {
 #[test]
 fn changes_of_the_catalogue_pass_when_all_shards_have_reached_them() {
     let (store, copy) = (leader(3), follower(1));
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 3);
+    let (_server, client) = connect(&store, &copy, 3);
     for number in 1..=5 {
         fill(&store, 3, 0, 20);
         store.change_catalogue(number, 1, DdlAction::Clear, &[0, 1, 2]);
@@ -123,9 +111,7 @@ fn changes_of_the_catalogue_pass_when_all_shards_have_reached_them() {
 #[test]
 fn a_change_that_a_stop_of_the_leader_cut_short_does_not_stop_the_follower() {
     let (store, copy) = (leader(2), follower(1));
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 2);
+    let (server, client) = connect(&store, &copy, 2);
     client.stop();
     // The change comes before the new epoch on one shard, and after it on the other.
     store.change_catalogue(1, 1, DdlAction::Clear, &[0]);
@@ -178,9 +164,7 @@ fn an_old_leader_applies_a_change_of_the_catalogue_with_the_number_of_its_lost_o
 #[test]
 fn an_image_of_an_empty_store_is_complete() {
     let (store, copy) = (MemoryStore::create(STORE, [1; 16], 1), follower(1));
-    let server = serve(&store, loopback());
-    let client = follow(&copy, server.address(), None);
-    caught_up(&client, &store, &copy, 1);
+    let (_server, _client) = connect(&store, &copy, 1);
     assert!(copy.contents(0).is_empty());
 }
 

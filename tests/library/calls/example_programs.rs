@@ -10,9 +10,9 @@ mod queue;
 #[expect(dead_code, reason = "its main is not run here")]
 mod sessions;
 
-use crate::alone::test_name;
+use crate::alone::child_test;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 const DIRECTORY: &str = "SLOTCASK_QUEUE_DIRECTORY";
 const ALL_DONE: &str = "0 jobs left, 10000 results, 10000 of them once";
@@ -51,13 +51,7 @@ fn worker_process() {
 fn each_job_is_done_once_though_workers_are_killed() {
     let dir = tempfile::tempdir().unwrap();
     let start = || {
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args([
-            "--exact",
-            &test_name(module_path!(), "worker_process"),
-            "--ignored",
-            "--nocapture",
-        ]);
+        let mut command = child_test(module_path!(), "worker_process");
         command.env(DIRECTORY, dir.path().join("store")).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);

@@ -4,14 +4,13 @@
 #[expect(dead_code, reason = "its main is not run here")]
 mod tour;
 
-use crate::alone::test_name;
+use crate::alone::child_test;
 use crate::common::real_store;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use slotcask::{Options, TableOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use tour::input::parse;
 
 fn directory() -> PathBuf {
@@ -40,8 +39,7 @@ fn leader_that_loses_a_row() {
 fn run(leader: &str, text: Option<&str>) -> tour::Result<String> {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(text.unwrap_or_default().as_bytes()).unwrap();
-    let mut program = Command::new(std::env::current_exe().unwrap());
-    program.args(["--exact", &test_name(module_path!(), leader), "--ignored", "--nocapture"]);
+    let mut program = child_test(module_path!(), leader);
     let mut out = Vec::new();
     let result = tour::run(text.map(|_| file.path()), &mut program, &mut out);
     let (_, directory) = program.get_envs().next().unwrap();

@@ -2,12 +2,12 @@
 //! them. Expiry is exact across openings, crashes and changes of the clock. Expiry times can be read, changed and
 //! removed.
 
-use crate::common::{ROOT, Running, World, both_kinds, first_shard, settle, store_with, tiny};
+use crate::common::{
+    Running, World, both_kinds, first_shard, real_store, settle, store_with, tiny,
+};
 use slotcask::{CaskOptions, CaskTable, Error, Expiry, Options, Result, Table};
 use slotcask::{FixedMap, TableOptions, WriteOptions};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Clock, Env, SimDisk, SimOptions, SystemClock};
-use std::sync::Arc;
+use slotcask_io::{Clock, SimDisk, SystemClock};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -281,12 +281,9 @@ fn a_clock_that_is_set_moves_no_deadline_and_brings_nothing_back() {
 #[test]
 fn what_vanishes_is_taken_out_soon_after_an_opening_whose_clock_is_behind() {
     for killed in [false, true] {
-        let disk = SimDisk::new(SimOptions::default());
-        let clock = Arc::new(SimClock::new());
-        let open = |disk: &SimDisk| {
-            let env = Env { clock: clock.clone(), ..env_of(1, disk) };
-            tiny(2).open_in(env, ROOT).unwrap()
-        };
+        let world = World::new(tiny(2));
+        let (disk, clock) = (world.disk.clone(), &world.clock);
+        let open = |disk: &SimDisk| world.on(disk.clone()).open();
         let store = open(&disk);
         let pinned = TableOptions::fixed(4, 4).deadlines(true).pinned(0);
         let tables = [
@@ -470,9 +467,8 @@ fn on_a_real_disk_with_threads_what_vanished_is_taken_out_by_itself() {
 #[test]
 fn deadlines_move_atomically_beside_other_writers() {
     // Writers increment counters by compare-and-swap, while expiry times change and merges run. No increment is lost.
-    let dir = tempfile::tempdir().unwrap();
     let options = Options::new().shards(1).durability(slotcask::Durability::Buffered);
-    let store = options.open(dir.path().join("db")).unwrap();
+    let (_dir, store) = real_store(options);
     let fixed = store.create_table("f", TableOptions::fixed(4, 4).deadlines(true)).unwrap();
     let cask = store.create_cask("c", &CaskOptions::new()).unwrap();
     for table in [Any::Fixed(fixed), Any::Cask(cask)] {

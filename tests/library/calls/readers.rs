@@ -1,6 +1,6 @@
 //! Readers that take no shard lock still see each batch whole, and their handles still keep the store open.
 
-use crate::common::{ROOT, table, tiny, world};
+use crate::common::{ROOT, real_store, table, tiny, world};
 use slotcask::{CaskOptions, Durability, Error, Options, Result, Store, Transaction, WriteOptions};
 use slotcask_io::SimDisk;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -10,8 +10,7 @@ const BETWEEN: u64 = 20;
 
 #[test]
 fn transactions_and_large_ranges_never_see_a_part_of_a_batch() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = Options::new().durability(Durability::Buffered).open(dir.path().join("s")).unwrap();
+    let (_dir, store) = real_store(Options::new().durability(Durability::Buffered));
     let (fixed, large) = (table(&store, "fixed"), store.large("large").unwrap());
     let cask = store.create_cask("cask", &CaskOptions::new().ordered(true)).unwrap();
     let key = |number: u64| number.to_le_bytes();

@@ -1,9 +1,7 @@
 //! A snapshot takes no shard lock, and writers learn of it later. It is still one moment on all shards.
 
-use crate::common::{ROOT, tiny};
+use crate::common::{World, tiny};
 use slotcask::{CaskOptions, Durability, Map, Options, Result, Store};
-use slotcask_io::sim::env_of;
-use slotcask_io::{SimDisk, SimOptions};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,8 +12,7 @@ const MEMBERS: u64 = 5;
 type Rows = Map<(u64, u64), u64>;
 
 fn simulated(options: Options) -> Store {
-    let disk = SimDisk::new(SimOptions::default());
-    options.durability(Durability::Buffered).open_in(env_of(1, &disk), ROOT).unwrap()
+    World::new(options.durability(Durability::Buffered)).open()
 }
 
 /// One writer counts in single puts, and another replaces the oldest member of a group in both kinds of maps.

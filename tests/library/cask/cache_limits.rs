@@ -1,13 +1,12 @@
 //! Cask tables that serve as caches: their limits hold under random writes, and rows that are in use stay longer.
 
-use crate::common::{ROOT, Random, crash_keeping_all, real_store, reopen, store, tiny, with_seeds};
-use slotcask::watch::{EventKind, Previous};
-use slotcask::{
-    CacheLimits, CaskOptions, CaskTable, Eviction, Follower, FollowerOptions, Leader,
-    LeaderOptions, Options, Store, WriteOptions,
+#[cfg(feature = "replication")]
+use crate::common::copies::{follow_to_end, lead};
+use crate::common::{
+    Random, crash_keeping_all, real_store, reopen, store, store_with, tiny, with_seeds,
 };
-use slotcask_io::sim::env_of;
-use slotcask_io::{SimDisk, SimOptions};
+use slotcask::watch::{EventKind, Previous};
+use slotcask::{CacheLimits, CaskOptions, CaskTable, Eviction, Options, Store, WriteOptions};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -22,8 +21,7 @@ fn rows(table: &CaskTable) -> BTreeMap<Vec<u8>, Vec<u8>> {
 }
 
 fn store_with_large_log(seed: u64) -> Store {
-    let disk = SimDisk::new(SimOptions::default());
-    tiny(1).segment_size(1 << 20).log_size(8 << 20).open_in(env_of(seed, &disk), ROOT).unwrap()
+    store_with(seed, tiny(1).segment_size(1 << 20).log_size(8 << 20)).0
 }
 
 /// Size of a row as the limit counts it, without rounding.
@@ -222,8 +220,7 @@ fn options() -> Options {
 
 #[test]
 fn a_follower_and_a_backup_have_the_rows_of_the_leader() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path().join("leader")).unwrap();
+    let (dir, store) = real_store(options());
     let table = store.create_cask("cache", &CaskOptions::new().rows_max(500)).unwrap();
     let buffered = WriteOptions::new().durability(slotcask::Durability::Buffered);
     let put = |store: &Store, numbers: std::ops::Range<u64>| {
@@ -231,11 +228,9 @@ fn a_follower_and_a_backup_have_the_rows_of_the_leader() {
         numbers.for_each(|number| table.put_with(key(number), "value", &buffered).unwrap());
     };
     put(&store, 0..1_000);
-    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
-    let following = FollowerOptions::new().store(options());
+    let leader = lead(&store);
     let copy = dir.path().join("copy");
-    let follower = Follower::start(&copy, leader.address().to_string(), following).unwrap();
-    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+    let follower = follow_to_end(&copy, &leader, options());
     put(&store, 1_000..3_000);
     store.sync().unwrap();
     leader.wait_replicas(1, PATIENCE).unwrap();

@@ -1,6 +1,6 @@
 //! The value cache: reads of cached values need no disk, even after a merge or a put has replaced their records.
 
-use crate::common::{ROOT, tiny};
+use crate::common::{ROOT, store_with, tiny};
 use slotcask::{CaskOptions, CaskTable, Store, WriteOptions};
 use slotcask_io::sim::{OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
@@ -69,8 +69,7 @@ fn a_value_that_was_read_stays_cached_when_it_is_put_again() {
 
 #[test]
 fn what_was_written_is_read_from_memory() {
-    let disk = SimDisk::new(SimOptions::default());
-    let store = tiny(1).open_in(env_of(1, &disk), ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(1));
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     let value = |number: u8, round: u8| vec![number ^ round; 100 + usize::from(number)];
     for round in 0..4 {
@@ -98,8 +97,7 @@ fn what_was_written_is_read_from_memory() {
 
 #[test]
 fn more_than_the_cache_holds_is_written_and_read_all_the_same() {
-    let disk = SimDisk::new(SimOptions::default());
-    let store = tiny(1).value_cache(64 << 10).open_in(env_of(1, &disk), ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(1).value_cache(64 << 10));
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     for number in 0..250_u8 {
         table.put([number], [number; 300]).unwrap();

@@ -3,8 +3,8 @@
 
 use crate::common::{ROOT, b, crash, fill_disk, limited_world, tiny};
 use slotcask::{CaskOptions, CaskTable, Error, Options, Store};
+use slotcask_io::SimDisk;
 use slotcask_io::sim::env_of;
-use slotcask_io::{Disk, SimDisk};
 use std::collections::BTreeMap;
 
 type Model = BTreeMap<u64, Vec<u8>>;

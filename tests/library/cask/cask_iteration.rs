@@ -3,6 +3,7 @@
 
 use crate::common::{store_with, tiny};
 use slotcask::{CaskTable, Durability};
+use slotcask_testing::wait::Stop;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,14 +12,6 @@ const KEYS: u32 = 50_000;
 /// Number of keys that are overwritten or deleted all the time.
 const HOT: u32 = 100;
 const ITERATIONS: usize = 3;
-
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
 
 fn key(number: u32) -> [u8; 4] {
     number.to_le_bytes()

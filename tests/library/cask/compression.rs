@@ -1,16 +1,12 @@
 //! Tables with compressed values. All reads return the original values, also after openings, the tables need less
 //! space, and a build without the compression reports that it cannot open them.
 
-use crate::common::{seal, store_with};
-
 #[cfg(feature = "lz4")]
 mod with {
-    use crate::common::{ROOT, b, crash, reopen, tiny, world};
+    use crate::common::{ROOT, b, crash, reopen, seal, store_with, timed_world, tiny, world};
     use slotcask::{CaskOptions, CaskTable, Compression, Error, Options, Store, WriteOptions};
-    use slotcask_io::Env;
-    use slotcask_io::sim::{SimClock, env_of};
+    use slotcask_io::sim::env_of;
     use std::collections::BTreeMap;
-    use std::sync::Arc;
     use std::time::Duration;
 
     fn options() -> CaskOptions {
@@ -103,9 +99,7 @@ mod with {
 
     #[test]
     fn expired_values_go() {
-        let (env, _disk) = world(2);
-        let clock = Arc::new(SimClock::new());
-        let env = Env { clock: clock.clone(), ..env };
+        let (env, _disk, clock) = timed_world(2);
         let store = tiny(1).open_in(env, ROOT).unwrap();
         let table = store.create_cask("c", &options()).unwrap();
         let soon = WriteOptions::new().ttl(Duration::from_millis(1));

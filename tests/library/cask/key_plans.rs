@@ -1,9 +1,9 @@
 //! Scans of keys that are not in memory follow the files, and still return each key exactly once.
 
-use crate::common::{ROOT, seal, tiny};
+use crate::common::{ROOT, seal, timed_world, tiny};
 use slotcask::{CaskTable, Durability, KeyPages, Store};
-use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask_io::SimDisk;
+use slotcask_io::sim::{OpFilter, OpKind, SimClock};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,11 +46,10 @@ impl Scan {
 
 impl Cold {
     fn new(shards: u32, len: u32) -> Self {
-        let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::new(SimClock::new()));
+        let (env, disk, clock) = timed_world(1);
         let options = tiny(shards).segment_size(256 << 10).log_size(u64::from(shards) << 21);
         let options = options.durability(Durability::Buffered).value_cache(0);
-        let store =
-            options.open_in(Env { clock: clock.clone(), ..env_of(1, &disk) }, ROOT).unwrap();
+        let store = options.open_in(env, ROOT).unwrap();
         let table = store.cask("t").unwrap();
         let cold = Self { disk, clock, store, pages: table.key_pages(), table };
         cold.put(0..len);

@@ -1,6 +1,6 @@
 //! Stores without a size for their cache share one amount of memory. Here they get a small pool with a simulated clock.
 
-use crate::common::ROOT;
+use crate::common::{ROOT, store_with};
 use slotcask::{CaskOptions, Durability, Options, Store, VALUE_CACHE_DEFAULT};
 use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
 use slotcask_io::{CachePool, SimDisk, SimOptions};
@@ -71,8 +71,7 @@ impl Process {
 
 impl Tenant {
     fn new(options: Options, kind: Kind, rows: u32) -> Self {
-        let disk = SimDisk::new(SimOptions::default());
-        let store = options.open_in(env_of(1, &disk), ROOT).unwrap();
+        let (store, disk) = store_with(1, options);
         let rows_of = || (0..rows).map(|row| (row.to_le_bytes(), [row as u8; 500]));
         if kind == Kind::Large {
             let table = store.large("t").unwrap();

@@ -8,14 +8,11 @@ mod loads;
 mod merges;
 mod readers;
 
-use crate::common::{ROOT, Random, seal, tiny};
+use crate::common::{ROOT, Random, World, seal, tiny};
 use crate::planted;
 use slotcask::{CaskOptions, CaskTable, Durability, Options, Store, tools};
-use slotcask_io::sim::{SimClock, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 const SEGMENT: u64 = 128 << 10;
 
@@ -114,35 +111,10 @@ fn paged(page: impl Fn(u64) -> slotcask::Result<(Vec<Vec<u8>>, u64)>) -> Vec<Vec
     keys
 }
 
-/// A simulated disk and clock, and the options of the store on them.
-struct World {
-    disk: SimDisk,
-    clock: Arc<SimClock>,
-    options: Options,
-}
-
+/// A world whose store has the table `c`.
 impl World {
-    fn new(options: Options) -> Self {
-        let disk = SimDisk::new(SimOptions::default());
-        Self { disk, clock: Arc::new(SimClock::new()), options }
-    }
-
-    /// The same world with another disk.
-    fn on(&self, disk: SimDisk) -> Self {
-        Self { disk, clock: self.clock.clone(), options: self.options.clone() }
-    }
-
-    /// The world after a power loss that keeps only synced writes.
-    fn crashed(&self) -> Self {
-        self.on(crate::common::crash(&self.disk))
-    }
-
-    fn env(&self) -> Env {
-        Env { clock: self.clock.clone(), ..env_of(1 + self.disk.io_count(), &self.disk) }
-    }
-
     fn create(&self, table: &CaskOptions) -> (Store, CaskTable) {
-        let store = self.options.clone().open_in(self.env(), ROOT).unwrap();
+        let store = self.open();
         let table = store.create_cask("c", table).unwrap();
         (store, table)
     }
@@ -152,7 +124,7 @@ impl World {
         store.open_cask("c").map(|table| (store, table))
     }
 
-    fn open(&self) -> (Store, CaskTable) {
+    fn open_table(&self) -> (Store, CaskTable) {
         self.open_at(ROOT).unwrap()
     }
 
@@ -194,7 +166,7 @@ impl World {
     fn compare_and_close(&self, (store, table): (Store, CaskTable), rows: &Rows) {
         compare(&table, rows);
         store.sync().unwrap();
-        compare(&self.crashed().open().1, rows);
+        compare(&self.crashed().open_table().1, rows);
         store.close().unwrap();
         drop((store, table));
         self.assert_clean();
@@ -206,7 +178,7 @@ impl World {
             options: self.options.clone().value_cache(8 << 20),
             ..self.on(self.disk.fork())
         };
-        compare(&cached.open().1, rows);
+        compare(&cached.open_table().1, rows);
     }
 }
 

@@ -30,7 +30,7 @@ impl World {
     }
 
     pub fn env(&self) -> Env {
-        Env { clock: self.clock.clone(), ..env_of(1, &self.disk) }
+        Env { clock: self.clock.clone(), ..env_of(1 + self.disk.io_count(), &self.disk) }
     }
 
     pub fn open(&self) -> Store {

@@ -32,8 +32,7 @@ fn copies(store: &Store, dir: &TempDir) -> bool {
 
 /// A store with `rows` bytes of rows, whose follower has caught up and left.
 fn led(options: Options, rows: usize) -> (Store, TempDir) {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options.open(dir.path().join("leader")).unwrap();
+    let (dir, store) = real_store(options);
     let table = store.cask("rows").unwrap();
     (0..=rows / 1000).for_each(|key| table.put(key.to_le_bytes(), [1; 1000]).unwrap());
     assert!(copies(&store, &dir));
@@ -73,8 +72,7 @@ fn a_follower_resumes_after_plain_openings_and_the_history_then_leaves() {
 
 #[test]
 fn a_copy_that_has_never_reported_its_position_resumes() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path().join("leader")).unwrap();
+    let (dir, store) = real_store(options());
     churn(&store, 0);
     let leader = lead(&store);
     // The opening returns when the copy is complete, usually before the copy has connected again.

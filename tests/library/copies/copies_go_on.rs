@@ -13,6 +13,7 @@ use slotcask_replication::follower::{
     FollowerEffect, FollowerEvent, FollowerLimits, FollowerSession,
 };
 use slotcask_replication::leader::{LeaderEffect, LeaderEvent, LeaderLimits, LeaderSession};
+use slotcask_replication::store::LeaderStore;
 use slotcask_replication::wire::{BATCH_IMAGE, BATCH_IMAGE_LOG, ErrorCode, ErrorFrame, Frame};
 use slotcask_replication::work::{FollowerWork, LeaderWork};
 use std::collections::VecDeque;
@@ -515,7 +516,7 @@ fn a_former_leader_undoes_what_its_new_one_lacks() {
 fn whatever_fails_while_it_undoes_them_the_next_start_goes_on() {
     let (disk, leader) = parted(3);
     let mut former = Process::start(&disk, 4);
-    let cuts = moments_during(&disk, || former.finish(&leader));
+    let cuts = moments_during(&disk, || _ = former.finish(&leader));
     assert!(cuts.len() > 20);
     for cut in cuts.iter().step_by(3) {
         for disk in [cut.after_kill(), cut.crash(&mut slotcask_io::sim::CrashPlan::keep_none())] {

@@ -4,7 +4,7 @@ mod promoted;
 mod refusals;
 mod renames;
 
-use crate::common::assert_says;
+use crate::common::{assert_says, real_store};
 use crate::layers::{run, until};
 use parking_lot::Mutex;
 use slotcask::{
@@ -41,8 +41,7 @@ fn any_port() -> LeaderOptions {
 
 impl Pair {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let store = options().shards(4).open(dir.path().join("leader")).unwrap();
+        let (dir, store) = real_store(options().shards(4));
         store.map::<u32, u64>("prices").unwrap().put_many(&[(1, 10), (2, 20)]).unwrap();
         let leader = Leader::start(&store, any_port()).unwrap();
         // The leader decides the number of shards, and so the least size of the log.
@@ -374,8 +373,7 @@ fn a_wait_ends_when_the_follower_has_failed() {
 
 #[test]
 fn only_the_first_copy_needs_the_leader() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path().join("leader")).unwrap();
+    let (dir, store) = real_store(options());
     store.map::<u32, u64>("prices").unwrap().put(&1, &10).unwrap();
     let secret = Secret::new(b"sixteen bytes or more").unwrap();
     let leader = Leader::start(&store, any_port().secret(secret.clone())).unwrap();

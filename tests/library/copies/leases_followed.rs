@@ -1,10 +1,8 @@
 //! Leases on a follower. A follower expires no leases. After its promotion, each lease restarts with its full time to
 //! live.
 
-use slotcask::{
-    CaskOptions, Error, Follower, FollowerOptions, Leader, LeaderOptions, LeaseId, Lock, Options,
-    Store, WriteOptions,
-};
+use crate::common::copies::{follow, lead};
+use slotcask::{CaskOptions, Error, LeaseId, Lock, Options, Store, WriteOptions};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -38,12 +36,9 @@ fn a_follower_ends_no_lease_and_a_promoted_one_does() {
     for key in 0..20_u8 {
         table.put_with([key], "1", &WriteOptions::new().lease(id)).expect("a write");
     }
-    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into()));
-    let leader = leader.expect("a leader");
+    let leader = lead(&store);
     let copy = dir.path().join("copy");
-    let follower_options = FollowerOptions::new().store(options());
-    let follower = Follower::start(&copy, leader.address().to_string(), follower_options);
-    let follower = follower.expect("a follower");
+    let follower = follow(&copy, &leader, options());
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     // The follower receives this lease through the log.
     let short = LeaseId::new(6).expect("an id");

@@ -1,17 +1,16 @@
 //! A resharded copy can be opened only once it is complete. The test cuts the power at every disk call.
 
-use crate::common::{ROOT, b, table, tiny};
+use crate::common::{ROOT, b, store_with, table, tiny};
 use slotcask::{Error, Options, tools};
+use slotcask_io::SimDisk;
 use slotcask_io::sim::{CrashPlan, env_of};
-use slotcask_io::{SimDisk, SimOptions};
 use std::path::Path;
 
 const TO: &str = "/copy";
 const ROWS: u64 = 50;
 
 fn source() -> SimDisk {
-    let disk = SimDisk::new(SimOptions::default());
-    let store = tiny(2).open_in(env_of(1, &disk), ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(2));
     let (slots, pages) = (table(&store, "slots"), store.cask("pages").unwrap());
     for n in 0..ROWS {
         slots.put(b(n), b(n)).unwrap();

@@ -1,17 +1,16 @@
 //! After a kill or a power cut, a new store is whole or does not open, and a repeat completes it.
 
-use crate::common::{ROOT, b, tiny};
+use crate::common::{ROOT, b, store_with, tiny};
 use slotcask::driven::directory::Target;
 use slotcask::{Error, Options, Result, tools};
 use slotcask_io::sim::{CrashPlan, env_of};
-use slotcask_io::{Disk, Env, SimDisk, SimOptions};
+use slotcask_io::{Disk, Env, SimDisk};
 use std::path::Path;
 
 const TO: &str = "/volume/copy";
 
 fn source() -> SimDisk {
-    let disk = SimDisk::new(SimOptions::default());
-    let store = tiny(1).open_in(env_of(1, &disk), ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(1));
     (0..20).for_each(|n| store.cask("t").unwrap().put(b(n), b(n)).unwrap());
     store.close().unwrap();
     disk

@@ -1,6 +1,7 @@
 //! Watches on followers, also while a follower is copied again from its leader, and after its promotion.
 
 use crate::common::copies::{follow_to_end, lead};
+use crate::common::real_store;
 use slotcask::watch::{CancelReason, Event, EventKind, Previous, Watcher};
 use slotcask::{CaskOptions, Error, Options, Table, TableOptions, WriteOptions};
 use std::time::Duration;
@@ -34,8 +35,7 @@ fn take(watcher: &mut Watcher, count: usize) -> Vec<u64> {
 
 #[test]
 fn a_position_holds_on_another_copy_and_after_its_promotion() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = options().open(dir.path().join("leader")).expect("a store");
+    let (dir, store) = real_store(options());
     let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
     let leader = lead(&store);
     let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
@@ -64,8 +64,7 @@ fn a_position_holds_on_another_copy_and_after_its_promotion() {
 
 #[test]
 fn a_copy_that_lacks_what_was_told_says_so() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = options().open(dir.path().join("leader")).expect("a store");
+    let (dir, store) = real_store(options());
     let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
     put(&table, 0..20);
     let leader = lead(&store);
@@ -86,8 +85,7 @@ fn a_copy_that_lacks_what_was_told_says_so() {
 
 #[test]
 fn a_follower_reports_expired_keys_as_its_leader_does() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = options().open(dir.path().join("leader")).expect("a store");
+    let (dir, store) = real_store(options());
     let fixed = TableOptions::fixed(1, 1).deadlines(true);
     let fixed = store.create_table("fixed", fixed).expect("a table");
     let cask = store.create_cask("cask", &CaskOptions::new()).expect("a table");
@@ -119,8 +117,7 @@ fn a_follower_reports_expired_keys_as_its_leader_does() {
 
 #[test]
 fn a_follower_learns_expired_keys_of_a_leader_without_watchers() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = options().open(dir.path().join("leader")).expect("a store");
+    let (dir, store) = real_store(options());
     let cask = store.create_cask("cask", &CaskOptions::new()).expect("a table");
     let leader = lead(&store);
     let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
@@ -134,8 +131,7 @@ fn a_follower_learns_expired_keys_of_a_leader_without_watchers() {
 
 #[test]
 fn quiet_watchers_resume_on_a_promoted_copy_that_lacks_only_other_changes() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = options().open(dir.path().join("leader")).expect("a store");
+    let (dir, store) = real_store(options());
     let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
     let (other, leader) = (store.cask("other").unwrap(), lead(&store));
     let follower = follow_to_end(&dir.path().join("copy"), &leader, options());

@@ -1,7 +1,7 @@
 //! A process is killed, the next one recovers the store, and then the power fails. Unsynced writes of the first process
 //! may be lost.
 
-use crate::common::{ROOT, b, tiny};
+use crate::common::{ROOT, b, store_with, tiny};
 use slotcask::{Durability, Store, TableOptions};
 use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{SimDisk, SimOptions};
@@ -33,8 +33,7 @@ fn open(disk: &SimDisk) -> slotcask::Result<Store> {
 /// record. That process is killed too, and the power fails in the third one.
 #[test]
 fn a_record_that_a_killed_opening_wrote_again_is_kept() {
-    let disk = SimDisk::new(SimOptions::default());
-    let store = tiny(1).durability(Durability::Buffered).open_in(env_of(1, &disk), ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(1).durability(Durability::Buffered));
     let t = store.create_table("t", TableOptions::fixed(8, 8)).unwrap();
     t.put(b(1), b(1)).unwrap();
     store.sync().unwrap();

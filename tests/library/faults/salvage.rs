@@ -1,7 +1,7 @@
 //! `tools::salvage` recovers all rows of an intact store, and of a damaged one all rows except those that the damage
 //! touches.
 
-use crate::common::{ROOT, Random, tiny};
+use crate::common::{ROOT, Random, store_with, tiny};
 use slotcask::tools::salvage;
 use slotcask::{CaskOptions, Options, Store, TableOptions};
 use slotcask_format::sorted::{
@@ -197,8 +197,7 @@ fn damage_costs_what_it_touches_and_invents_nothing() {
 
 #[test]
 fn maps_keep_their_types_and_lost_files_are_said() {
-    let disk = SimDisk::new(SimOptions::default());
-    let store = tiny(1).open_in(env_of(1, &disk), ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(1));
     store.map::<u64, u64>("numbers").unwrap().put(&7, &8).unwrap();
     let text = store.map::<String, String>("text").unwrap();
     text.put("a", "b").unwrap();

@@ -1,17 +1,16 @@
 //! `tools::salvage` with files that are missing, truncated, or older than the others.
 
-use crate::common::{ROOT, files_named, reopen, tiny};
+use crate::common::{ROOT, files_named, reopen, store_with, tiny};
 use slotcask::tools::{SalvageReport, salvage};
 use slotcask::{CaskOptions, CaskTable, Error, Options, Store};
+use slotcask_io::SimDisk;
 use slotcask_io::sim::env_of;
-use slotcask_io::{SimDisk, SimOptions};
 use std::path::Path;
 
 const SAVED: &str = "/saved";
 
 fn start(shards: u32) -> (SimDisk, Store, CaskTable) {
-    let disk = SimDisk::new(SimOptions::default());
-    let store = tiny(shards).open_in(env_of(1, &disk), ROOT).unwrap();
+    let (store, disk) = store_with(1, tiny(shards));
     let cask = store.create_cask("c", &CaskOptions::new()).unwrap();
     (disk, store, cask)
 }

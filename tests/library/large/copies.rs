@@ -1,12 +1,11 @@
 //! Backups, followers and reshards of large tables.
 
 use super::{fill, filled, key, rows, stats, value};
-use crate::common::copies::lead;
-use crate::common::{ROOT, store, store_with, tiny, world};
+use crate::common::copies::{follow, lead};
+use crate::common::{ROOT, real_store, store, store_with, tiny, world};
 use crate::layers::until;
 use slotcask::{
-    Durability, Follower, FollowerOptions, LargeMap, Leader, LeaderOptions, Options, Store,
-    WriteOptions, tools,
+    Durability, Follower, LargeMap, Leader, LeaderOptions, Options, Store, WriteOptions, tools,
 };
 use slotcask_testing::wait::PATIENCE;
 use std::path::Path;
@@ -59,24 +58,18 @@ fn a_reshard_keeps_rows_types_and_expiry_times() {
 
 #[test]
 fn a_follower_gets_a_first_copy_later_changes_and_loads() {
-    let dir = tempfile::tempdir().unwrap();
     let options = Options::new()
         .shards(2)
         .segment_size(256 << 10)
         .log_size(4 << 20)
         .durability(Durability::Buffered);
-    let store = options.open(dir.path().join("leader")).unwrap();
+    let (dir, store) = real_store(options);
     let load = |name: &str| -> LargeMap<String, String> {
         store.load_map(name, (0..3000).map(|at| (key(at), value(at, 1)))).unwrap()
     };
     let table = load("early").table().clone();
     let leader = lead(&store);
-    let follower = Follower::start(
-        dir.path().join("copy"),
-        leader.address().to_string(),
-        FollowerOptions::new(),
-    )
-    .unwrap();
+    let follower = follow(dir.path().join("copy"), &leader, Options::new());
     fill(&table, 2000, 2);
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     table.clear_range(key(500)..key(2500)).unwrap();
@@ -97,17 +90,14 @@ fn a_follower_gets_a_first_copy_later_changes_and_loads() {
 
 #[test]
 fn a_running_follower_undoes_the_rows_that_its_new_leader_lacks() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = Options::new().log_size(32 << 20).open(dir.path().join("leader")).unwrap();
+    let (dir, store) = real_store(Options::new().log_size(32 << 20));
     let table = store.large("t").unwrap();
     let cask = store.cask("c").unwrap();
     table.put("shared", "1").unwrap();
     let leader = lead(&store);
     let address = leader.address();
     let [heir, ahead] = ["heir", "ahead"].map(|name| {
-        let follower =
-            Follower::start(dir.path().join(name), address.to_string(), FollowerOptions::new())
-                .unwrap();
+        let follower = follow(dir.path().join(name), &leader, Options::new());
         assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
         follower
     });

@@ -30,7 +30,7 @@ fn table(world: &Running) -> LargeTable {
 }
 
 fn fill(world: &Running, options: &WriteOptions) {
-    (0..ROWS).for_each(|row| table(&world).put_with(key(row), VALUE, options).unwrap());
+    (0..ROWS).for_each(|row| table(world).put_with(key(row), VALUE, options).unwrap());
 }
 
 fn rest(world: &Running, seconds: u64) {
@@ -42,7 +42,7 @@ fn rest(world: &Running, seconds: u64) {
 
 /// Bytes of the layer files, the reserve and the memtables.
 fn bytes(world: &Running) -> u64 {
-    file_bytes(&world) + super::stats(&world.store).large_memory_bytes
+    file_bytes(world) + super::stats(&world.store).large_memory_bytes
 }
 
 fn file_bytes(world: &Running) -> u64 {
@@ -53,9 +53,9 @@ fn file_bytes(world: &Running) -> u64 {
 }
 
 fn assert_freed(world: &Running, case: &str, left: u64) {
-    rest(&world, 2 * TTL.as_secs());
-    assert!(bytes(&world) < FULL / 4, "{case}: {} bytes", bytes(&world));
-    assert_eq!(table(&world).len().unwrap(), left, "{case}");
+    rest(world, 2 * TTL.as_secs());
+    assert!(bytes(world) < FULL / 4, "{case}: {} bytes", bytes(world));
+    assert_eq!(table(world).len().unwrap(), left, "{case}");
 }
 
 const STOPS: [fn(Running) -> Running; 3] = [|world| world, sync_and_crash, Running::reopen];
@@ -64,16 +64,16 @@ const STOPS: [fn(Running) -> Running; 3] = [|world| world, sync_and_crash, Runni
 fn removed_rows_leave_an_idle_store() {
     type Removal = (&'static str, u64, fn(&Running));
     let removals: [Removal; 7] = [
-        ("erase", 0, |it| (0..ROWS).for_each(|row| it.table().erase(key(row)).unwrap())),
-        ("delete_prefix", 0, |it| _ = it.table().delete_prefix("key").unwrap()),
-        ("clear_range", 2, |it| it.table().clear_range(key(1)..key(ROWS - 1)).unwrap()),
+        ("erase", 0, |it| (0..ROWS).for_each(|row| table(it).erase(key(row)).unwrap())),
+        ("delete_prefix", 0, |it| _ = table(it).delete_prefix("key").unwrap()),
+        ("clear_range", 2, |it| table(it).clear_range(key(1)..key(ROWS - 1)).unwrap()),
         ("short ranges", 0, |it| {
             (0..ROWS / 10)
-                .for_each(|at| it.table().clear_range(key(10 * at)..key(10 * at + 10)).unwrap());
+                .for_each(|at| table(it).clear_range(key(10 * at)..key(10 * at + 10)).unwrap());
         }),
         ("clear", 0, |it| it.store.clear_table("t").unwrap()),
         ("drop", 0, |it| it.store.drop_table("t").unwrap()),
-        ("expiry", 0, |it| it.fill(&WriteOptions::new().ttl(TTL))),
+        ("expiry", 0, |it| fill(it, &WriteOptions::new().ttl(TTL))),
     ];
     for (name, left, remove) in removals {
         for (case, stop) in STOPS.iter().enumerate() {
@@ -86,7 +86,7 @@ fn removed_rows_leave_an_idle_store() {
                 rest(&world, 2);
                 assert!(bytes(&world) >= FULL);
                 remove(&world);
-                stop(world).assert_freed(&format!("{name}, stop {case}, {is_spilled}"), left);
+                assert_freed(&stop(world), &format!("{name}, stop {case}, {is_spilled}"), left);
             }
         }
     }

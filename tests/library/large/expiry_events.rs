@@ -1,6 +1,8 @@
 //! Watchers learn of each expired row, so a mirror never keeps one.
 
 use super::{key, stats};
+#[cfg(feature = "replication")]
+use crate::common::copies::{follow_to_end, lead};
 use crate::common::{Random, Running, World, seed_count, tiny, ttl, with_seeds};
 use slotcask::watch::{EventKind, Position, Previous, Watcher};
 use slotcask::{LargeTable, Options, WriteOptions};
@@ -18,7 +20,7 @@ fn large(world: &Running) -> LargeTable {
 }
 
 fn put(world: &Running, row: u64, seconds: u64) {
-    large(&world).put_with(key(row), [7; 100], &ttl(seconds)).unwrap();
+    large(world).put_with(key(row), [7; 100], &ttl(seconds)).unwrap();
 }
 
 fn rest(world: &Running, seconds: u64) {
@@ -37,20 +39,20 @@ fn events(world: &Running, watcher: &mut Watcher) -> Vec<EventKind> {
 }
 
 fn keys(world: &Running) -> BTreeSet<Vec<u8>> {
-    large(&world).scan().unwrap().map(|row| row.unwrap().0).collect()
+    large(world).scan().unwrap().map(|row| row.unwrap().0).collect()
 }
 
 /// Applies events as the manual teaches. Returns the number of those without keys.
 fn follow(mirror: &mut BTreeSet<Vec<u8>>, world: &Running, watcher: &mut Watcher) -> usize {
     let mut unnamed = 0;
-    for event in events(&world, watcher) {
+    for event in events(world, watcher) {
         match event {
             EventKind::Put { key, .. } => drop(mirror.insert(key.to_vec())),
             EventKind::Delete { key, .. } | EventKind::Expire { key, .. } => {
                 mirror.remove(&*key);
             }
             EventKind::ExpireUnnamed { .. } => {
-                mirror.retain(|key| large(&world).contains(key).unwrap());
+                mirror.retain(|key| large(world).contains(key).unwrap());
                 unnamed += 1;
             }
             other => panic!("{other:?}"),
@@ -61,11 +63,11 @@ fn follow(mirror: &mut BTreeSet<Vec<u8>>, world: &Running, watcher: &mut Watcher
 
 /// Follows for a second, and checks that the mirror has the live rows, and none that had expired before.
 fn catch_up(mirror: &mut BTreeSet<Vec<u8>>, world: &Running, watcher: &mut Watcher) -> usize {
-    let before = keys(&world);
-    rest(&world, 1);
+    let before = keys(world);
+    rest(world, 1);
     let unnamed = follow(mirror, world, watcher);
     assert_eq!(
-        (mirror.difference(&before).count(), keys(&world).difference(mirror).count()),
+        (mirror.difference(&before).count(), keys(world).difference(mirror).count()),
         (0, 0)
     );
     unnamed
@@ -78,13 +80,13 @@ fn churn(world: &Running, random: &mut Random) {
         match random.below(40) {
             0 => world.store.checkpoint().unwrap(),
             1 => drop(world.store.merge().unwrap()),
-            2 => (row..row + 60).for_each(|row| put(&world, row, seconds)),
-            3..=5 => drop(large(&world).first().unwrap()),
-            6 => drop(large(&world).last().unwrap()),
+            2 => (row..row + 60).for_each(|row| put(world, row, seconds)),
+            3..=5 => drop(large(world).first().unwrap()),
+            6 => drop(large(world).last().unwrap()),
             7..=9 => world.clock.advance(Duration::from_millis(random.below(2000))),
-            10 => large(&world).put(key(row), "stays").unwrap(),
-            11..=14 => large(&world).erase(key(row)).unwrap(),
-            _ => put(&world, row, seconds),
+            10 => large(world).put(key(row), "stays").unwrap(),
+            11..=14 => large(world).erase(key(row)).unwrap(),
+            _ => put(world, row, seconds),
         }
     }
 }
@@ -262,14 +264,12 @@ fn a_table_without_watchers_logs_no_expired_key() {
 #[cfg(feature = "replication")]
 #[test]
 fn watchers_of_a_follower_get_expired_keys() {
-    use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions, MapChange};
+    use slotcask::MapChange;
     let (dir, patience) = (tempfile::tempdir().unwrap(), Duration::from_secs(120));
     let store = Options::new().shards(2).log_size(32 << 20).open(dir.path().join("a")).unwrap();
     let map = store.large_map::<u64, u64>("m").unwrap();
-    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
-    let (path, address) = (dir.path().join("b"), leader.address().to_string());
-    let follower = Follower::start(path, address, FollowerOptions::new()).unwrap();
-    assert!(follower.wait_until_current(patience));
+    let leader = lead(&store);
+    let follower = follow_to_end(dir.path().join("b"), &leader, Options::new());
     let copy = follower.store().unwrap().large_map::<u64, u64>("m").unwrap();
     let (mut changes, mut left) = (copy.watch().start().unwrap(), BTreeSet::from_iter(0..50));
     let ttl = WriteOptions::new().ttl(Duration::from_secs(1));
@@ -285,14 +285,12 @@ fn watchers_of_a_follower_get_expired_keys() {
 #[cfg(feature = "replication")]
 #[test]
 fn a_promoted_follower_tells_of_rows_that_it_has_dropped() {
-    use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions};
     let (dir, patience) = (tempfile::tempdir().unwrap(), Duration::from_secs(120));
     let store = Options::new().log_size(32 << 20).open(dir.path().join("a")).unwrap();
     let table = store.large("t").unwrap();
-    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
-    let (path, address) = (dir.path().join("b"), leader.address().to_string());
-    let follower = Follower::start(&path, address, FollowerOptions::new()).unwrap();
-    assert!(follower.wait_until_current(patience));
+    let leader = lead(&store);
+    let path = dir.path().join("b");
+    let follower = follow_to_end(&path, &leader, Options::new());
     let copy = follower.store().unwrap();
     let mut watcher = copy.open_large("t").unwrap().watch().no_puts().start().unwrap();
     table.put_with("k", "v", &WriteOptions::new().ttl(Duration::from_secs(3))).unwrap();

@@ -5,7 +5,6 @@ use crate::common::{
     ROOT, assert_says, crash, files_named, fill_disk, reopen, store, tiny, world_with,
 };
 use slotcask::{Error, LargeOptions};
-use slotcask_io::Disk;
 use slotcask_io::sim::{SimDisk, SimOptions};
 use std::path::PathBuf;
 

@@ -1,10 +1,10 @@
 //! A manifest record lists all tables. Merges and backups of many small tables share their records, and an idle shard
 //! visits no table.
 
-use crate::common::{ROOT, World, crash, tiny};
+use crate::common::{ROOT, World, crash, store_with, tiny};
 use slotcask::{Durability, Options, Store};
 use slotcask_io::sim::{OpFilter, OpKind, env_of};
-use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask_io::{Env, SimDisk};
 use slotcask_testing::clocks::count_readings;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -38,8 +38,7 @@ fn other_syncs(disk: &SimDisk, tables: u64, job: impl FnOnce()) -> u64 {
 #[test]
 fn ten_times_the_tables_take_no_more_manifest_records() {
     let [few, many] = [30, 300].map(|tables| {
-        let disk = SimDisk::new(SimOptions::default());
-        let store = options().open_in(env_of(1, &disk), ROOT).unwrap();
+        let (store, disk) = store_with(1, options());
         (0..2).for_each(|row| add_layer(&store, tables, row));
         let asked = other_syncs(&disk, tables, || assert!(store.merge().unwrap()));
         (2..5).for_each(|row| add_layer(&store, tables, row));

@@ -2,9 +2,10 @@
 
 use super::shared::until;
 use super::shared::users::{IDS, Write, check, own_user, users};
+use crate::common::copies::{follow, lead};
 use crate::common::{Random, with_seeds};
-use slotcask::{Durability, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options};
-use slotcask_testing::wait::PATIENCE;
+use slotcask::{Durability, Error, Follower, Options};
+use slotcask_testing::wait::{PATIENCE, Stop};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 #[test]
@@ -17,12 +18,9 @@ fn indexes_and_rows_agree_on_a_follower() {
             .durability(Durability::Buffered)
             .open(dir.path().join("leader"))
             .unwrap();
-        let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
+        let leader = lead(&store);
         let follow = || {
-            let options = FollowerOptions::new().store(options.clone());
-            let follower =
-                Follower::start(dir.path().join("copy"), leader.address().to_string(), options)
-                    .unwrap();
+            let follower = follow(dir.path().join("copy"), &leader, options.clone());
             assert!(follower.wait_until_current(PATIENCE));
             follower
         };
@@ -31,7 +29,7 @@ fn indexes_and_rows_agree_on_a_follower() {
         let (mut follower, is_built, is_over) =
             (Some(follow()), AtomicBool::new(false), AtomicBool::new(false));
         std::thread::scope(|scope| {
-            let _end = Flag(&is_over);
+            let _end = Stop(&is_over);
             for thread in 0..2 {
                 let (mut random, own) = (Random(seed << 8 | thread), users(&store).unwrap());
                 let (store, is_built, is_over) = (&store, &is_built, &is_over);
@@ -88,13 +86,4 @@ fn indexes_and_rows_agree_on_a_follower() {
         let map = users(&promoted).unwrap();
         map.put(&9999, &own_user(9999, 3)).and_then(|()| check(&promoted, &map)).unwrap();
     });
-}
-
-/// Sets a flag when it is dropped, also by a panic.
-struct Flag<'a>(&'a AtomicBool);
-
-impl Drop for Flag<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }

@@ -1,5 +1,7 @@
 //! A `FixedMap` knows the types of its numbers, and shares its rows with transactions and with its `Map`.
 
+#[cfg(feature = "replication")]
+use crate::common::copies::{follow_to_end, lead};
 use crate::common::{ROOT, assert_says, crash, reopen, store, tiny, world};
 use slotcask::{
     Error, FixedMap, Index, IndexedMap, PlainKey, Result, Store, TableOptions, WriteOptions, tools,
@@ -66,15 +68,12 @@ fn the_types_follow_a_rename_and_a_reshard_into_a_read_only_store() -> Result<()
 #[cfg(feature = "replication")]
 #[test]
 fn followers_and_backups_have_the_types() -> Result<()> {
-    use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions};
     let (store, dir) = super::open();
     store.fixed_map::<u32, u64>("prices")?.put(&7, &995)?;
     store.backup(dir.path().join("backup"))?;
     refuses_floats(&Store::open(dir.path().join("backup"))?, "prices");
-    let leader = Leader::start(&store, LeaderOptions::new("127.0.0.1:0".parse().unwrap()))?;
-    let (path, address) = (dir.path().join("copy"), leader.address().to_string());
-    let follower = Follower::start(path, address, FollowerOptions::new())?;
-    assert!(follower.wait_until_current(super::shared::PATIENCE));
+    let leader = lead(&store);
+    let follower = follow_to_end(dir.path().join("copy"), &leader, slotcask::Options::new());
     refuses_floats(&follower.store().unwrap(), "prices");
     Ok(())
 }

@@ -5,7 +5,7 @@
 #[expect(dead_code, reason = "other tests use the helpers of the first instance")]
 mod shared;
 
-use super::db;
+use super::{db, plain, reopen, snapshots};
 
 fn open() -> (db::Store, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();

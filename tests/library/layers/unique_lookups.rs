@@ -1,6 +1,8 @@
 //! A get from a unique index finds a key that writers move between rows, and only in the row that has it.
 
 use super::shared::until;
+#[cfg(feature = "replication")]
+use crate::common::copies::{follow_to_end, lead};
 use slotcask::backing::Backing;
 use slotcask::{Durability, Index, IndexedMap, Options, Result, Store};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -66,15 +68,12 @@ fn a_key_that_moves_between_rows_is_always_found() -> Result<()> {
 #[cfg(feature = "replication")]
 #[test]
 fn a_follower_always_finds_a_key_that_moves() -> Result<()> {
-    use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions};
     let (store, dir) = open(4);
     let map = store.indexed_map::<u64, u64>("map", &[&SEAT])?;
     (0..SEATS).try_for_each(|seat| map.put(&seat, &seat))?;
     map.build_indexes()?;
-    let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into()))?;
-    let address = leader.address().to_string();
-    let follower = Follower::start(dir.path().join("copy"), address, FollowerOptions::new())?;
-    assert!(follower.wait_until_current(super::shared::PATIENCE));
+    let leader = lead(&store);
+    let follower = follow_to_end(dir.path().join("copy"), &leader, Options::new());
     let copy = follower.store().unwrap().indexed_map::<u64, u64>("map", &[&SEAT])?;
     pass_seats!(store, &map, &copy)
 }

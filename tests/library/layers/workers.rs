@@ -1,11 +1,11 @@
 //! Eight workers finish all jobs, although their process is killed at random, and each of them drops jobs or is late.
 
 use super::shared::queues::{check_jobs, jobs_and_counts, push_jobs, work};
-use crate::alone::test_name;
+use crate::alone::child_test;
 use crate::common::{Random, with_seeds};
 use slotcask::Store;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 const DIRECTORY: &str = "SLOTCASK_WORKERS_DIRECTORY";
 const JOBS: u32 = 100_000;
@@ -34,13 +34,7 @@ fn each_job_has_its_effect_exactly_once() {
         let path = dir.path().join("store");
         push_jobs(&Store::open(&path).unwrap(), JOBS);
         for kills in 0.. {
-            let mut command = Command::new(std::env::current_exe().unwrap());
-            command.args([
-                "--exact",
-                &test_name(module_path!(), "process"),
-                "--ignored",
-                "--nocapture",
-            ]);
+            let mut command = child_test(module_path!(), "process");
             let mut child = command.env(DIRECTORY, &path).stdout(Stdio::piped()).spawn().unwrap();
             let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
             // The last process runs to its end.

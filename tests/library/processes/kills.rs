@@ -1,11 +1,11 @@
 //! A real process is killed again and again during synced writes, and loses no acknowledged one. `SLOTCASK_KILLS` sets the
 //! number of kills.
 
-use crate::alone::test_name;
+use crate::alone::child_test;
 use slotcask::{Error, Options, Result, Store};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 const DIR: &str = "SLOTCASK_KILLS_DIR";
@@ -43,8 +43,7 @@ fn no_kill_loses_an_acknowledged_write() -> Result<()> {
     let kills: usize = std::env::var("SLOTCASK_KILLS").map_or(3, |text| text.parse().unwrap());
     let dir = tempfile::tempdir().unwrap();
     for kill in 0..kills {
-        let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", &test_name(module_path!(), "writer"), "--ignored", "--nocapture"])
+        let mut child = child_test(module_path!(), "writer")
             .env(DIR, dir.path())
             .stdout(Stdio::piped())
             .spawn()

@@ -3,11 +3,11 @@
 //! Write number `n` is one transaction. It gives key `n % KEYS` of both of two tables the value `n`, and records `n`. So
 //! the recorded number determines every row.
 
-use crate::alone::test_name;
+use crate::alone::child_test;
 use slotcask::{Durability, Error, Index, IndexedMap, Options, Result, Store, tools};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -138,8 +138,7 @@ struct Writer(Child);
 impl Writer {
     /// Starts a writer that keeps `durable` up to date. With `waits`, returns after its first report.
     fn start(kind: &str, dir: &Path, durable: &Arc<AtomicU64>, waits: bool) -> Self {
-        let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", &test_name(module_path!(), "in_a_process_of_its_own"), "--nocapture"])
+        let mut child = child_test(module_path!(), "in_a_process_of_its_own")
             .env(KIND, kind)
             .env(DIR, dir)
             .stdout(Stdio::piped())

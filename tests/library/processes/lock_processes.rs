@@ -1,7 +1,7 @@
 //! Locks with holders in separate processes: one hangs, one is killed, and one has the store open when it is killed.
 //! The next holder gets a higher token, and the protected resource refuses the token of the previous one.
 
-use crate::alone::test_name;
+use crate::alone::child_test;
 use slotcask::{CaskTable, FencingToken, Held, Lock, Options, Store};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -49,8 +49,7 @@ struct Process(Child);
 
 impl Process {
     fn start(role: &str, dir: &Path) -> Self {
-        let child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", &test_name(module_path!(), "in_a_process_of_its_own"), "--nocapture"])
+        let child = child_test(module_path!(), "in_a_process_of_its_own")
             .env(ROLE, role)
             .env(DIR, dir)
             .stdin(Stdio::piped())

@@ -44,3 +44,10 @@ pub fn test_name(module: &str, function: &str) -> String {
     let (_crate, module) = module.split_once("::").unwrap();
     format!("{module}::{function}")
 }
+
+/// Returns a command that runs only the test `function` of `module`, even if it is ignored.
+pub fn child_test(module: &str, function: &str) -> Command {
+    let mut tests = Command::new(std::env::current_exe().unwrap());
+    tests.args(["--exact", &test_name(module, function), "--include-ignored", "--nocapture"]);
+    tests
+}

@@ -2,6 +2,7 @@
 
 use slotcask_io::{Clock, SystemClock};
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -16,6 +17,15 @@ pub fn until(what: &str, mut look: impl FnMut() -> bool) {
     while !look() {
         assert!(clock.monotonic() < PATIENCE, "waited too long for {what}");
         std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+/// Sets a flag when it is dropped, also by a panic, so that the threads of a scope end.
+pub struct Stop<'a>(pub &'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
     }
 }
 

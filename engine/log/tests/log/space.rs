@@ -3,7 +3,7 @@
 use crate::common::{append, checkpoint, fresh, ident, open, sequences, write};
 use slotcask_format::flush::FLUSH_IDLE;
 use slotcask_io::sim::CrashPlan;
-use slotcask_io::{Env, File, OpenMode, SimOptions};
+use slotcask_io::{Env, OpenMode, SimOptions};
 use slotcask_log::{LogConfig, LogError, Refusal, ShardLog, Urgency};
 use slotcask_testing::disk::fill_disk;
 use std::path::Path;
@@ -149,7 +149,7 @@ fn a_large_write_that_was_refused_costs_later_ones_no_history() {
             leave();
         }
         let used: u64 = disk.files().iter().map(|(_, len)| len).sum();
-        let filler = env.disk.open(Path::new("/other"), OpenMode::Create).unwrap();
+        let filler = env.disk.open(Path::new("/filler"), OpenMode::Create).unwrap();
         filler.allocate((25 << 20) - used).unwrap();
         if is_refused {
             while log.lock().reserve(10 << 20, Urgency::Normal).is_err() {

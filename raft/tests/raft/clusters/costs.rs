@@ -1,10 +1,11 @@
 //! Transactions, expiring keys and timeouts of a member stay within their limits.
 
-use super::trio::{PATIENCE, SEGMENT, Trio, options, settled, sole};
+use super::trio::{PATIENCE, SEGMENT, Trio, settled, sole};
 use slotcask::Options;
 use slotcask_io::sim::{OpFilter, OpKind, env_of};
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::cluster::Lock;
+use slotcask_raft::machine::StateMachine;
 use slotcask_raft::store::{Head, Payload, Stamp, TableMachine, Write, WriteSet, Writes};
 use slotcask_raft::{Entry, Error, LogId};
 use std::collections::BTreeMap;

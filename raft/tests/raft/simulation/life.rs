@@ -7,6 +7,7 @@ use crate::common::Random;
 use slotcask_raft::consensus::Members;
 use slotcask_raft::machine::StateMachine;
 use slotcask_testing::history::{Action, is_linearizable};
+use std::hash::Hasher;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;

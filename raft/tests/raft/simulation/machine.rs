@@ -7,7 +7,7 @@ use slotcask_io::sim::{CrashPlan, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
 use slotcask_raft::cluster::upkeep::{self, Health, Surroundings};
 use slotcask_raft::consensus::{Node, NodeConfig};
-use slotcask_raft::machine::{Handler, SnapshotPolicy};
+use slotcask_raft::machine::{Handler, SnapshotPolicy, StateMachine};
 use slotcask_raft::store::StoreMachine;
 use slotcask_raft::{GroupId, RaftLog, RaftLogConfig, Result};
 use std::sync::Arc;

@@ -82,6 +82,18 @@ pub fn caught_up(
     }
 }
 
+/// Starts a server and a follower without a secret, and waits until the follower has caught up.
+pub fn connect(
+    leader: &MemoryStore,
+    copy: &MemoryStore,
+    shards: u8,
+) -> (ReplicationServer, ReplicationClient) {
+    let server = serve(leader, loopback());
+    let client = follow(copy, server.address(), None);
+    caught_up(&client, leader, copy, shards);
+    (server, client)
+}
+
 pub fn epochs(store: &MemoryStore) -> Vec<Epoch> {
     LeaderStore::history(store).epochs.clone()
 }

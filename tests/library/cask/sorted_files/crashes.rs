@@ -33,7 +33,7 @@ pub(super) fn a_power_cut_at_any_step_of_a_load_keeps_old_or_new_values() {
             let world = world.on(cut.crash(&mut plan));
             let checked = world.check();
             assert!(checked.is_sound(), "{at}: {:?}", checked.findings);
-            let (store, table) = world.open();
+            let (store, table) = world.open_table();
             let rows = rows_of(&table);
             assert!(rows.keys().all(|key| new.contains_key(key)), "{at}");
             for (key, value) in &new {
@@ -42,11 +42,11 @@ pub(super) fn a_power_cut_at_any_step_of_a_load_keeps_old_or_new_values() {
             }
             assert!(step + 1 < cuts.len() || rows == new, "{at}: the load was acknowledged");
             partly += u32::from(rows != old && rows != new);
-            assert!(rows_of(&world.crashed().open().1) == rows, "{at}: the second opening");
+            assert!(rows_of(&world.crashed().open_table().1) == rows, "{at}: the second opening");
             store.close().unwrap();
             drop((store, table));
             world.assert_clean();
-            compare(&world.open().1, &rows);
+            compare(&world.open_table().1, &rows);
         }
     }
     assert!(partly > 0, "no cut fell between two files");
@@ -56,7 +56,7 @@ pub(super) fn a_power_cut_at_any_step_of_a_load_keeps_old_or_new_values() {
 pub(super) fn unlisted(options: slotcask::Options) -> (World, Rows) {
     let world = World::new(options);
     let (cuts, _, new) = cut_load(&world);
-    let has_all = |cut: &&SimDisk| rows_of(&world.on(crash(cut)).open().1) == new;
+    let has_all = |cut: &&SimDisk| rows_of(&world.on(crash(cut)).open_table().1) == new;
     let world = world.on(crash(cuts.iter().find(has_all).unwrap()));
     let (mut loads, root) = (0, Path::new(crate::common::ROOT));
     let mut count = |line: &str| loads += u32::from(line.contains("Load"));
@@ -72,21 +72,21 @@ fn tools_and_readers_find_the_files_of_load_records() {
     assert_eq!(world.check().keys, rows.len() as u64);
     assert!(world.salvage().0 == rows);
     let reader = World { options: options(1).read_only(true), ..world.crashed() };
-    compare(&reader.open().1, &rows);
-    world.compare_and_close(world.open(), &rows);
+    compare(&reader.open_table().1, &rows);
+    world.compare_and_close(world.open_table(), &rows);
     assert!(world.salvage().0 == rows);
 }
 
 #[test]
 fn rows_of_load_records_can_be_changed_and_merged() {
     let (world, mut rows) = unlisted(options(1));
-    let (store, table) = world.open();
+    let (store, table) = world.open_table();
     put(&table, &mut rows, pairs(4, [11, 50], 20));
     table.delete_range(key(20)..key(45)).unwrap();
     rows.retain(|held, _| !(key(20)..key(45)).contains(held));
     store.merge().unwrap();
     store.sync().unwrap();
-    compare(&world.crashed().open().1, &rows);
+    compare(&world.crashed().open_table().1, &rows);
     assert!(world.crashed().salvage().0 == rows);
     seal(&store);
     store.merge().unwrap();
@@ -98,7 +98,7 @@ fn clearing_or_dropping_a_table_frees_the_files_of_its_load_records() {
     let (loaded, _) = unlisted(options(1));
     for (drops, crashes) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut world = loaded.crashed();
-        let (mut store, mut table) = world.open();
+        let (mut store, mut table) = world.open_table();
         if drops {
             store.drop_table("c").unwrap();
             table = store.create_cask("c", &ordered()).unwrap();
@@ -112,10 +112,10 @@ fn clearing_or_dropping_a_table_frees_the_files_of_its_load_records() {
         if crashes {
             world = world.crashed();
             assert!(world.check().is_sound(), "{:?}", world.check().findings);
-            (store, table) = world.open();
+            (store, table) = world.open_table();
             // This opening may have removed the files, while their records are still in the log.
             let again = world.crashed();
-            compare(&again.open().1, &rows);
+            compare(&again.open_table().1, &rows);
             let (saved, findings) = again.salvage();
             assert!(saved == rows && findings.is_empty(), "{findings:?}");
         }
@@ -157,7 +157,7 @@ pub fn a_durable_read_waits_for_the_load_record() {
     let mut after_crash = None;
     let read = std::iter::from_fn(|| {
         assert_eq!(table.get_durable(&first.0).unwrap(), Some(first.1.clone()));
-        after_crash = Some(world.crashed().open().1.get(&first.0).unwrap());
+        after_crash = Some(world.crashed().open_table().1.get(&first.0).unwrap());
         None
     });
     table.load([first.clone()].into_iter().chain(until_written).chain(large).chain(read)).unwrap();

@@ -57,11 +57,11 @@ impl Loaded {
 
         // With a cache, the opening reads values, and takes the keys from the list once it meets the damage.
         let options = world.options.clone().value_cache(8 << 20);
-        let cached = World { options, ..world.on(world.disk.fork()) }.open().1;
+        let cached = World { options, ..world.on(world.disk.fork()) }.open_table().1;
         assert!(cached.scan().unwrap().keys().map(Result::unwrap).eq(rows.keys().cloned()));
         assert!(left.iter().all(|(key, value)| cached.get(key).unwrap().as_ref() == Some(value)));
 
-        let (store, table) = world.open();
+        let (store, table) = world.open_table();
         for key in rows.keys() {
             match (table.get(key), left.get(key)) {
                 (Ok(Some(found)), Some(value)) => assert!(found == *value),
@@ -81,7 +81,7 @@ impl Loaded {
         assert!(table.scan().unwrap().map(Result::unwrap).eq(rows.clone()));
         store.close().unwrap();
         drop((store, table));
-        assert!(world.open().1.scan().unwrap().map(Result::unwrap).eq(rows.clone()));
+        assert!(world.open_table().1.scan().unwrap().map(Result::unwrap).eq(rows.clone()));
     }
 }
 
@@ -117,7 +117,7 @@ pub(super) fn a_damaged_key_list_loses_no_row() {
         let checked = world.check();
         assert!(checked.findings.iter().any(|it| it.path == file && it.at == block.start));
         assert!(world.salvage().0 == rows);
-        assert!(world.open().1.scan().unwrap().map(Result::unwrap).eq(rows.clone()));
+        assert!(world.open_table().1.scan().unwrap().map(Result::unwrap).eq(rows.clone()));
     }
 }
 
@@ -131,7 +131,7 @@ fn a_missing_or_damaged_hint_is_rebuilt() {
             true => damaged.disk.delete_file(&hint),
             false => damaged.disk.flip_bit(&hint, 8 * 5000),
         }
-        let (store, table) = damaged.open();
+        let (store, table) = damaged.open_table();
         compare(&table, &rows);
         store.close().unwrap();
         assert!(damaged.disk.read_all(&hint) == world.disk.read_all(&hint));

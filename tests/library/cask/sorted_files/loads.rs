@@ -50,7 +50,7 @@ fn every_shard_gets_files_and_the_log_gets_few_bytes() {
         let logged: u64 = store.stats().unwrap().shards.iter().map(|it| it.flushed_bytes).sum();
         assert!(logged < 4000 * 400 / 2, "{logged} bytes were logged");
         // The rows are durable without a sync.
-        compare(&world.crashed().open().1, &rows);
+        compare(&world.crashed().open_table().1, &rows);
         world.compare_and_close((store, table), &rows);
     }
 }
@@ -72,7 +72,7 @@ pub(super) fn loaded_rows_replace_older_ones() {
     put(&table, &mut rows, pairs(5, [250, 420], 10));
     world.compare_and_close((store, table), &rows);
 
-    let (store, table) = world.open();
+    let (store, table) = world.open_table();
     seal(&store);
     assert!(store.merge().unwrap());
     world.compare_and_close((store, table), &rows);
@@ -85,7 +85,7 @@ fn an_empty_or_short_load_writes_no_file() {
     load(&table, &mut rows, Vec::new());
     compare(&table, &rows);
     load(&table, &mut rows, pairs(1, 0..20, 100));
-    compare(&world.crashed().open().1, &rows);
+    compare(&world.crashed().open_table().1, &rows);
     assert_eq!(world.sorted_files().len(), 0);
     world.compare_and_close((store, table), &rows);
 }
@@ -100,7 +100,7 @@ fn the_pairs_before_a_key_that_is_too_long_are_stored() {
     assert_eq!(table.load(all.clone()).unwrap_err().to_string(), refused.to_string());
     assert!(!world.sorted_files().is_empty());
     let rows = all[..1500].iter().cloned().collect();
-    compare(&world.crashed().open().1, &rows);
+    compare(&world.crashed().open_table().1, &rows);
     world.compare_and_close((store, table), &rows);
 }
 
@@ -193,7 +193,7 @@ fn a_single_change_between_plan_and_commit_is_noticed() {
         println!("change {change}");
         assert_eq!(loaded.unwrap(), 600);
         world.compare_and_close((store, table), &rows);
-        let (store, table) = world.open();
+        let (store, table) = world.open_table();
         assert!(table.delete(key(599)).unwrap() && table.delete(key(0)).unwrap());
         seal(&store);
         store.merge().unwrap();

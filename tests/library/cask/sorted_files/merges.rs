@@ -124,7 +124,7 @@ fn removed_rows_stay_away_through_loads_merges_and_openings() {
                 _ => {
                     store.sync().unwrap();
                     world = world.crashed();
-                    (store, table) = world.open();
+                    (store, table) = world.open_table();
                     compare(&table, &rows);
                 }
             }

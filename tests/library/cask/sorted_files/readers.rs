@@ -3,6 +3,8 @@
 use super::crashes::unlisted;
 use super::loads::load_around;
 use super::{Rows, World, compare, key, load, options, ordered, pairs, put, seal, shuffled};
+#[cfg(feature = "replication")]
+use crate::common::copies::{follow_to_end, lead};
 use slotcask::changes::Next;
 use slotcask::watch::{EventKind, Position, Watcher};
 use slotcask::{CaskTable, Error, Store};
@@ -100,12 +102,12 @@ pub(super) fn a_watch_cannot_resume_from_before_a_load() {
     store.close().unwrap();
     drop((store, table));
 
-    let (store, table) = world.open();
+    let (store, table) = world.open_table();
     assert_eq!(resume(&store, &table, &before).map(|rows| rows.len()), Some(10));
     store.close().unwrap();
     drop((store, table));
 
-    let (store, table) = world.open();
+    let (store, table) = world.open_table();
     load(&table, &mut rows, pairs(3, 0..600, 200));
     assert!(!world.sorted_files().is_empty());
     let (after, mut later) = (position(&store, &table), Rows::new());
@@ -117,18 +119,18 @@ pub(super) fn a_watch_cannot_resume_from_before_a_load() {
     };
     let open = (store, table);
     assert_resumes(&open);
-    assert_resumes(&world.crashed().open());
+    assert_resumes(&world.crashed().open_table());
     seal(&open.0);
     open.0.close().unwrap();
     drop(open);
-    assert_resumes(&world.open());
+    assert_resumes(&world.open_table());
 }
 
 #[test]
 fn readers_cannot_pass_a_load_record_that_an_opening_found() {
     let (mut world, _) = unlisted(options(1).history_size(1 << 30));
     for _ in 0..3 {
-        let (store, table) = world.open();
+        let (store, table) = world.open_table();
         // A reader from before a loaded row would miss that row.
         let loaded = table.version(key(50)).unwrap().unwrap();
         for from in [1, loaded] {
@@ -177,7 +179,7 @@ pub fn a_backup_can_have_more_rows_than_sequences() {
 #[test]
 fn a_backup_has_the_rows_of_load_records() {
     let (world, mut rows) = unlisted(options(1));
-    let (store, table) = world.open();
+    let (store, table) = world.open_table();
     use_sequences(&table, &mut rows, 200);
     store.backup("/backup").unwrap();
     compare(&world.open_at("/backup").unwrap().1, &rows);
@@ -186,7 +188,7 @@ fn a_backup_has_the_rows_of_load_records() {
 /// Follows a store that is loaded before and while it leads. `earlier` writes precede the first load.
 #[cfg(feature = "replication")]
 fn follow(earlier: u64) {
-    use slotcask::{Follower, FollowerOptions, Leader, LeaderOptions, Options};
+    use slotcask::Options;
     const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
     let dir = tempfile::tempdir().unwrap();
     let options = || Options::new().shards(1).segment_size(1 << 20).log_size(8 << 20);
@@ -206,11 +208,8 @@ fn follow(earlier: u64) {
         let before = data_files();
         load(&table, &mut rows, pairs(round, round * 500..round * 500 + 1000, 200));
         assert!(data_files() > before);
-        let leader = Leader::start(&store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap();
-        let (there, address) = (dir.path().join("copy"), leader.address().to_string());
-        let follower =
-            Follower::start(there, address, FollowerOptions::new().store(options())).unwrap();
-        assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+        let leader = lead(&store);
+        let follower = follow_to_end(dir.path().join("copy"), &leader, options());
         let copy = follower.store().unwrap().open_cask("c").unwrap();
         compare(&copy, &rows);
         load(&table, &mut rows, pairs(round + 10, 2000..3000, 200));

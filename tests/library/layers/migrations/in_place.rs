@@ -2,7 +2,7 @@
 
 use super::Kind::{Indexed, Large, Slots};
 use super::{ROWS, VALUE, convert, failure, open};
-use crate::common::{ROOT, assert_says, crash, world};
+use crate::common::{ROOT, assert_says, crash, real_store, world};
 use slotcask::{Options, PlainKey, Result, Store};
 use slotcask_io::SimDisk;
 
@@ -152,8 +152,7 @@ fn no_other_migration_completes_the_name_of_a_half_copied_map() {
 #[test]
 fn one_of_several_threads_migrates_and_none_overwrites_a_later_write() {
     for target in ["old", "new"] {
-        let dir = tempfile::tempdir().unwrap();
-        let store = Options::new().shards(4).log_size(32 << 20).open(dir.path().join("s")).unwrap();
+        let (_dir, store) = real_store(Options::new().shards(4).log_size(32 << 20));
         Slots.fill(&store);
         let (new, last) = (|| store.large_map::<u32, u32>(target).unwrap(), (ROWS - 1) * 3);
         let start = || {

@@ -14,7 +14,7 @@ pub mod users;
 mod waiters;
 mod watches;
 
-use super::{db, open, plain, reopen};
+use super::{db, open, plain, reopen, snapshots};
 pub use slotcask_testing::wait::{PATIENCE, until};
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use super::shared::{HOUR, PATIENCE, futures};
 use super::{open, plain};
 use serde::{Deserialize, Serialize};
 use slotcask::backing::Backing;
-use slotcask::{AsValue, Serde};
+use slotcask::{AsValue, Serde, Value};
 use slotcask_testing::random::Random;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::CString;
