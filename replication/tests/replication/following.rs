@@ -9,6 +9,7 @@ use slotcask_format::schema::DdlAction;
 use slotcask_replication::client::{ClientOptions, ShardStatus};
 use slotcask_replication::memory::MemoryStore;
 use slotcask_replication::progress::NotEnoughReplicas;
+use slotcask_replication::store::FollowerStore;
 use slotcask_replication::store::LeaderStore;
 use std::time::Duration;
 

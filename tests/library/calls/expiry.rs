@@ -216,7 +216,7 @@ fn reopenings_and_crashes_keep_deadlines() {
     }
     let before: Vec<_> = tables(&world).iter().map(|table| table.expiry(1)).collect();
     let deadlines = |world: &Running| -> Vec<_> {
-        tables(&world).iter().map(|table| table.expiry(1).unwrap().deadline_ms()).collect()
+        tables(world).iter().map(|table| table.expiry(1).unwrap().deadline_ms()).collect()
     };
     for round in 0..4 {
         world = if round % 2 == 0 { world.crash() } else { world.reopen() };

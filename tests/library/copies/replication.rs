@@ -73,7 +73,7 @@ fn a_follower_copies_goes_on_and_is_promoted() {
     let store = options().open(dir.path().join("leader")).expect("a store");
     write(&store, 0, 500);
     let leader = lead(&store);
-    let follower = follow(&dir.path().join("copy"), &leader, options());
+    let follower = follow(dir.path().join("copy"), &leader, options());
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     let copy = follower.store().expect("a copy");
     assert_same(&rows(&copy), &rows(&store));
@@ -233,7 +233,7 @@ fn writes_wait_for_followers_where_that_is_asked_for() {
     leader.stop();
     users.put([2; 8], [2; 8]).expect("its own disk is enough again");
     let leader = Leader::start(&store, wait(PATIENCE)).expect("a leader");
-    let follower = follow(&dir.path().join("copy"), &leader, options());
+    let follower = follow(dir.path().join("copy"), &leader, options());
     users.put([3; 8], [3; 8]).expect("a write that a follower has");
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     users.put([4; 8], [4; 8]).expect("a write that a follower has");
@@ -272,7 +272,7 @@ fn a_batch_that_deletes_a_key_and_puts_it_again_arrives() {
     let store = options().open(dir.path().join("leader")).expect("a store");
     write(&store, 0, 10);
     let leader = lead(&store);
-    let follower = follow(&dir.path().join("copy"), &leader, options());
+    let follower = follow(dir.path().join("copy"), &leader, options());
     assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
     let (users, key) = (users(&store), 1_u64.to_le_bytes());
     let mut batch = store.batch();

@@ -38,7 +38,7 @@ fn a_position_holds_on_another_copy_and_after_its_promotion() {
     let (dir, store) = real_store(options());
     let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
     let leader = lead(&store);
-    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
+    let follower = follow_to_end(dir.path().join("copy"), &leader, options());
     let of_copy = follower.store().expect("a copy").open_table("t").expect("its table");
     let (mut here, mut there) = (table.watch().start().unwrap(), of_copy.watch().start().unwrap());
     put(&table, 0..50);
@@ -68,7 +68,7 @@ fn a_copy_that_lacks_what_was_told_says_so() {
     let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
     put(&table, 0..20);
     let leader = lead(&store);
-    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
+    let follower = follow_to_end(dir.path().join("copy"), &leader, options());
     leader.stop();
     let mut watcher = table.watch().start().unwrap();
     put(&table, 20..40);
@@ -90,7 +90,7 @@ fn a_follower_reports_expired_keys_as_its_leader_does() {
     let fixed = store.create_table("fixed", fixed).expect("a table");
     let cask = store.create_cask("cask", &CaskOptions::new()).expect("a table");
     let leader = lead(&store);
-    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
+    let follower = follow_to_end(dir.path().join("copy"), &leader, options());
     let copy = follower.store().expect("a copy");
     let watches = [
         (fixed.watch(), copy.open_table("fixed").expect("its table").watch()),
@@ -120,7 +120,7 @@ fn a_follower_learns_expired_keys_of_a_leader_without_watchers() {
     let (dir, store) = real_store(options());
     let cask = store.create_cask("cask", &CaskOptions::new()).expect("a table");
     let leader = lead(&store);
-    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
+    let follower = follow_to_end(dir.path().join("copy"), &leader, options());
     let there = follower.store().expect("a copy").open_cask("cask").expect("its table");
     let mut watcher = there.watch().start().expect("a watcher");
     cask.put_with("key", "", &WriteOptions::new().ttl(Duration::from_millis(1))).expect("a write");
@@ -134,7 +134,7 @@ fn quiet_watchers_resume_on_a_promoted_copy_that_lacks_only_other_changes() {
     let (dir, store) = real_store(options());
     let table = store.create_table("t", TableOptions::fixed(8, 1)).expect("a table");
     let (other, leader) = (store.cask("other").unwrap(), lead(&store));
-    let follower = follow_to_end(&dir.path().join("copy"), &leader, options());
+    let follower = follow_to_end(dir.path().join("copy"), &leader, options());
     let copy = follower.store().expect("a copy");
     let quiet = [&store, &copy].map(|it| it.open_table("t").unwrap().watch().start().unwrap());
     let mut busy =

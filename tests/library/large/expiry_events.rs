@@ -159,10 +159,10 @@ fn an_opening_without_writes_hides_no_expiry_of_any_table() {
         let reopened = |world: Running| world.reopen();
         let resume = |world: &Running, from: Position| {
             let cask = world.store.cask("c").unwrap();
-            let watch = if is_large { large(&world).watch() } else { cask.watch() };
+            let watch = if is_large { large(world).watch() } else { cask.watch() };
             let mut watcher = watch.from(from).start().unwrap();
-            (0..3).for_each(|_| rest(&world, 1));
-            (events(&world, &mut watcher), watcher.position())
+            (0..3).for_each(|_| rest(world, 1));
+            (events(world, &mut watcher), watcher.position())
         };
         let world = start(tiny(1).history_size(1 << 20));
         let (cask, ttl) = (world.store.cask("c").unwrap(), Duration::from_secs(5));
