@@ -1,11 +1,7 @@
 //! The Raft log, its state machines, and clusters.
 
-#[path = "../../../tests/common/alone.rs"]
-mod alone;
 #[path = "../common/mod.rs"]
 mod common;
-#[path = "../../../tests/common/planted.rs"]
-mod planted;
 
 #[cfg(feature = "cluster")]
 mod clusters;
@@ -20,9 +16,12 @@ mod machine;
 #[cfg(feature = "openraft")]
 mod members;
 mod mutants;
+mod notes;
 #[cfg(feature = "openraft")]
 mod openraft_suite;
 mod refusals;
 #[cfg(feature = "cluster")]
 mod simulation;
 mod space;
+
+use slotcask_testing::{alone, planted};

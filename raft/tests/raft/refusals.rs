@@ -7,6 +7,7 @@
 
 use crate::common::machine::{command, fresh, get, put};
 use crate::common::{Random, entry};
+use crate::notes::Notes;
 use bytes::Bytes;
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
@@ -14,6 +15,7 @@ use slotcask_raft::store::{Command, Operation, Payload, Reply};
 use slotcask_raft::{
     ENTRY_LEN_MAX, Entry, Error, GroupId, LogId, RaftLog, RaftLogConfig, Result, Vote,
 };
+use slotcask_testing::files::copy_dir;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -39,10 +41,7 @@ fn payload(len: usize) -> Bytes {
 /// Copies the files in the state that `kill -9` leaves.
 fn copy_of(dir: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
-    for file in std::fs::read_dir(dir).unwrap() {
-        let file = file.unwrap();
-        std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
-    }
+    copy_dir(dir, copy.path());
     copy
 }
 
@@ -222,42 +221,13 @@ fn a_command_that_the_store_cannot_hold_is_refused() {
     assert_eq!(reply, Reply::Done { removed: 60 });
 }
 
-struct Nothing;
-
-impl StateMachine for Nothing {
-    type Ready = ();
-
-    fn applied(&self) -> Result<Applied> {
-        Ok(Applied::default())
-    }
-
-    fn apply(&self, entries: &[Entry]) -> Result<Vec<Bytes>> {
-        Ok(vec![Bytes::new(); entries.len()])
-    }
-
-    fn read(&self, _: &[u8]) -> Result<Option<Bytes>> {
-        Ok(None)
-    }
-
-    fn image(&self, _: &Path) -> Result<Applied> {
-        Ok(Applied::default())
-    }
-
-    fn prepare(&self, _: &Path) -> Result<()> {
-        Ok(())
-    }
-
-    fn install(&self, (): ()) -> Result<Applied> {
-        Ok(Applied::default())
-    }
-}
-
 /// The timeout covers the whole wait, and does not start again with each applied entry.
 #[test]
 fn a_wait_ends_although_entries_are_applied() {
     let dir = tempfile::tempdir().unwrap();
     let env = Env::system(OsOptions::default());
-    let handler = Handler::new(&env, Nothing, dir.path(), SnapshotPolicy::never()).unwrap();
+    let handler =
+        Handler::new(&env, Notes::default(), dir.path(), SnapshotPolicy::never()).unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| handler.wait_applied(u64::MAX, Duration::from_millis(50)));
         let index = std::cell::Cell::new(0);

@@ -1,8 +1,11 @@
 //! Batches are atomic, for all kinds of changes and at every power loss.
 
-use crate::common::{ROOT, b, crash, crash_keeping_all, reopen, store, table, tiny, world};
+use crate::common::{
+    ROOT, b, crash, crash_keeping_all, put_numbers, reopen, store, store_with, table, timed_world,
+    tiny,
+};
 use slotcask::{Error, TableOptions, WriteOptions};
-use slotcask_io::sim::{CrashPlan, SimClock, env_of};
+use slotcask_io::sim::{CrashPlan, env_of};
 use std::time::Duration;
 
 #[test]
@@ -43,12 +46,9 @@ fn batches_of_nothing_are_fine() {
 #[test]
 fn a_batch_survives_a_crash_at_any_call_whole_or_not_at_all() {
     for stop in 0..200 {
-        let (env, disk) = world(3);
-        let store = tiny(1).open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(3, tiny(1));
         let t = table(&store, "t");
-        for n in 0..20 {
-            t.put(b(n), b(n)).unwrap();
-        }
+        put_numbers(&t, 0..20);
         disk.stop_after(disk.io_count() + stop);
         let mut acknowledged = 0;
         for round in 1..4_u64 {
@@ -167,9 +167,7 @@ fn a_batch_knows_nothing_of_other_stores() {
 
 #[test]
 fn a_batch_with_a_time_to_live_puts_values_that_vanish() {
-    let (mut env, disk) = world(40);
-    let clock = std::sync::Arc::new(SimClock::new());
-    env.clock = clock.clone();
+    let (env, disk, clock) = timed_world(40);
     let store = tiny(1).open_in(env.clone(), ROOT).unwrap();
     let slots = store.create_table("slots", TableOptions::fixed(8, 8).deadlines(true)).unwrap();
     let plain = table(&store, "plain");

@@ -4,13 +4,13 @@
 #[expect(dead_code, reason = "its main is not run here")]
 mod tour;
 
-use crate::alone::test_name;
+use crate::alone::child_test;
+use crate::common::real_store;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use slotcask::{Options, TableOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use tour::input::parse;
 
 fn directory() -> PathBuf {
@@ -39,8 +39,7 @@ fn leader_that_loses_a_row() {
 fn run(leader: &str, text: Option<&str>) -> tour::Result<String> {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(text.unwrap_or_default().as_bytes()).unwrap();
-    let mut program = Command::new(std::env::current_exe().unwrap());
-    program.args(["--exact", &test_name(module_path!(), leader), "--ignored", "--nocapture"]);
+    let mut program = child_test(module_path!(), leader);
     let mut out = Vec::new();
     let result = tour::run(text.map(|_| file.path()), &mut program, &mut out);
     let (_, directory) = program.get_envs().next().unwrap();
@@ -75,8 +74,7 @@ fn the_tour_fails_if_the_restart_loses_a_row() {
 #[test]
 fn the_comparison_finds_each_kind_of_difference() {
     let (rows, _) = parse(b"a,1\nb,1").unwrap();
-    let dir = tempfile::tempdir().unwrap();
-    let store = Options::new().log_size(16 << 20).open(dir.path()).unwrap();
+    let (_dir, store) = real_store(Options::new().log_size(16 << 20));
     let table = store.create_table("rows", TableOptions::fixed(1, rows.value_len())).unwrap();
     let error = |acknowledged| rows.check(&table, acknowledged, 0).unwrap_err().to_string();
     table.put("a", rows.value(0)).unwrap();
@@ -97,8 +95,7 @@ fn the_comparison_finds_each_kind_of_difference() {
 
 #[test]
 fn the_check_of_the_accounts_finds_lost_money() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = Options::new().log_size(16 << 20).open(dir.path()).unwrap();
+    let (_dir, store) = real_store(Options::new().log_size(16 << 20));
     store.map::<u64, (i64, u64)>("accounts").unwrap().put(&0, &(15_990, 1)).unwrap();
     let error = tour::bank::check(&store).unwrap_err();
     assert_eq!(error.to_string(), "the balances add up to 15990 instead of 16000");

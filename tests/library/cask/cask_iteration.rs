@@ -1,8 +1,9 @@
 //! Iteration during fast writes. It begins without delay, looks up only records that a merge has moved since, and
 //! returns each key exactly once.
 
-use crate::common::{ROOT, tiny, world};
+use crate::common::{store_with, tiny};
 use slotcask::{CaskTable, Durability};
+use slotcask_testing::wait::Stop;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,14 +12,6 @@ const KEYS: u32 = 50_000;
 /// Number of keys that are overwritten or deleted all the time.
 const HOT: u32 = 100;
 const ITERATIONS: usize = 3;
-
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
 
 fn key(number: u32) -> [u8; 4] {
     number.to_le_bytes()
@@ -41,8 +34,7 @@ fn write(table: &CaskTable, over: &AtomicBool) {
 
 #[test]
 fn an_iteration_begins_while_somebody_writes() {
-    let (env, _disk) = world(73);
-    let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, _disk) = store_with(73, tiny(1).durability(Durability::Buffered));
     let table = store.cask("c").unwrap();
     for number in 0..KEYS + HOT {
         table.put(key(number), [0; 8]).unwrap();

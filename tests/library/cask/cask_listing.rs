@@ -1,18 +1,15 @@
 //! The store lists the records of a log segment as it writes them. So the segment can become a data file without being
 //! read, and its hint is still correct.
 
-use crate::common::{ROOT, b, files_named, reopen, table, tiny, world};
+use crate::common::{
+    ROOT, b, files_named, reads_during, reopen, store_with, table, timed_world, tiny,
+};
 use slotcask::{CaskOptions, CaskTable, Durability, Options, Store, WriteOptions};
 use slotcask_io::SimDisk;
-use slotcask_io::sim::{OpFilter, OpKind, SimClock, env_of};
+use slotcask_io::sim::env_of;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
-
-fn reads(disk: &SimDisk) -> u64 {
-    disk.op_count(OpFilter::Kind(OpKind::Read))
-}
 
 fn hints(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     let named = files_named(disk, 0, "hint");
@@ -27,9 +24,7 @@ fn put(table: &CaskTable, keys: std::ops::Range<u64>, len: usize) {
 fn leave(store: &Store, disk: &SimDisk) -> u64 {
     store.rotate().unwrap();
     store.sync().unwrap();
-    let before = reads(disk);
-    store.checkpoint().unwrap();
-    reads(disk) - before
+    reads_during(disk, || store.checkpoint().unwrap())
 }
 
 /// Compares the hints with those that an opening builds from the data files.
@@ -48,9 +43,7 @@ fn assert_true(store: Store, disk: &SimDisk) {
 
 #[test]
 fn segments_are_not_read_and_their_hints_are_right() {
-    let (mut env, disk) = world(70);
-    let clock = Arc::new(SimClock::new());
-    env.clock = clock.clone();
+    let (env, disk, clock) = timed_world(70);
     let options = tiny(1).segment_size(256 << 10).log_size(6 * (256 << 10));
     let store = options.durability(Durability::Buffered).open_in(env, ROOT).unwrap();
     let fixed = table(&store, "f");
@@ -80,9 +73,8 @@ fn segments_are_not_read_and_their_hints_are_right() {
 
 #[test]
 fn small_records_are_read_again() {
-    let (env, disk) = world(71);
     let options = tiny(1).segment_size(256 << 10).log_size(6 * (256 << 10));
-    let store = options.durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(71, options.durability(Durability::Buffered));
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     put(&table, 0..900, 100);
     assert!(leave(&store, &disk) > 0);
@@ -114,8 +106,7 @@ fn a_table_that_was_cleared_meanwhile_is_not_listed() {
 }
 
 fn two_tables() -> (Store, SimDisk, CaskTable) {
-    let (env, disk) = world(72);
-    let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(72, tiny(1).durability(Durability::Buffered));
     let stays = store.create_cask("stays", &CaskOptions::new()).unwrap();
     let goes = store.create_cask("goes", &CaskOptions::new()).unwrap();
     put(&goes, 0..3, 600);
@@ -125,8 +116,7 @@ fn two_tables() -> (Store, SimDisk, CaskTable) {
 
 #[test]
 fn what_an_opening_wrote_again_is_listed() {
-    let (env, disk) = world(73);
-    let store = tiny(1).durability(Durability::Buffered).open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(73, tiny(1).durability(Durability::Buffered));
     let table = store.create_cask("c", &CaskOptions::new()).unwrap();
     put(&table, 0..8, 600);
     store.sync().unwrap();

@@ -3,12 +3,10 @@
 
 #[cfg(feature = "lz4")]
 mod with {
-    use crate::common::{ROOT, b, crash, reopen, tiny, world};
+    use crate::common::{ROOT, b, crash, reopen, seal, store_with, timed_world, tiny, world};
     use slotcask::{CaskOptions, CaskTable, Compression, Error, Options, Store, WriteOptions};
-    use slotcask_io::Env;
-    use slotcask_io::sim::{SimClock, env_of};
+    use slotcask_io::sim::env_of;
     use std::collections::BTreeMap;
-    use std::sync::Arc;
     use std::time::Duration;
 
     fn options() -> CaskOptions {
@@ -44,8 +42,7 @@ mod with {
 
     #[test]
     fn all_ways_in_and_all_ways_out() {
-        let (env, disk) = world(1);
-        let store = tiny(2).open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(1, tiny(2));
         let table = store.create_cask("c", &options()).unwrap();
         let mut model = Model::new();
         let mut next = 0;
@@ -81,8 +78,7 @@ mod with {
             table.persist(&some).unwrap();
             compare(&table, &model);
             if round % 2 == 0 {
-                store.rotate().unwrap();
-                store.checkpoint().unwrap();
+                seal(&store);
                 store.merge().unwrap();
                 compare(&table, &model);
             }
@@ -103,9 +99,7 @@ mod with {
 
     #[test]
     fn expired_values_go() {
-        let (env, _disk) = world(2);
-        let clock = Arc::new(SimClock::new());
-        let env = Env { clock: clock.clone(), ..env };
+        let (env, _disk, clock) = timed_world(2);
         let store = tiny(1).open_in(env, ROOT).unwrap();
         let table = store.create_cask("c", &options()).unwrap();
         let soon = WriteOptions::new().ttl(Duration::from_millis(1));
@@ -148,8 +142,7 @@ mod with {
 
     #[test]
     fn limits_are_those_of_the_value_itself() {
-        let (env, _disk) = world(4);
-        let store = tiny(1).open_in(env, ROOT).unwrap();
+        let (store, _disk) = store_with(4, tiny(1));
         let table = store.create_cask("c", &options().value_len_max(1000)).unwrap();
         table.put("k", vec![0; 1000]).unwrap();
         let error = table.put("k", vec![0; 1001]).unwrap_err();

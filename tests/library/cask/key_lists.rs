@@ -1,7 +1,9 @@
 //! An opening gets the keys of long values from key lists, and from the rows if a list is damaged or missing.
 
 use super::counting;
-use crate::common::{ROOT, crash, crash_keeping_all, files_named, tiny, world};
+use crate::common::{
+    ROOT, crash, crash_keeping_all, files_named, moments_during, seal, store_with, tiny,
+};
 use slotcask::{Durability, Map, Options, Store, WriteOptions, tools};
 use slotcask_io::SimDisk;
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, env_of};
@@ -46,10 +48,6 @@ fn fill(store: &Store, len: usize) -> Rows {
     rows
 }
 
-fn leave_log(store: &Store) {
-    store.rotate().and_then(|()| store.checkpoint()).unwrap();
-}
-
 /// Returns the bytes that an opening reads, after it has checked the rows and that their first read caches them.
 fn opening(disk: &SimDisk, rows: &Rows) -> u64 {
     let (env, read) = counting(env_of(2, &crash_keeping_all(disk)), FILES);
@@ -78,10 +76,9 @@ fn assert_skips_values(disk: &SimDisk, rows: &Rows, what: &str) {
 }
 
 fn sealed() -> (SimDisk, Rows) {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     let rows = fill(&store, 1024);
-    leave_log(&store);
+    seal(&store);
     store.close().unwrap();
     (disk, rows)
 }
@@ -90,16 +87,15 @@ fn sealed() -> (SimDisk, Rows) {
 fn an_opening_reads_no_long_values() {
     // Pages hold the first length, and the value cache the second.
     for len in [1024, 3000] {
-        let (env, disk) = world(1);
-        let store = options().open_in(env, ROOT).unwrap();
+        let (store, disk) = store_with(1, options());
         let rows = fill(&store, len);
         store.sync().unwrap();
         // These segments have no hints in memory.
         let crashed = crash(&disk);
         let recovered = options().open_in(env_of(3, &crashed), ROOT).unwrap();
-        leave_log(&recovered);
+        seal(&recovered);
         assert_skips_values(&crashed, &rows, "recovered");
-        leave_log(&store);
+        seal(&store);
         assert_skips_values(&disk, &rows, "sealed");
         assert!(store.merge().unwrap());
         assert_skips_values(&disk, &rows, "merged");
@@ -108,8 +104,7 @@ fn an_opening_reads_no_long_values() {
 
 #[test]
 fn an_opening_reads_no_long_values_of_a_load_in_the_log() {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     map(&store).load(pairs(1024)).unwrap();
     assert!(!files_named(&disk, 0, "cask").is_empty());
     assert_skips_values(&disk, &pairs(1024).collect(), "loaded");
@@ -152,11 +147,10 @@ fn the_rows_replace_a_damaged_or_missing_list() {
 
 #[test]
 fn a_hint_without_room_for_its_list_is_written_alone() {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     let rows = fill(&store, 1024);
     disk.inject(Fault::once(OpFilter::Kind(OpKind::Write), 1, FaultError::Enospc).on_path(".hint"));
-    leave_log(&store);
+    seal(&store);
     store.close().unwrap();
     assert_eq!(disk.faults_fired(), 1);
     opening(&disk, &rows);
@@ -167,21 +161,19 @@ fn a_hint_without_room_for_its_list_is_written_alone() {
 /// The files of the explorer are too small for key lists.
 #[test]
 fn a_power_loss_at_any_call_of_a_checkpoint_or_merge_loses_no_key() {
-    let (env, disk) = world(1);
-    let store = options().open_in(env, ROOT).unwrap();
+    let (store, disk) = store_with(1, options());
     // Merges keep values of this length out of sorted files.
     let rows = Rows::from_iter(pairs(33_000).take(12));
     rows.iter()
         .chain(rows.iter().take(4))
         .for_each(|(key, value)| map(&store).put(key, value).unwrap());
     store.sync().unwrap();
-    let (sender, moments) = std::sync::mpsc::channel();
-    disk.watch(move |moment| sender.send(moment).unwrap());
-    leave_log(&store);
-    assert!(store.merge().unwrap());
-    disk.unwatch();
+    let moments = moments_during(&disk, || {
+        seal(&store);
+        assert!(store.merge().unwrap());
+    });
     let [hint] = &files_named(&disk, 0, "hint")[..] else { panic!("{:?}", disk.files()) };
     assert_eq!(disk.read_all(hint).unwrap()[4096 + 8..][..4], *b"SCHK");
-    let opened = Vec::from_iter(moments.try_iter().map(|moment| opening(&crash(&moment), &rows)));
+    let opened = Vec::from_iter(moments.iter().map(|moment| opening(&crash(moment), &rows)));
     assert!(opened.len() > 10);
 }

@@ -1,10 +1,11 @@
 //! Under a demand for followers, every call that may write waits for them.
 
-use crate::calls::tickets::block_on;
+use crate::common::{copies, real_store};
 use slotcask::{
     CaskOptions, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options, PromotionLoss,
     Store, SyncLevel, TableOptions, WriteOptions,
 };
+use slotcask_testing::wait::block_on;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -20,8 +21,7 @@ fn lead(store: &Store, timeout: Duration) -> Leader {
 
 #[test]
 fn without_a_follower_they_take_effect_and_fail() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     let (table, lease) = (store.cask("t").unwrap(), store.leases().grant(PATIENCE).unwrap());
     table.put("key", "").unwrap();
     let _leader = lead(&store, Duration::ZERO);
@@ -66,8 +66,7 @@ fn the_follower_has_them_when_they_return() {
 
 #[test]
 fn without_a_follower_maps_are_renamed_and_loaded() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     store.map::<u32, u32>("old").unwrap().put(&1, &2).unwrap();
     let _leader = lead(&store, Duration::ZERO);
     assert!(matches!(store.rename_table("old", "new"), Err(Error::NotEnoughReplicas { .. })));
@@ -75,10 +74,6 @@ fn without_a_follower_maps_are_renamed_and_loaded() {
     let loaded = store.load_map::<u32, u32>("loaded", [(3_u32, 4_u32)]);
     assert!(matches!(loaded, Err(Error::NotEnoughReplicas { .. })));
     assert_eq!(store.large_map::<u32, u32>("loaded").unwrap().get(&3).unwrap(), Some(4));
-}
-
-fn listen(store: &Store) -> Leader {
-    Leader::start(store, LeaderOptions::new(([127, 0, 0, 1], 0).into())).unwrap()
 }
 
 fn follow(dir: &std::path::Path, leader: &Leader) -> Follower {
@@ -98,8 +93,7 @@ fn assert_all_lack_followers(results: &[slotcask::Result<()>]) {
 
 #[test]
 fn a_call_that_finds_its_work_done_waits_too() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     let (map, large) =
         (store.map::<u32, u32>("map").unwrap(), store.large_map::<u32, u32>("large").unwrap());
     let table = store.create_cask("ordered", &CaskOptions::new().ordered(true)).unwrap();
@@ -135,7 +129,7 @@ fn the_demand_of_a_store_holds_before_and_after_its_leader() {
         assert!(
             !ticket.wait_timeout(Duration::from_millis(20)).unwrap() && !ticket.poll().unwrap()
         );
-        drop(listen(&store));
+        drop(copies::lead(&store));
     }
     store.close().unwrap();
 }
@@ -147,7 +141,7 @@ fn the_follower_shows_what_is_confirmed_at_either_level() {
         options().open(dir.path().join("leader")).unwrap().cask("t").unwrap();
         let demanding = options().sync_replicas(1, PATIENCE).sync_level(level);
         let store = demanding.open(dir.path().join("leader")).unwrap();
-        let (table, leader) = (store.cask("t").unwrap(), listen(&store));
+        let (table, leader) = (store.cask("t").unwrap(), copies::lead(&store));
         let follower = follow(dir.path(), &leader);
         let there = follower.store().unwrap().open_cask("t").unwrap();
         let write = |writer: u8| {
@@ -173,7 +167,7 @@ fn a_promoted_store_has_the_demand_of_its_options() {
     let dir = tempfile::tempdir().unwrap();
     let store = options().open(dir.path().join("leader")).unwrap();
     store.cask("t").unwrap();
-    let leader = listen(&store);
+    let leader = copies::lead(&store);
     let demanding = options().sync_replicas(1, Duration::ZERO).leader_addr(leader.address());
     let copy = demanding.open(dir.path().join("copy")).unwrap();
     copy.wait_for(&store.position().unwrap(), PATIENCE).unwrap();
@@ -183,10 +177,9 @@ fn a_promoted_store_has_the_demand_of_its_options() {
 
 #[test]
 fn a_leader_ends_only_its_own_demand() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     let (table, demanding) = (store.cask("t").unwrap(), lead(&store, Duration::ZERO));
-    drop(listen(&store));
+    drop(copies::lead(&store));
     assert_all_lack_followers(&[table.put("key", "")]);
     drop(demanding);
     table.put("key", "").unwrap();
@@ -218,15 +211,14 @@ fn a_follower_doubts_the_end_of_a_store_that_leads_again_elsewhere() {
     let follower = follow(dir.path(), &leader);
     table.put("key", "confirmed").unwrap();
     drop(leader);
-    let _elsewhere = listen(&store);
+    let _elsewhere = copies::lead(&store);
     table.put("key", "alone").unwrap();
     assert!(follower.promotion_loss().is_some(), "{:?}", follower.status());
 }
 
 #[test]
 fn a_repeated_migration_waits_for_the_followers_that_the_first_call_lacked() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options());
     let open = |name: &str| store.map::<u32, u32>(name);
     let (old, new) = (open("old").unwrap(), open("new").unwrap());
     old.put(&1, &1).and(open("kept").unwrap().put(&1, &1)).unwrap();
@@ -245,8 +237,7 @@ fn a_repeated_migration_waits_for_the_followers_that_the_first_call_lacked() {
 
 #[test]
 fn a_timeout_or_the_close_ends_the_wait_for_followers() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().sync_replicas(1, Duration::MAX).open(dir.path()).unwrap();
+    let (_dir, store) = real_store(options().sync_replicas(1, Duration::MAX));
     let table = store.cask("t").unwrap();
     let (ticket, awaited) = (table.write("a", "").unwrap(), table.write("b", "").unwrap());
     let short = WriteOptions::new().timeout(Duration::from_millis(20));

@@ -2,15 +2,15 @@
 
 use super::network::{Network, Port};
 use crate::alone::alone;
-use bytes::Bytes;
+use crate::notes::Notes;
 use slotcask_io::sim::env_of;
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::consensus::{Members, Node, NodeConfig};
-use slotcask_raft::machine::{Applied, Handler, SnapshotPolicy, StateMachine};
+use slotcask_raft::machine::{Handler, SnapshotPolicy};
 use slotcask_raft::store::Payload;
 use slotcask_raft::{Entry, GroupId, LogId, RaftLog, RaftLogConfig, Result};
-use std::path::Path;
-use std::sync::{Arc, Mutex};
+use slotcask_testing::files::status_kib;
+use std::sync::Arc;
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -20,61 +20,12 @@ const COMMAND_LEN: usize = 400 << 10;
 /// Half of the backlog.
 const HELD_MAX: u64 = 12 << 20;
 
-/// A size of this process, in bytes.
-fn bytes_of(field: &str) -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let kib = status.lines().find_map(|line| line.strip_prefix(field)?.trim().strip_suffix(" kB"));
-    kib.unwrap().parse::<u64>().unwrap() << 10
-}
-
 /// Returns the free heap to the system, so that no growth hides in it, and resets the peak. Returns the resident bytes.
 #[allow(clippy::disallowed_methods, reason = "the file belongs to the kernel, not to a node")]
 fn reset_peak() -> u64 {
     slotcask_io::give_back(u64::MAX / 2);
     std::fs::write("/proc/self/clear_refs", "5").unwrap();
-    bytes_of("VmRSS:")
-}
-
-/// Keeps its position, and the first byte and the length of each command.
-#[derive(Default)]
-struct Notes(Mutex<Applied>, Mutex<Vec<(Option<u8>, usize)>>);
-
-impl StateMachine for Notes {
-    type Ready = ();
-
-    fn applied(&self) -> Result<Applied> {
-        Ok(self.0.lock().unwrap().clone())
-    }
-
-    fn apply(&self, entries: &[Entry]) -> Result<Vec<Bytes>> {
-        for entry in entries {
-            match Payload::decode(&entry.payload)? {
-                Payload::Command(it) => {
-                    self.1.lock().unwrap().push((it.first().copied(), it.len()))
-                }
-                Payload::Members(it) => self.0.lock().unwrap().members = Some((entry.id, it)),
-                _ => {}
-            }
-            self.0.lock().unwrap().last = Some(entry.id);
-        }
-        Ok(vec![Bytes::new(); entries.len()])
-    }
-
-    fn read(&self, _: &[u8]) -> Result<Option<Bytes>> {
-        Ok(None)
-    }
-
-    fn image(&self, _: &Path) -> Result<Applied> {
-        self.applied()
-    }
-
-    fn prepare(&self, _: &Path) -> Result<()> {
-        Ok(())
-    }
-
-    fn install(&self, (): ()) -> Result<Applied> {
-        self.applied()
-    }
+    status_kib("VmRSS:") << 10
 }
 
 /// Starts a sole voter on a log with a backlog. Returns the most bytes that it has held until all was applied.
@@ -114,7 +65,7 @@ async fn apply_backlog(is_committed: bool) -> Result<u64> {
     let node = start().await?;
     node.wait_until(PATIENCE, |state| state.applied >= Some(last)).await?;
     assert_eq!(*node.handler().machine().1.lock().unwrap(), expected);
-    Ok(bytes_of("VmHWM:").saturating_sub(before))
+    Ok((status_kib("VmHWM:") << 10).saturating_sub(before))
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! Runs a test in its own process. The tests of a crate share one, so a test needs this if it forks, or if it changes or
 //! counts something of the whole process: limits, descriptors, memory, the working directory, planted bugs.
 
-#![allow(dead_code, reason = "each crate needs a part of it")]
-
 use std::process::Command;
 
 /// Holds the name of the test that this process was started for.
@@ -45,4 +43,11 @@ fn alone_in(mut tests: Command, body: impl FnOnce()) {
 pub fn test_name(module: &str, function: &str) -> String {
     let (_crate, module) = module.split_once("::").unwrap();
     format!("{module}::{function}")
+}
+
+/// Returns a command that runs only the test `function` of `module`, even if it is ignored.
+pub fn child_test(module: &str, function: &str) -> Command {
+    let mut tests = Command::new(std::env::current_exe().unwrap());
+    tests.args(["--exact", &test_name(module, function), "--include-ignored", "--nocapture"]);
+    tests
 }
