@@ -5,7 +5,7 @@ use crate::alone::child_test;
 use slotcask::{CaskTable, FencingToken, Held, Lock, Options, Store};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{Child, ChildStdin, Stdio};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ impl Process {
     #[cfg(unix)]
     fn signal(&self, name: &str) {
         let id = self.0.id().to_string();
-        assert!(Command::new("kill").args([name, &id]).status().unwrap().success());
+        assert!(std::process::Command::new("kill").args([name, &id]).status().unwrap().success());
     }
 
     /// Lines that the child writes for the test.

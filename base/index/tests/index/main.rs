@@ -5,5 +5,3 @@ mod loading;
 mod model;
 mod promised_memory;
 mod stress;
-
-use slotcask_testing::alone;

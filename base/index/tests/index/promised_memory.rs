@@ -4,9 +4,9 @@
 
 #![cfg(all(target_os = "linux", not(loom)))]
 
-use crate::alone::alone;
 use slotcask_format::slot::{SlotKind, SlotLayout};
 use slotcask_index::{IndexError, SlotMeta, SlotWriter, TableOptions, slot_table};
+use slotcask_testing::alone::alone;
 
 const META: SlotMeta = SlotMeta { sequence: 1, epoch: 1, kind: SlotKind::Live, deadline_ms: 0 };
 const LIMIT: u64 = 512 << 20;
