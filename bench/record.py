@@ -12,6 +12,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -222,6 +223,8 @@ def main() -> None:
             print(f"{step.name:15}{step.seconds:4} s  {step.command(options.tiny)}")
         print(f"{sum(step.seconds for step in STEPS) / 60:.0f} minutes in all")
         return
+    # Exiting ends the present run, and removes its stores.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped; call it again to continue"))
     try:
         recording = Recording(options.tiny, options.programs and options.programs.resolve())
     except (OSError, subprocess.SubprocessError) as error:
