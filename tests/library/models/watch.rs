@@ -436,7 +436,8 @@ fn a_copy_loses_the_values_that_expire_just_before_a_merge() {
 
 planted::searches! {
     a_copy_loses_the_values_that_expire_just_before_a_merge {
-        "store_merge_expires_silently" => "the copy has Some",
+        // The merge precedes the first write, so the table owes a record, which has no key.
+        "store_merge_expires_silently" => "a key that expired has no name",
     }
     a_scan_and_its_watch_hold_what_changes_in_its_middle {
         "store_scan_is_not_settled" => "of the scan is not told",
