@@ -152,7 +152,8 @@ fields! {
     Timer { slot, key }
 }
 
-field!([Sweep], |it, out| it.encode().write(out), |reader| reader.u32().map(Self::decode));
+// `it.encode()` would be the method of `Field`, which calls this one.
+field!([Sweep], |it, out| Sweep::encode(*it).write(out), |reader| reader.u32().map(Self::decode));
 field!([Slot], |it, out| it.number().write(out), |reader| reader.u8().map(Self::of_keys));
 
 field!(
