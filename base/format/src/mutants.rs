@@ -394,7 +394,7 @@ pub const TRANSACT: &[(&str, &str)] = &[
     ("transact_answers_early", "a transaction returns before it is durable"),
 ];
 
-/// Planted bugs of snapshots. `tests/library/models/snapshots.rs` catches them, not the explorer.
+/// Planted bugs of snapshots. `tests/library/models/tables/` catches them, not the explorer.
 pub const SNAPSHOT: &[(&str, &str)] = &[
     ("snapshot_forgets_past", "a snapshot does not find rows that were replaced"),
     ("snapshot_forgets_removed", "a snapshot does not find keys that were removed"),
@@ -413,7 +413,7 @@ pub const SNAPSHOT: &[(&str, &str)] = &[
     ("snapshot_splits_batch", "a snapshot sees a batch without its last record"),
 ];
 
-/// Planted bugs of the log's memory. `tests/library/models/log_memory.rs` catches them, not the explorer.
+/// Planted bugs of the log's memory. `tests/library/models/` catches them, not the explorer.
 pub const MEMORY: &[(&str, &str)] = &[
     ("image_of_another_file", "a place is looked for in the memory of any file"),
     ("image_of_failed_flush_goes", "records leave memory although their flush failed"),
@@ -422,7 +422,7 @@ pub const MEMORY: &[(&str, &str)] = &[
     ("image_without_padding", "a merge is given flushes from memory without their padding"),
 ];
 
-/// Planted bugs of the read-ahead of scans. `tests/library/models/read_ahead.rs` catches them, not the explorer.
+/// Planted bugs of the read-ahead of scans. `tests/library/models/tables/` catches them, not the explorer.
 pub const AHEAD: &[(&str, &str)] = &[
     ("ahead_trusts_old_place", "a scan uses a record that was read ahead and replaced since"),
     ("ahead_skips_unflushed", "a scan that reads ahead passes over values that are not on disk"),
@@ -446,7 +446,7 @@ pub const SORTED: &[(&str, &str)] = &[
 ];
 
 /// Planted bugs of the pages of ordered cask tables, and of merges in key order.
-/// `tests/library/cask/ordered_pages.rs` catches them.
+/// `tests/library/models/tables/` and `tests/library/cask/ordered_pages.rs` catch them.
 pub const PAGES: &[(&str, &str)] = &[
     ("page_prefix_stays", "a page takes a key that lacks the prefix of the others"),
     ("page_move_loses_expiry", "a row loses its expiry time when its page is filled anew"),
