@@ -1,6 +1,6 @@
 //! The parsers of yasna, behind a check of lengths.
 //!
-//! yasna 0.6 adds the length of a skipped value to its position unchecked. A length near 2^64 then moves it backwards, so
+//! yasna 0.7 adds the length of a skipped value to its position unchecked. A length near 2^64 then moves it backwards, so
 //! that it panics, or reads the same value without end.
 
 use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, BERReader};
