@@ -4,6 +4,7 @@ use crate::error::{FixedError, Result};
 use crate::loading::Loading;
 use crate::recovery::{RedoDecision, SlotCase, SlotDecision, decide_redo, decide_slot};
 use slotcask_format::Reason;
+use slotcask_format::check::equal;
 use slotcask_format::mutants;
 use slotcask_format::range_delete::{RangeDelete, Removed};
 use slotcask_format::record::{Record, RecordKind, deadline_of};
@@ -126,16 +127,8 @@ impl Loading {
             return Err(Reason::Range { what: "slot", found, max });
         }
         let value_len = if kind == SlotKind::Live { layout.value_len } else { record.value.len() };
-        let pairs = [
-            ("key length", layout.key_len, record.key.len()),
-            ("value length", value_len, record.value.len()),
-        ];
-        for (what, expected, found) in pairs {
-            if expected != found {
-                let (expected, found) = (expected as u64, found as u64);
-                return Err(Reason::Mismatch { what, expected, found });
-            }
-        }
+        equal("key length", layout.key_len as u64, record.key.len() as u64)?;
+        equal("value length", value_len as u64, record.value.len() as u64)?;
         let deadline = deadline_of(record.extension)?.unwrap_or(0);
         if deadline != 0 && layout.deadline_offset.is_none() {
             return Err(Reason::Mismatch { what: "deadline", expected: 0, found: deadline });

@@ -1,6 +1,7 @@
 //! Verifies received records before they reach the follower's store, and splits them at changes of the catalogue.
 
 use crate::store::Run;
+use slotcask_format::check::{at_most, equal};
 use slotcask_format::record::{
     FLAG_BATCH, FLAG_BATCH_FIRST, FLAG_BATCH_LAST, Record, RecordKind, decode,
 };
@@ -61,9 +62,9 @@ pub fn check_run(seed: Seed, run: &Run, after: u64) -> Result<Vec<Cut>, Reason> 
     while at < run.records.len() {
         let (record, size) = decode(seed, &run.records[at..])?;
         equal("sequence", expected, record.sequence)?;
-        equal("epoch of a record", run.epoch.into(), record.epoch.into())?;
+        equal("epoch of a record", run.epoch, record.epoch)?;
         let first = record.flags & (FLAG_BATCH | FLAG_BATCH_FIRST) != FLAG_BATCH;
-        equal("begin of a batch", u64::from(batch.is_none()), first.into())?;
+        equal("begin of a batch", batch.is_none(), first)?;
         let (offset, sequence) = *batch.get_or_insert((at, record.sequence));
         let change = catalogue_change(&record)?;
         if change != 0 {
@@ -79,7 +80,7 @@ pub fn check_run(seed: Seed, run: &Run, after: u64) -> Result<Vec<Cut>, Reason> 
         // Wraps to 0 after the highest sequence. No record has sequence 0.
         expected = expected.wrapping_add(1);
     }
-    equal("open batches at the end", 0, batch.is_some().into())?;
+    equal("open batches at the end", false, batch.is_some())?;
     equal("last sequence", run.last, expected.wrapping_sub(1))?;
     Ok(cuts)
 }
@@ -92,10 +93,7 @@ pub fn check_live(seed: Seed, records: &[u8], up_to: u64) -> Result<(), Reason> 
     let mut at = 0;
     while at < records.len() {
         let (record, size) = decode(seed, &records[at..])?;
-        if record.sequence > up_to {
-            let found = record.sequence;
-            return Err(Reason::Range { what: "sequence of a live record", found, max: up_to });
-        }
+        at_most("sequence of a live record", record.sequence, up_to)?;
         catalogue_change(&record)?;
         at += size;
     }
@@ -110,8 +108,4 @@ fn catalogue_change(record: &Record<'_>) -> Result<u64, Reason> {
         }
         _ => Ok(0),
     }
-}
-
-fn equal(what: &'static str, expected: u64, found: u64) -> Result<(), Reason> {
-    if expected == found { Ok(()) } else { Err(Reason::Mismatch { what, expected, found }) }
 }

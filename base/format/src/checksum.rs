@@ -33,6 +33,12 @@ impl Seed {
         Self(xxh3_64(&id.0))
     }
 
+    /// The seed of a file's header. It does not include the store id, so that another store's file can be distinguished
+    /// from a damaged one.
+    pub(crate) fn header(magic: u32) -> Self {
+        Self::store(StoreId([0; 16])).narrow(magic, 0)
+    }
+
     /// Derives the seed of a structure from its `kind` (a magic number) and its `number`.
     #[must_use]
     pub fn narrow(self, kind: u32, number: u64) -> Self {

@@ -5,11 +5,12 @@
 //! follow.
 
 use crate::block::{BLOCK_SIZE, round_up};
+use crate::check;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
+use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
-use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of a double-write area.
 pub const DOUBLE_WRITE_MAGIC: u32 = u32::from_le_bytes(*b"SCDW");
@@ -100,29 +101,13 @@ pub struct DoubleWrite<'a> {
 /// # Errors
 /// Fails if the area holds no complete batch, which is normal after a crash.
 pub fn decode(seed: Seed, bytes: &[u8]) -> Result<DoubleWrite<'_>, Reason> {
-    let short =
-        |expected: usize| Reason::Short { expected: expected as u64, found: bytes.len() as u64 };
-    let Ok((header, rest)) = DoubleWriteHeader::read_from_prefix(bytes) else {
-        return Err(short(DoubleWriteHeader::SIZE));
-    };
-    if header.magic.get() != DOUBLE_WRITE_MAGIC {
-        return Err(Reason::Magic { expected: DOUBLE_WRITE_MAGIC, found: header.magic.get() });
-    }
+    let (header, rest) = check::front::<DoubleWriteHeader>(bytes)?;
+    check::magic(DOUBLE_WRITE_MAGIC, header.magic.get())?;
     let count = header.count.get() as usize;
-    if count > rest.len() / 4 {
-        return Err(Reason::Range {
-            what: "pages",
-            found: count as u64,
-            max: (rest.len() / 4) as u64,
-        });
-    }
+    check::at_most("pages", count as u64, (rest.len() / 4) as u64)?;
     let end = DoubleWriteHeader::SIZE + 4 * count;
-    if seed.checksum(&bytes[8..end]) != header.checksum.get() {
-        return Err(Reason::Checksum { what: "double-write header" });
-    }
-    if let Some(reason) = Reason::of_version(header.version.get()) {
-        return Err(reason);
-    }
+    check::checksum("double-write header", seed, &bytes[..end])?;
+    check::version(header.version.get())?;
     if header.reserved.get() != 0 || header.reserved2.get() != 0 {
         return Err(Reason::Reserved { what: "double-write header" });
     }
@@ -136,12 +121,9 @@ pub fn decode(seed: Seed, bytes: &[u8]) -> Result<DoubleWrite<'_>, Reason> {
     }
     let from = index_size(count);
     let Some(to) = count.checked_mul(page_size).and_then(|len| len.checked_add(from)) else {
-        return Err(short(usize::MAX));
+        return Err(Reason::short(usize::MAX, bytes));
     };
-    if bytes.len() < to {
-        return Err(short(to));
-    }
-    let images = &bytes[from..to];
+    let images = bytes.get(from..to).ok_or(Reason::short(to, bytes))?;
     if seed.checksum(images) != header.pages_checksum.get() {
         return Err(Reason::Checksum { what: "double-write pages" });
     }

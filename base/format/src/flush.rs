@@ -9,6 +9,7 @@
 //!  - A flush of a wave ends with the wave's position: the last sequence of every shard in that wave or an earlier one.
 
 use crate::block::{BLOCK_SIZE, round_up};
+use crate::check;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
@@ -114,86 +115,37 @@ impl FlushHeader {
         offset: u64,
         segment_size: u64,
     ) -> Option<Reason> {
-        if self.magic.get() != FLUSH_MAGIC {
-            return Some(Reason::Magic { expected: FLUSH_MAGIC, found: self.magic.get() });
-        }
-        if segment_seed.at(offset).checksum(&self.as_bytes()[8..]) != self.checksum.get() {
-            return Some(Reason::Checksum { what: "flush header" });
-        }
-        if let Some(reason) = Reason::of_version(self.version.get()) {
-            return Some(reason);
-        }
+        self.check(segment_seed, generation, offset, segment_size).err()
+    }
+
+    fn check(&self, seed: Seed, generation: u64, offset: u64, end_max: u64) -> Result<(), Reason> {
+        check::magic(FLUSH_MAGIC, self.magic.get())?;
+        check::checksum("flush header", seed.at(offset), self.as_bytes())?;
+        check::version(self.version.get())?;
         if self.flags.get() & !FLAGS_KNOWN != 0 {
-            return Some(Reason::Unknown {
+            return Err(Reason::Unknown {
                 what: "flush flags",
                 found: u64::from(self.flags.get()),
             });
         }
         let may_name_wave = self.count.get() > 0 || self.flags.get() == FLUSH_CLOSE;
         let max = if may_name_wave { SHARD_COUNT_MAX } else { 0 };
-        if self.wave_shards.get() > max {
-            let (found, max) = (self.wave_shards.get().into(), max.into());
-            return Some(Reason::Range { what: "shards of a wave", found, max });
-        }
-        if self.generation.get() != generation {
-            return Some(Reason::Mismatch {
-                what: "segment generation",
-                expected: generation,
-                found: self.generation.get(),
-            });
-        }
-        if self.offset.get() != offset {
-            return Some(Reason::Mismatch {
-                what: "flush offset",
-                expected: offset,
-                found: self.offset.get(),
-            });
-        }
-        if !offset.is_multiple_of(BLOCK_SIZE as u64) {
-            return Some(Reason::Range {
-                what: "flush offset",
-                found: offset,
-                max: offset / BLOCK_SIZE as u64 * BLOCK_SIZE as u64,
-            });
-        }
-        let end = offset.saturating_add(self.size() as u64);
-        if end > segment_size {
-            return Some(Reason::Range { what: "flush end", found: end, max: segment_size });
-        }
+        check::at_most("shards of a wave", self.wave_shards.get(), max)?;
+        check::equal("segment generation", generation, self.generation.get())?;
+        check::equal("flush offset", offset, self.offset.get())?;
+        check::at_most("flush offset", offset, offset / BLOCK_SIZE as u64 * BLOCK_SIZE as u64)?;
+        check::at_most("flush end", offset.saturating_add(self.size() as u64), end_max)?;
         // Reject a record count that could not fit in the flush.
         let (count, length) = (self.count.get(), self.length.get());
-        let count_max = length / RecordHeader::SIZE as u32;
-        if count > count_max {
-            return Some(Reason::Range {
-                what: "flush records",
-                found: u64::from(count),
-                max: u64::from(count_max),
-            });
+        check::at_most("flush records", count, length / RecordHeader::SIZE as u32)?;
+        if count == 0 {
+            check::equal("flush length", 0, length)?;
         }
-        if count == 0 && length != 0 {
-            return Some(Reason::Mismatch {
-                what: "flush length",
-                expected: 0,
-                found: u64::from(length),
-            });
+        let first = self.first_sequence.get();
+        if first == 0 || first.checked_add(u64::from(count)).is_none() {
+            return Err(Reason::range("first sequence", first, u64::MAX));
         }
-        if self.first_sequence.get() == 0
-            || self.first_sequence.get().checked_add(u64::from(self.count.get())).is_none()
-        {
-            return Some(Reason::Range {
-                what: "first sequence",
-                found: self.first_sequence.get(),
-                max: u64::MAX,
-            });
-        }
-        if self.durable_sequence.get() >= self.first_sequence.get() {
-            return Some(Reason::Range {
-                what: "watermark",
-                found: self.durable_sequence.get(),
-                max: self.first_sequence.get() - 1,
-            });
-        }
-        None
+        check::at_most("watermark", self.durable_sequence.get(), first - 1)
     }
 
     /// Returns whether `body` matches the body checksum. `body` is everything after the header,

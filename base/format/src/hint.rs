@@ -14,13 +14,14 @@
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::bytes::Reader;
+use crate::check;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
 use crate::record::RecordKind;
 use xxhash_rust::xxh3::Xxh3;
+use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
-use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of a hint.
 pub const HINT_MAGIC: u32 = u32::from_le_bytes(*b"SCHN");
@@ -327,10 +328,7 @@ impl HintChecksum {
         if self.hash.digest() != self.expected && !crate::mutants::active("believe_hint") {
             return Err(Reason::Checksum { what: "hint" });
         }
-        if padding.iter().any(|byte| *byte != 0) {
-            return Err(Reason::Reserved { what: "hint padding" });
-        }
-        Ok(())
+        check::zero("hint padding", padding)
     }
 }
 
@@ -340,9 +338,7 @@ impl HintHeader {
     /// # Errors
     /// Fails if it is not a valid header of a hint of the data file `ident`.
     pub fn decode(ident: &HintIdent, bytes: &[u8]) -> Result<Self, Reason> {
-        let Ok((header, _)) = Self::read_from_prefix(bytes) else {
-            return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
-        };
+        let (header, _) = check::front::<Self>(bytes)?;
         header.check(ident).map(|()| header)
     }
 
@@ -389,16 +385,10 @@ impl HintHeader {
     pub fn directory(&self, bytes: &[u8], size: usize) -> Result<Vec<(u32, usize)>, Reason> {
         let (mut reader, mut counts, mut sum) = (Reader::new(bytes), Vec::new(), 0_u64);
         for _ in 0..self.tables.get() {
-            let Ok(head) = HintTable::read_from_bytes(reader.raw(HintTable::SIZE)?) else {
-                return Err(Reason::Short { expected: HintTable::SIZE as u64, found: 0 });
-            };
+            let (head, _) = check::front::<HintTable>(reader.raw(HintTable::SIZE)?)?;
             let before = counts.last().map_or(0, |(table, _)| *table);
             if head.table.get() <= before || head.reserved.get() != 0 {
-                return Err(Reason::Range {
-                    what: "hint table",
-                    found: u64::from(head.table.get()),
-                    max: u64::from(u32::MAX),
-                });
+                return Err(Reason::range("hint table", head.table.get(), u32::MAX));
             }
             sum = sum.saturating_add(head.entries.get());
             counts.push((head.table.get(), head.entries.get() as usize));
@@ -419,36 +409,17 @@ impl HintHeader {
         if self.magic.get() != HINT_MAGIC && !self.is_short() {
             return Err(Reason::Magic { expected: HINT_MAGIC, found: self.magic.get() });
         }
-        if seed(ident).checksum(&self.as_bytes()[8..]) != self.checksum.get() {
-            return Err(Reason::Checksum { what: "hint header" });
-        }
-        if let Some(reason) = Reason::of_version(self.version.get()) {
-            return Err(reason);
-        }
-        if self.reserved.get() != 0 {
-            return Err(Reason::Reserved { what: "hint header" });
-        }
-        if self.store != ident.store.0 {
-            return Err(Reason::Store);
-        }
-        let mismatch =
-            |what, expected: u64, found: u64| Err(Reason::Mismatch { what, expected, found });
-        if self.shard.get() != u16::from(ident.shard) {
-            return mismatch("shard", u64::from(ident.shard), u64::from(self.shard.get()));
-        }
-        if self.generation.get() != ident.generation {
-            return mismatch("hint generation", ident.generation, self.generation.get());
-        }
+        check::checksum("hint header", seed(ident), self.as_bytes())?;
+        check::version(self.version.get())?;
+        check::zero("hint header", self.reserved.as_bytes())?;
+        check::store(ident.store, self.store)?;
+        check::equal("shard", ident.shard.into(), self.shard.get())?;
+        check::equal("hint generation", ident.generation, self.generation.get())?;
         if crate::mutants::active("hint_of_another_file") {
             return Ok(());
         }
-        if self.data_end.get() != ident.data_end {
-            return mismatch("data file end", ident.data_end, self.data_end.get());
-        }
-        if self.data_checksum.get() != ident.data_checksum {
-            return mismatch("data file checksum", ident.data_checksum, self.data_checksum.get());
-        }
-        Ok(())
+        check::equal("data file end", ident.data_end, self.data_end.get())?;
+        check::equal("data file checksum", ident.data_checksum, self.data_checksum.get())
     }
 }
 

@@ -4,12 +4,13 @@
 
 use crate::block::round_up;
 use crate::bytes::Reader;
+use crate::check;
 use crate::checksum::Seed;
 use crate::hint::HintIdent;
 use crate::layout::layout;
 use crate::reason::Reason;
+use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
-use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of the key list of a hint.
 pub const HINT_KEYS_MAGIC: u32 = u32::from_le_bytes(*b"SCHK");
@@ -103,15 +104,9 @@ pub fn decode_keys<'a>(
     ident: &HintIdent,
     bytes: &'a [u8],
 ) -> Result<impl Iterator<Item = ListedKey<'a>> + use<'a>, Reason> {
-    let found = bytes.len() as u64;
-    let (header, rest) = HintKeysHeader::read_from_prefix(bytes)
-        .map_err(|_| Reason::Short { expected: HintKeysHeader::SIZE as u64, found })?;
-    if header.magic.get() != HINT_KEYS_MAGIC {
-        return Err(Reason::Magic { expected: HINT_KEYS_MAGIC, found: header.magic.get() });
-    }
-    if keys_seed(ident).checksum(&bytes[8..]) != header.checksum.get() {
-        return Err(Reason::Checksum { what: "key list of a hint" });
-    }
+    let (header, rest) = check::front::<HintKeysHeader>(bytes)?;
+    check::magic(HINT_KEYS_MAGIC, header.magic.get())?;
+    check::checksum("key list of a hint", keys_seed(ident), bytes)?;
     let len = header.length.get() as usize;
     if keys_size(len) != bytes.len() || rest[len..].iter().any(|byte| *byte != 0) {
         return Err(Reason::Reserved { what: "padding of a key list" });

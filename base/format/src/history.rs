@@ -4,6 +4,7 @@
 
 use crate::block::round_up;
 use crate::bytes::{Reader, Writer};
+use crate::check;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
@@ -152,7 +153,7 @@ impl History {
         };
         out[..HistoryHeader::SIZE].copy_from_slice(header.as_bytes());
         out[HistoryHeader::SIZE..][..body.len()].copy_from_slice(&body);
-        let checksum = seed().checksum(&out[8..]);
+        let checksum = Seed::header(HISTORY_MAGIC).checksum(&out[8..]);
         out[..8].copy_from_slice(&checksum.to_le_bytes());
         out
     }
@@ -170,48 +171,21 @@ impl History {
     /// # Errors
     /// Fails if `bytes` is not a valid history of that store.
     pub fn decode_file(bytes: &[u8], store: StoreId, shard_count: u8) -> Result<Self, Reason> {
-        let Ok((header, rest)) = HistoryHeader::read_from_prefix(bytes) else {
-            return Err(Reason::Short {
-                expected: HistoryHeader::SIZE as u64,
-                found: bytes.len() as u64,
-            });
-        };
-        if header.magic.get() != HISTORY_MAGIC {
-            return Err(Reason::Magic { expected: HISTORY_MAGIC, found: header.magic.get() });
-        }
-        if seed().checksum(&bytes[8..]) != header.checksum.get() {
-            return Err(Reason::Checksum { what: "history" });
-        }
-        if let Some(reason) = Reason::of_version(header.version.get()) {
-            return Err(reason);
-        }
-        if header.store != store.0 {
-            return Err(Reason::Store);
-        }
-        if header.shard_count.get() != u16::from(shard_count) {
-            return Err(Reason::Mismatch {
-                what: "shards",
-                expected: u64::from(shard_count),
-                found: u64::from(header.shard_count.get()),
-            });
-        }
-        if header.reserved.get() != 0 {
-            return Err(Reason::Reserved { what: "history header" });
-        }
+        let (header, rest) = check::front::<HistoryHeader>(bytes)?;
+        check::magic(HISTORY_MAGIC, header.magic.get())?;
+        check::checksum("history", Seed::header(HISTORY_MAGIC), bytes)?;
+        check::version(header.version.get())?;
+        check::store(store, header.store)?;
+        check::equal("shards", shard_count.into(), header.shard_count.get())?;
+        check::zero("history header", header.reserved.as_bytes())?;
         let mut rest = Reader::new(rest);
         let mut reader = Reader::new(rest.raw(header.length.get() as usize)?);
-        if rest.raw(rest.remaining())?.iter().any(|byte| *byte != 0) {
-            return Err(Reason::Reserved { what: "history padding" });
-        }
+        check::zero("history padding", rest.raw(rest.remaining())?)?;
         let mut history = Self::default();
         for _ in 0..header.count.get() {
             let number = reader.u32()?;
             if number <= history.last() {
-                return Err(Reason::Range {
-                    what: "epoch number",
-                    found: u64::from(number),
-                    max: u64::from(history.last()),
-                });
+                return Err(Reason::range("epoch number", number, history.last()));
             }
             let kind = reader.u8()?;
             let kind = EpochKind::from_u8(kind)
@@ -227,8 +201,4 @@ impl History {
         reader.finish()?;
         Ok(history)
     }
-}
-
-fn seed() -> Seed {
-    Seed::store(StoreId([0; 16])).narrow(HISTORY_MAGIC, 0)
 }

@@ -113,8 +113,7 @@ pub(crate) fn decode(reader: &mut Reader<'_>, state: &mut ManifestState) -> Resu
     while reader.remaining() > 0 {
         let tag = reader.u16()?;
         if tag <= before {
-            let (found, max) = (u64::from(tag), u64::from(u16::MAX));
-            return Err(Reason::Range { what: "tag of a manifest field", found, max });
+            return Err(Reason::range("tag of a manifest field", tag, u16::MAX));
         }
         before = tag;
         let mut field = Reader::new(reader.bytes()?);

@@ -2,11 +2,12 @@
 //! of the file begins with a copy.
 
 use crate::block::BLOCK_SIZE;
-use crate::checksum::{Seed, StoreId};
+use crate::check;
+use crate::checksum::Seed;
 use crate::layout::layout;
 use crate::reason::Reason;
+use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
-use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of an encrypted file.
 pub const KEY_MAGIC: u32 = u32::from_le_bytes(*b"SCEK");
@@ -51,11 +52,7 @@ impl KeyHeader {
 
     /// Sets the checksum.
     pub fn seal(&mut self) {
-        self.checksum = U64::new(self.sum());
-    }
-
-    fn sum(&self) -> u64 {
-        Seed::store(StoreId([0; 16])).narrow(KEY_MAGIC, 0).checksum(&self.as_bytes()[8..])
+        self.checksum = U64::new(Seed::header(KEY_MAGIC).checksum(&self.as_bytes()[8..]));
     }
 
     /// Reads one copy. The checksum tells damage from a wrong key, which only fails to match the tag.
@@ -63,18 +60,10 @@ impl KeyHeader {
     /// # Errors
     /// Fails if `bytes` does not start with a valid header.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
-        let Ok((header, _)) = Self::read_from_prefix(bytes) else {
-            return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
-        };
-        if header.magic.get() != KEY_MAGIC {
-            return Err(Reason::Magic { expected: KEY_MAGIC, found: header.magic.get() });
-        }
-        if header.checksum.get() != header.sum() {
-            return Err(Reason::Checksum { what: "key of a file" });
-        }
-        if let Some(reason) = Reason::of_version(header.version.get()) {
-            return Err(reason);
-        }
+        let (header, _) = check::front::<Self>(bytes)?;
+        check::magic(KEY_MAGIC, header.magic.get())?;
+        check::checksum("key of a file", Seed::header(KEY_MAGIC), header.as_bytes())?;
+        check::version(header.version.get())?;
         match header.cipher.get() {
             CIPHER_XTS => Ok(header),
             found => Err(Reason::Unknown { what: "cipher", found: found.into() }),

@@ -13,6 +13,7 @@
 
 pub mod block;
 pub mod bytes;
+pub mod check;
 pub mod checksum;
 pub mod compressed;
 pub mod double_write;

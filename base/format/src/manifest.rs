@@ -10,6 +10,7 @@
 
 use crate::block::{BLOCK_SIZE, round_up};
 use crate::bytes::{Reader, Writer};
+use crate::check;
 use crate::checksum::{Seed, StoreId};
 use crate::kept::{self, KeptSegment};
 use crate::layer::state::LargeState;
@@ -19,8 +20,8 @@ use crate::schema::{Ddl, TableSchema};
 use crate::superblock::SEGMENT_SIZE_MAX;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
-use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of a manifest file.
 pub const MANIFEST_MAGIC: u32 = u32::from_le_bytes(*b"SCMA");
@@ -302,11 +303,7 @@ impl ManifestState {
             let table = reader.u32()?;
             let before = state.tables.last().map_or(0, |table| table.table);
             if table <= before || table > state.table_last {
-                return Err(Reason::Range {
-                    what: "table id",
-                    found: u64::from(table),
-                    max: u64::from(state.table_last),
-                });
+                return Err(Reason::range("table id", table, state.table_last));
             }
             state.tables.push(TableState {
                 table,
@@ -324,11 +321,7 @@ impl ManifestState {
                 || file.generation > state.generation_last
                 || state.segments.contains(&file.generation)
             {
-                return Err(Reason::Range {
-                    what: "data file",
-                    found: file.generation,
-                    max: state.generation_last,
-                });
+                return Err(Reason::range("data file", file.generation, state.generation_last));
             }
             state.data.push(file);
         }
@@ -404,7 +397,7 @@ impl ManifestHeader {
             generation: U64::new(generation),
             reserved: [0; 24],
         };
-        header.checksum = U64::new(file_seed().checksum(&header.as_bytes()[8..]));
+        header.checksum = U64::new(Seed::header(MANIFEST_MAGIC).checksum(&header.as_bytes()[8..]));
         header
     }
 
@@ -418,39 +411,16 @@ impl ManifestHeader {
         shard: u8,
         generation: u64,
     ) -> Result<Self, Reason> {
-        let Ok((header, _)) = Self::read_from_prefix(bytes) else {
-            return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
-        };
-        if header.magic.get() != MANIFEST_MAGIC {
-            return Err(Reason::Magic { expected: MANIFEST_MAGIC, found: header.magic.get() });
-        }
-        if file_seed().checksum(&header.as_bytes()[8..]) != header.checksum.get() {
-            return Err(Reason::Checksum { what: "manifest header" });
-        }
-        if let Some(reason) = Reason::of_version(header.version.get()) {
-            return Err(reason);
-        }
-        if header.store != store.0 {
-            return Err(Reason::Store);
-        }
-        let pairs = [
-            ("shard", u64::from(shard), u64::from(header.shard.get())),
-            ("manifest generation", generation, header.generation.get()),
-        ];
-        for (what, expected, found) in pairs {
-            if expected != found {
-                return Err(Reason::Mismatch { what, expected, found });
-            }
-        }
-        if header.reserved != [0; 24] {
-            return Err(Reason::Reserved { what: "manifest header" });
-        }
+        let (header, _) = check::front::<Self>(bytes)?;
+        check::magic(MANIFEST_MAGIC, header.magic.get())?;
+        check::checksum("manifest header", Seed::header(MANIFEST_MAGIC), header.as_bytes())?;
+        check::version(header.version.get())?;
+        check::store(store, header.store)?;
+        check::equal("shard", shard.into(), header.shard.get())?;
+        check::equal("manifest generation", generation, header.generation.get())?;
+        check::zero("manifest header", &header.reserved)?;
         Ok(header)
     }
-}
-
-fn file_seed() -> Seed {
-    Seed::store(StoreId([0; 16])).narrow(MANIFEST_MAGIC, 0)
 }
 
 /// The seed of the records of one manifest file.
@@ -503,55 +473,28 @@ pub fn decode_record(
     bytes: &[u8],
 ) -> Result<(ManifestRecordHeader, &[u8], usize), Reason> {
     let seed = seed.at(offset);
-    let Ok((header, _)) = ManifestRecordHeader::read_from_prefix(bytes) else {
-        return Err(Reason::Short {
-            expected: ManifestRecordHeader::SIZE as u64,
-            found: bytes.len() as u64,
-        });
-    };
-    if header.magic.get() != MANIFEST_RECORD_MAGIC {
-        return Err(Reason::Magic { expected: MANIFEST_RECORD_MAGIC, found: header.magic.get() });
-    }
-    if seed.checksum(&header.as_bytes()[8..]) != header.checksum.get() {
-        return Err(Reason::Checksum { what: "manifest record header" });
-    }
-    if let Some(reason) = Reason::of_version(header.version.get()) {
-        return Err(reason);
-    }
+    let (header, _) = check::front::<ManifestRecordHeader>(bytes)?;
+    check::magic(MANIFEST_RECORD_MAGIC, header.magic.get())?;
+    check::checksum("manifest record header", seed, header.as_bytes())?;
+    check::version(header.version.get())?;
     if header.kind.get() != 1 {
         return Err(Reason::Unknown {
             what: "manifest record kind",
             found: u64::from(header.kind.get()),
         });
     }
-    if header.reserved.get() != 0 {
-        return Err(Reason::Reserved { what: "manifest record header" });
-    }
-    if header.offset.get() != offset {
-        return Err(Reason::Mismatch {
-            what: "manifest record offset",
-            expected: offset,
-            found: header.offset.get(),
-        });
-    }
+    check::zero("manifest record header", header.reserved.as_bytes())?;
+    check::equal("manifest record offset", offset, header.offset.get())?;
     let length = header.length.get() as usize;
-    if length > MANIFEST_STATE_LEN_MAX {
-        return Err(Reason::Range {
-            what: "manifest state length",
-            found: length as u64,
-            max: MANIFEST_STATE_LEN_MAX as u64,
-        });
-    }
+    check::at_most("manifest state length", length as u64, MANIFEST_STATE_LEN_MAX as u64)?;
     let size = round_up(ManifestRecordHeader::SIZE + length);
     if bytes.len() < size {
-        return Err(Reason::Short { expected: size as u64, found: bytes.len() as u64 });
+        return Err(Reason::short(size, bytes));
     }
     if seed.checksum(&bytes[ManifestRecordHeader::SIZE..size]) != header.body_checksum.get() {
         return Err(Reason::Checksum { what: "manifest record" });
     }
     let (state, padding) = bytes[ManifestRecordHeader::SIZE..size].split_at(length);
-    if padding.iter().any(|byte| *byte != 0) {
-        return Err(Reason::Reserved { what: "manifest record padding" });
-    }
+    check::zero("manifest record padding", padding)?;
     Ok((header, state, size))
 }

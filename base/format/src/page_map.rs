@@ -7,12 +7,13 @@
 //! Block `i`, copy `c` (0 or 1) lies at `SLOT_FILE_DATA_OFFSET + (2 * i + c) * BLOCK_SIZE`.
 
 use crate::block::BLOCK_SIZE;
+use crate::check;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
 use crate::slot_file::SLOT_FILE_DATA_OFFSET;
+use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
-use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of a page map block.
 pub const MAP_BLOCK_MAGIC: u32 = u32::from_le_bytes(*b"SCMB");
@@ -86,42 +87,18 @@ pub fn decode_map_block(
     bytes: &[u8],
 ) -> Result<(MapBlockHeader, Vec<u64>), Reason> {
     if bytes.len() != BLOCK_SIZE {
-        return Err(Reason::Short { expected: BLOCK_SIZE as u64, found: bytes.len() as u64 });
+        return Err(Reason::short(BLOCK_SIZE, bytes));
     }
-    let Ok((header, rest)) = MapBlockHeader::read_from_prefix(bytes) else {
-        return Err(Reason::Short { expected: BLOCK_SIZE as u64, found: bytes.len() as u64 });
-    };
-    if header.magic.get() != MAP_BLOCK_MAGIC {
-        return Err(Reason::Magic { expected: MAP_BLOCK_MAGIC, found: header.magic.get() });
-    }
-    if seed.at(u64::from(block)).checksum(&bytes[8..]) != header.checksum.get() {
-        return Err(Reason::Checksum { what: "page map block" });
-    }
-    if let Some(reason) = Reason::of_version(header.version.get()) {
-        return Err(reason);
-    }
-    if header.block.get() != block {
-        return Err(Reason::Mismatch {
-            what: "map block",
-            expected: u64::from(block),
-            found: u64::from(header.block.get()),
-        });
-    }
+    let (header, rest) = check::front::<MapBlockHeader>(bytes)?;
+    check::magic(MAP_BLOCK_MAGIC, header.magic.get())?;
+    check::checksum("page map block", seed.at(u64::from(block)), bytes)?;
+    check::version(header.version.get())?;
+    check::equal("map block", block, header.block.get())?;
     let entries = header.entries.get() as usize;
-    if entries > MAP_ENTRIES {
-        return Err(Reason::Range {
-            what: "map entries",
-            found: entries as u64,
-            max: MAP_ENTRIES as u64,
-        });
-    }
-    if header.reserved.get() != 0 {
-        return Err(Reason::Reserved { what: "page map block" });
-    }
+    check::at_most("map entries", entries as u64, MAP_ENTRIES as u64)?;
+    check::zero("page map block", header.reserved.as_bytes())?;
     let (used, unused) = rest.split_at(entries * 8);
-    if unused.iter().any(|byte| *byte != 0) {
-        return Err(Reason::Reserved { what: "page map entries" });
-    }
+    check::zero("page map entries", unused)?;
     let checksums = used.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
     Ok((header, checksums))
 }

@@ -67,13 +67,15 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Checks a format version. Rejects newer versions, and version 0, which never existed.
-    pub(crate) const fn of_version(found: u16) -> Option<Self> {
-        match found {
-            0 => Some(Self::Unknown { what: "format version", found: 0 }),
-            1..=crate::FORMAT_VERSION => None,
-            found => Some(Self::Version { supported: crate::FORMAT_VERSION, found }),
-        }
+    /// A [`Reason::Short`] for `bytes`, which are fewer than `expected`.
+    #[must_use]
+    pub const fn short(expected: usize, bytes: &[u8]) -> Self {
+        Self::Short { expected: expected as u64, found: bytes.len() as u64 }
+    }
+
+    /// A [`Reason::Range`] from numbers of any width.
+    pub fn range<T: Into<u64>>(what: &'static str, found: T, max: T) -> Self {
+        Self::Range { what, found: found.into(), max: max.into() }
     }
 }
 

@@ -1,12 +1,13 @@
 //! A log segment: a header block with its identity, then flushes.
 
 use crate::block::BLOCK_SIZE;
+use crate::check;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
 use crate::superblock::SEGMENT_SIZE_MAX;
+use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
-use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of a segment header.
 pub const SEGMENT_MAGIC: u32 = u32::from_le_bytes(*b"SCSG");
@@ -49,7 +50,7 @@ impl SegmentHeader {
             manifest_sequence: U64::new(manifest_sequence),
             reserved: [0; 8],
         };
-        header.checksum = U64::new(seed().checksum(&header.as_bytes()[8..]));
+        header.checksum = U64::new(Seed::header(SEGMENT_MAGIC).checksum(&header.as_bytes()[8..]));
         header
     }
 
@@ -58,21 +59,11 @@ impl SegmentHeader {
     /// # Errors
     /// Fails if `bytes` does not start with a valid segment header.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
-        let Ok((header, _)) = Self::read_from_prefix(bytes) else {
-            return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
-        };
-        if header.magic.get() != SEGMENT_MAGIC {
-            return Err(Reason::Magic { expected: SEGMENT_MAGIC, found: header.magic.get() });
-        }
-        if seed().checksum(&header.as_bytes()[8..]) != header.checksum.get() {
-            return Err(Reason::Checksum { what: "segment header" });
-        }
-        if let Some(reason) = Reason::of_version(header.version.get()) {
-            return Err(reason);
-        }
-        if header.reserved != [0; 8] {
-            return Err(Reason::Reserved { what: "segment header" });
-        }
+        let (header, _) = check::front::<Self>(bytes)?;
+        check::magic(SEGMENT_MAGIC, header.magic.get())?;
+        check::checksum("segment header", Seed::header(SEGMENT_MAGIC), header.as_bytes())?;
+        check::version(header.version.get())?;
+        check::zero("segment header", &header.reserved)?;
         let size = header.segment_size.get();
         if !size.is_multiple_of(BLOCK_SIZE as u64) || size <= SEGMENT_DATA_OFFSET {
             return Err(Reason::Range { what: "segment size", found: size, max: SEGMENT_SIZE_MAX });
@@ -84,29 +75,9 @@ impl SegmentHeader {
     /// mismatch, if any.
     #[must_use]
     pub fn foreign(&self, store: StoreId, shard: u8, generation: u64) -> Option<Reason> {
-        if self.store != store.0 {
-            return Some(Reason::Store);
-        }
-        if self.shard.get() != u16::from(shard) {
-            return Some(Reason::Mismatch {
-                what: "shard",
-                expected: u64::from(shard),
-                found: u64::from(self.shard.get()),
-            });
-        }
-        if self.generation.get() != generation {
-            return Some(Reason::Mismatch {
-                what: "segment generation",
-                expected: generation,
-                found: self.generation.get(),
-            });
-        }
-        None
+        check::store(store, self.store)
+            .and(check::equal("shard", shard.into(), self.shard.get()))
+            .and(check::equal("segment generation", generation, self.generation.get()))
+            .err()
     }
-}
-
-/// The seed does not include the store id, so that another store's segment can be distinguished
-/// from a damaged one.
-fn seed() -> Seed {
-    Seed::store(StoreId([0; 16])).narrow(SEGMENT_MAGIC, 0)
 }

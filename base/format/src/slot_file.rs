@@ -2,13 +2,14 @@
 //! are never rewritten.
 
 use crate::block::BLOCK_SIZE;
+use crate::check;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::reason::Reason;
 use crate::schema::{FIXED_KEY_LEN_MAX, FIXED_VALUE_LEN_MAX};
 use crate::slot::SlotLayout;
+use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
-use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of a slot file.
 pub const SLOT_FILE_MAGIC: u32 = u32::from_le_bytes(*b"SCSF");
@@ -53,7 +54,7 @@ impl SlotFileHeader {
             deadlines: U32::new(u32::from(layout.deadline_offset.is_some())),
             reserved: [0; 8],
         };
-        header.checksum = U64::new(seed(magic).checksum(&header.as_bytes()[8..]));
+        header.checksum = U64::new(Seed::header(magic).checksum(&header.as_bytes()[8..]));
         header
     }
 
@@ -62,21 +63,11 @@ impl SlotFileHeader {
     /// # Errors
     /// Fails if `bytes` does not start with a valid header.
     pub fn decode(magic: u32, bytes: &[u8]) -> Result<Self, Reason> {
-        let Ok((header, _)) = Self::read_from_prefix(bytes) else {
-            return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
-        };
-        if header.magic.get() != magic {
-            return Err(Reason::Magic { expected: magic, found: header.magic.get() });
-        }
-        if seed(magic).checksum(&header.as_bytes()[8..]) != header.checksum.get() {
-            return Err(Reason::Checksum { what: "slot file header" });
-        }
-        if let Some(reason) = Reason::of_version(header.version.get()) {
-            return Err(reason);
-        }
-        if header.reserved != [0; 8] {
-            return Err(Reason::Reserved { what: "slot file header" });
-        }
+        let (header, _) = check::front::<Self>(bytes)?;
+        check::magic(magic, header.magic.get())?;
+        check::checksum("slot file header", Seed::header(magic), header.as_bytes())?;
+        check::version(header.version.get())?;
+        check::zero("slot file header", &header.reserved)?;
         if header.deadlines.get() > 1 {
             return Err(Reason::Unknown {
                 what: "deadlines mark",
@@ -84,31 +75,13 @@ impl SlotFileHeader {
             });
         }
         let (key_len, value_len) = (header.key_len.get(), header.value_len.get());
-        let lengths = [
-            ("key length", key_len, FIXED_KEY_LEN_MAX),
-            ("value length", value_len, FIXED_VALUE_LEN_MAX),
-        ];
-        for (what, found, max) in lengths {
-            if found > max {
-                return Err(Reason::Range { what, found: u64::from(found), max: u64::from(max) });
-            }
-        }
+        check::at_most("key length", key_len, FIXED_KEY_LEN_MAX)?;
+        check::at_most("value length", value_len, FIXED_VALUE_LEN_MAX)?;
         // Check that the stored sizes match the lengths, so that a reader may rely on either.
         let layout =
             SlotLayout::new(key_len as usize, value_len as usize, header.deadlines.get() == 1);
-        let sizes = [
-            ("slot size", layout.slot_size, header.slot_size.get()),
-            ("page size", layout.page_size, header.page_size.get()),
-        ];
-        for (what, expected, found) in sizes {
-            if expected as u64 != u64::from(found) {
-                return Err(Reason::Mismatch {
-                    what,
-                    expected: expected as u64,
-                    found: u64::from(found),
-                });
-            }
-        }
+        check::equal("slot size", layout.slot_size as u64, header.slot_size.get().into())?;
+        check::equal("page size", layout.page_size as u64, header.page_size.get().into())?;
         Ok(header)
     }
 
@@ -127,12 +100,6 @@ impl SlotFileHeader {
             ("page size", expected.page_size.get(), self.page_size.get()),
             ("deadlines", expected.deadlines.get(), self.deadlines.get()),
         ];
-        pairs.into_iter().find(|(_, want, have)| want != have).map(|(what, want, have)| {
-            Reason::Mismatch { what, expected: u64::from(want), found: u64::from(have) }
-        })
+        pairs.into_iter().find_map(|(what, want, have)| check::equal(what, want, have).err())
     }
-}
-
-fn seed(magic: u32) -> Seed {
-    Seed::store(StoreId([0; 16])).narrow(magic, 0)
 }

@@ -9,6 +9,7 @@ pub use rows::{RowWriter, Rows};
 
 use crate::block::BLOCK_SIZE;
 use crate::bytes::{Reader, Writer};
+use crate::check;
 use crate::checksum::{Seed, StoreId};
 use crate::layout::layout;
 use crate::manifest::{DataFileState, DataOrigin, ManifestState};
@@ -86,12 +87,8 @@ impl SortedHeader {
             keys_end: U64::new(ends.1),
             reserved: [0; 8],
         };
-        header.checksum = U64::new(header.expected_checksum());
+        header.checksum = U64::new(Seed::header(SORTED_MAGIC).checksum(&header.as_bytes()[8..]));
         header
-    }
-
-    fn expected_checksum(&self) -> u64 {
-        Seed::store(StoreId([0; 16])).narrow(SORTED_MAGIC, 0).checksum(&self.as_bytes()[8..])
     }
 
     /// Reads the header at the front of `bytes`. It must be that of this store, shard and generation, and of a file of
@@ -104,35 +101,17 @@ impl SortedHeader {
         (store, shard, generation): (StoreId, u8, u64),
         end: u64,
     ) -> Result<Self, Reason> {
-        let Ok((header, _)) = Self::read_from_prefix(bytes) else {
-            return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
-        };
-        if header.magic.get() != SORTED_MAGIC {
-            return Err(Reason::Magic { expected: SORTED_MAGIC, found: header.magic.get() });
-        }
-        if header.expected_checksum() != header.checksum.get() {
-            return Err(Reason::Checksum { what: "header of a sorted file" });
-        }
-        if let Some(reason) = Reason::of_version(header.version.get()) {
-            return Err(reason);
-        }
-        if header.reserved != [0; 8] {
-            return Err(Reason::Reserved { what: "header of a sorted file" });
-        }
-        if header.store != store.0 {
-            return Err(Reason::Store);
-        }
+        let (header, _) = check::front::<Self>(bytes)?;
+        check::magic(SORTED_MAGIC, header.magic.get())?;
+        check::checksum("header of a sorted file", Seed::header(SORTED_MAGIC), header.as_bytes())?;
+        check::version(header.version.get())?;
+        check::zero("header of a sorted file", &header.reserved)?;
+        check::store(store, header.store)?;
         let (rows_end, keys_end) = (header.rows_end.get(), header.keys_end.get());
         let size = keys_end.checked_next_multiple_of(BLOCK_SIZE as u64).unwrap_or(u64::MAX);
-        for (what, expected, found) in [
-            ("shard", u64::from(shard), u64::from(header.shard.get())),
-            ("generation", generation, header.generation.get()),
-            ("size of a sorted file", end, size),
-        ] {
-            if expected != found {
-                return Err(Reason::Mismatch { what, expected, found });
-            }
-        }
+        check::equal("shard", shard.into(), header.shard.get())?;
+        check::equal("generation", generation, header.generation.get())?;
+        check::equal("size of a sorted file", end, size)?;
         let is_aligned = (rows_end | keys_end).is_multiple_of(ROW_BLOCK_ALIGN as u64);
         if !is_aligned || !(SORTED_DATA_OFFSET..=keys_end).contains(&rows_end) {
             return Err(Reason::Range { what: "end of the rows", found: rows_end, max: keys_end });

@@ -2,12 +2,13 @@
 //! holds two copies, in blocks 0 and 1.
 
 use crate::block::BLOCK_SIZE;
-use crate::checksum::{Seed, StoreId};
+use crate::check;
+use crate::checksum::Seed;
 use crate::feature::Feature;
 use crate::layout::layout;
 use crate::reason::Reason;
+use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
-use zerocopy::{FromBytes, IntoBytes};
 
 /// Magic number of a store.
 pub const STORE_MAGIC: u32 = u32::from_le_bytes(*b"SCAS");
@@ -84,7 +85,7 @@ impl Superblock {
     pub fn seal(&mut self) {
         self.magic = U32::new(STORE_MAGIC);
         self.version = U16::new(crate::FORMAT_VERSION);
-        self.checksum = U64::new(seed().checksum(&self.as_bytes()[8..]));
+        self.checksum = U64::new(Seed::header(STORE_MAGIC).checksum(&self.as_bytes()[8..]));
     }
 
     /// Encodes the file, with both copies of the superblock.
@@ -122,71 +123,42 @@ impl Superblock {
     /// # Errors
     /// Fails if `bytes` does not start with a valid superblock.
     pub fn decode(bytes: &[u8]) -> Result<Self, Reason> {
-        let Ok((block, _)) = Self::read_from_prefix(bytes) else {
-            return Err(Reason::Short { expected: Self::SIZE as u64, found: bytes.len() as u64 });
-        };
-        match block.invalid() {
-            Some(reason) => Err(reason),
-            None => Ok(block),
-        }
+        let (block, _) = check::front::<Self>(bytes)?;
+        block.check().map(|()| block)
     }
 
     /// Validates the superblock, including its version and required features. Returns the first
     /// violated rule, if any.
     #[must_use]
     pub fn invalid(&self) -> Option<Reason> {
-        if self.magic.get() != STORE_MAGIC {
-            return Some(Reason::Magic { expected: STORE_MAGIC, found: self.magic.get() });
-        }
-        if seed().checksum(&self.as_bytes()[8..]) != self.checksum.get() {
-            return Some(Reason::Checksum { what: "superblock" });
-        }
-        if let Some(reason) = Reason::of_version(self.version.get()) {
-            return Some(reason);
-        }
+        self.check().err()
+    }
+
+    fn check(&self) -> Result<(), Reason> {
+        check::magic(STORE_MAGIC, self.magic.get())?;
+        check::checksum("superblock", Seed::header(STORE_MAGIC), self.as_bytes())?;
+        check::version(self.version.get())?;
         let unknown = self.features_required.get() & !FEATURES_REQUIRED;
         if unknown != 0 {
-            return Some(Reason::Unknown { what: "required features", found: unknown });
+            return Err(Reason::Unknown { what: "required features", found: unknown });
         }
         let shards = self.shard_count.get();
         if shards == 0 || shards > SHARD_COUNT_MAX {
-            return Some(Reason::Range {
-                what: "shards",
-                found: u64::from(shards),
-                max: u64::from(SHARD_COUNT_MAX),
-            });
+            return Err(Reason::range("shards", shards, SHARD_COUNT_MAX));
         }
-        if self.shard_prefix_bits.get() > SHARD_PREFIX_BITS_MAX {
-            return Some(Reason::Range {
-                what: "shard prefix bits",
-                found: u64::from(self.shard_prefix_bits.get()),
-                max: u64::from(SHARD_PREFIX_BITS_MAX),
-            });
-        }
+        check::at_most("shard prefix bits", self.shard_prefix_bits.get(), SHARD_PREFIX_BITS_MAX)?;
         let size = self.segment_size.get();
         if !size.is_multiple_of(BLOCK_SIZE as u64)
             || !(SEGMENT_SIZE_MIN..=SEGMENT_SIZE_MAX).contains(&size)
         {
-            return Some(Reason::Range {
-                what: "segment size",
-                found: size,
-                max: SEGMENT_SIZE_MAX,
-            });
+            return Err(Reason::range("segment size", size, SEGMENT_SIZE_MAX));
         }
         if self.segment_count.get() < SEGMENT_COUNT_MIN {
-            return Some(Reason::Range {
-                what: "segment count",
-                found: u64::from(self.segment_count.get()),
-                max: u64::from(u32::MAX),
-            });
+            return Err(Reason::range("segment count", self.segment_count.get(), u32::MAX));
         }
         if self.reserved.get() != 0 || self.reserved2.get() != 0 || self.tail != [0; 24] {
-            return Some(Reason::Reserved { what: "superblock" });
+            return Err(Reason::Reserved { what: "superblock" });
         }
-        None
+        Ok(())
     }
-}
-
-fn seed() -> Seed {
-    Seed::store(StoreId([0; 16])).narrow(STORE_MAGIC, 0)
 }

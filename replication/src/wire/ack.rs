@@ -1,6 +1,7 @@
 //! The follower's acknowledgement, which also requests more records.
 
 use crate::wire::frame::whole;
+use slotcask_format::check::at_most;
 use slotcask_format::{Reason, layout};
 use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U32, U64};
@@ -63,9 +64,7 @@ impl Ack {
     pub(super) fn decode(payload: &[u8]) -> Result<Self, Reason> {
         let payload: AckPayload = whole(payload)?;
         let (applied, durable) = (payload.applied.get(), payload.durable.get());
-        if durable > applied {
-            return Err(Reason::Range { what: "durable sequence", found: durable, max: applied });
-        }
+        at_most("durable sequence", durable, applied)?;
         let (room, wait_ms) = (payload.room.get(), payload.wait_ms.get());
         Ok(Self { applied, durable, room, wait_ms })
     }

@@ -1,8 +1,8 @@
 //! Records of a shard. Without records, this frame is a heartbeat.
 
-use crate::wire::frame::front;
 use crate::wire::{ImagePlace, Upstream, UpstreamHeader};
 use slotcask_format::bytes::Reader;
+use slotcask_format::check::{at_most, equal, front};
 use slotcask_format::flush::position_len;
 use slotcask_format::superblock::SHARD_COUNT_MAX;
 use slotcask_format::{Reason, layout};
@@ -168,10 +168,7 @@ impl SlotBatch {
         let place = match payload[BatchHeader::SIZE..].first_chunk() {
             _ if !has_place => None,
             Some(place) => Some(ImagePlace(*place)),
-            None => {
-                let expected = (BatchHeader::SIZE + ImagePlace::SIZE) as u64;
-                return Err(Reason::Short { expected, found: payload.len() as u64 });
-            }
+            None => return Err(Reason::short(BatchHeader::SIZE + ImagePlace::SIZE, &payload)),
         };
         let upstream = match has_upstream {
             true => Some(Upstream::decode(&payload[BatchHeader::SIZE..])?),
@@ -207,13 +204,9 @@ impl SlotBatch {
         if has_position && !dense && kind != BATCH_IMAGE_COMPLETE {
             return Err(Reason::Unknown { what: "batch flags", found: header.flags.get().into() });
         }
-        if batch.first > batch.last {
-            let (found, max) = (batch.first, batch.last);
-            return Err(Reason::Range { what: "first sequence", found, max });
-        }
-        if kind == BATCH_IMAGE_COMPLETE && !batch.records.is_empty() {
-            let found = batch.records.len() as u64;
-            return Err(Reason::Mismatch { what: "records", expected: 0, found });
+        at_most("first sequence", batch.first, batch.last)?;
+        if kind == BATCH_IMAGE_COMPLETE {
+            equal("records", 0, batch.records.len() as u64)?;
         }
         Ok(batch)
     }

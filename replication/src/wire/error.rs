@@ -1,6 +1,6 @@
 //! The last frame of a session, which tells the other side why the session ends.
 
-use crate::wire::frame::front;
+use slotcask_format::check::{at_most, front};
 use slotcask_format::{Reason, layout};
 use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U16, U32, U64};
@@ -169,9 +169,7 @@ impl ErrorFrame {
         let code = header.code.get();
         let code = ErrorCode::from_u16(code)
             .ok_or(Reason::Unknown { what: "error code", found: code.into() })?;
-        if header.retry > 1 {
-            return Err(Reason::Range { what: "retry", found: header.retry.into(), max: 1 });
-        }
+        at_most("retry", header.retry, 1)?;
         let text = std::str::from_utf8(text).map_err(|error| Reason::Unknown {
             what: "text at",
             found: error.valid_up_to() as u64,

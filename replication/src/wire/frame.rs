@@ -5,6 +5,7 @@ use crate::wire::{
     BATCH_RECEIPT, BATCH_RESUMED, ImageMark, OPENING_VERSION, STREAM_VERSION, SyncRequest,
 };
 use slotcask_format::Reason;
+use slotcask_format::check::{equal, front};
 use std::time::Duration;
 use zerocopy::{FromBytes, IntoBytes};
 
@@ -105,10 +106,7 @@ impl Frame {
     /// The first violated rule of the header or payload.
     pub fn decode_payload(header: &FrameHeader, payload: Vec<u8>) -> Result<Self, FrameError> {
         let (kind, length) = header.check(usize::MAX)?;
-        if payload.len() != length {
-            let (expected, found) = (length as u64, payload.len() as u64);
-            return Err(Reason::Mismatch { what: "payload length", expected, found }.into());
-        }
+        equal("payload length", length as u64, payload.len() as u64)?;
         if header.checksum_of([&payload, &[]]) != header.checksum.get() {
             return Err(Reason::Checksum { what: "frame" }.into());
         }
@@ -128,15 +126,9 @@ impl Frame {
     /// # Errors
     /// The first reason why this is not a valid frame.
     pub fn decode(bytes: &[u8]) -> Result<(Self, usize), FrameError> {
-        let Ok((header, rest)) = FrameHeader::read_from_prefix(bytes) else {
-            let (expected, found) = (FrameHeader::SIZE as u64, bytes.len() as u64);
-            return Err(Reason::Short { expected, found }.into());
-        };
+        let (header, rest) = front::<FrameHeader>(bytes)?;
         let (_, length) = header.check(usize::MAX)?;
-        let Some(payload) = rest.get(..length) else {
-            let (expected, found) = (length as u64, rest.len() as u64);
-            return Err(Reason::Short { expected, found }.into());
-        };
+        let payload = rest.get(..length).ok_or(Reason::short(length, rest))?;
         Ok((Self::decode_payload(&header, payload.to_vec())?, FrameHeader::SIZE + length))
     }
 }
@@ -157,19 +149,8 @@ pub(super) fn foreign(found: [u8; 4]) -> FrameError {
     }
 }
 
-/// Splits a payload into the structure at its start and the rest.
-pub(super) fn front<T: FromBytes>(payload: &[u8]) -> Result<(T, &[u8]), Reason> {
-    T::read_from_prefix(payload)
-        .map_err(|_| Reason::Short { expected: size_of::<T>() as u64, found: payload.len() as u64 })
-}
-
 /// Decodes a payload that consists of a single structure.
 pub(super) fn whole<T: FromBytes>(payload: &[u8]) -> Result<T, Reason> {
-    match front::<T>(payload)? {
-        (value, []) => Ok(value),
-        (_, rest) => {
-            let found = rest.len() as u64;
-            Err(Reason::Mismatch { what: "trailing bytes", expected: 0, found })
-        }
-    }
+    let (value, rest) = front(payload)?;
+    equal("trailing bytes", 0, rest.len() as u64).map(|()| value)
 }

@@ -2,6 +2,7 @@
 
 use crate::wire::{AckPayload, BatchHeader, ERROR_TEXT_LEN_MAX, ErrorHeader, HANDSHAKE_LEN_MAX};
 use crate::wire::{ImagePlace, ResumePayload, SyncPayload, frame};
+use slotcask_format::check::at_most;
 use slotcask_format::feature::Feature;
 use slotcask_format::flush::BATCH_LEN_MAX;
 use slotcask_format::{Reason, layout};
@@ -160,10 +161,7 @@ impl FrameHeader {
             return Err(Reason::Reserved { what: "frame header" }.into());
         }
         let (length, max) = (self.length.get(), kind.payload_len_max().min(payload_len_max));
-        if length as usize > max {
-            let (what, found) = ("frame length", u64::from(length));
-            return Err(Reason::Range { what, found, max: max as u64 }.into());
-        }
+        at_most("frame length", length.into(), max as u64)?;
         Ok((kind, length as usize))
     }
 

@@ -1,9 +1,9 @@
 //! The leader's answer to a request: its identity, its decision, and the epochs that the follower does not know.
 
 use crate::position::StoreIdentity;
-use crate::wire::frame::front;
 use crate::wire::sync_request::shard_number;
 use slotcask_format::bytes::{Reader, Writer};
+use slotcask_format::check::{equal, front};
 use slotcask_format::history::{Epoch, EpochKind};
 use slotcask_format::{Reason, StoreId, layout};
 use zerocopy::IntoBytes;
@@ -137,23 +137,18 @@ impl ShardInfo {
         let (shard, shard_count) =
             (shard_number("shard", header.shard)?, shard_number("shards", header.shard_count)?);
         if shard >= shard_count {
-            let (found, max) = (shard.into(), u64::from(shard_count).saturating_sub(1));
-            return Err(Reason::Range { what: "shard", found, max });
+            return Err(Reason::range("shard", shard, shard_count.saturating_sub(1)));
         }
         let count = header.epoch_count.get() as usize;
         let length = Self::payload_len(count, shard_count);
-        if payload.len() != length {
-            let (expected, found) = (length as u64, payload.len() as u64);
-            return Err(Reason::Mismatch { what: "bytes of epochs", expected, found });
-        }
+        equal("bytes of epochs", length as u64, payload.len() as u64)?;
         let mut reader = Reader::new(rest);
         let mut epochs: Vec<Epoch> = Vec::with_capacity(count);
         for _ in 0..count {
             let epoch = decode_epoch(&mut reader, shard_count)?;
             let before = epochs.last().map_or(0, |epoch| epoch.number);
             if epoch.number <= before {
-                let (found, max) = (epoch.number.into(), before.into());
-                return Err(Reason::Range { what: "epoch number", found, max });
+                return Err(Reason::range("epoch number", epoch.number, before));
             }
             epochs.push(epoch);
         }

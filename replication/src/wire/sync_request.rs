@@ -69,8 +69,7 @@ impl SyncRequest {
         let shard_count = shard_number("shards", payload.shard_count)?;
         let (protocol_min, protocol_max) = (payload.protocol_min.get(), payload.protocol_max.get());
         if protocol_min == 0 || protocol_min > protocol_max {
-            let (found, max) = (u64::from(protocol_min), u64::from(protocol_max));
-            return Err(Reason::Range { what: "protocol range", found, max });
+            return Err(Reason::range("protocol range", protocol_min, protocol_max));
         }
         let no_store = payload.store == [0; 16];
         if no_store != (shard_count == 0) {

@@ -1,6 +1,6 @@
 //! State of the leader at the top of a chain, as a follower reports it to its own followers.
 
-use crate::wire::frame::front;
+use slotcask_format::check::front;
 use slotcask_format::{Reason, layout};
 use zerocopy::IntoBytes;
 use zerocopy::little_endian::{U32, U64};

@@ -3,6 +3,7 @@
 use super::{BOUND_LEN_MAX, LAYER_FILE_SIZE_MAX};
 use crate::BLOCK_SIZE;
 use crate::bytes::{Reader, Writer};
+use crate::check::at_most;
 use crate::manifest::NUMBER_MAX;
 use crate::reason::Reason;
 use crate::span::KeySpan;
@@ -75,11 +76,7 @@ pub(super) fn decode_span(reader: &mut Reader<'_>) -> Result<KeySpan, Reason> {
     let start = bound(reader, len)?;
     let end = Some(reader.u16()?).filter(|len| *len != NO_END);
     let span = KeySpan { start, end: end.map(|len| bound(reader, len)).transpose()? };
-    at_most("empty ranges", span.is_empty().into(), 0).map(|()| span)
-}
-
-const fn at_most(what: &'static str, found: u64, max: u64) -> Result<(), Reason> {
-    if found <= max { Ok(()) } else { Err(Reason::Range { what, found, max }) }
+    at_most("empty ranges", span.is_empty(), false).map(|()| span)
 }
 
 impl FileState {
@@ -103,7 +100,7 @@ impl FileState {
             marks: reader.u32()?,
             is_clipped: reader
                 .u8()
-                .and_then(|it| at_most("mark of a clipped file", it.into(), 1).map(|()| it == 1))?,
+                .and_then(|it| at_most("mark of a clipped file", it, 1).map(|()| it == 1))?,
             first_expiry_ms: reader.u64()?,
             half_expired_ms: reader.u64()?,
             span: decode_span(reader)?,
@@ -113,7 +110,7 @@ impl FileState {
         at_most("bytes behind the last block of a layer file", size % BLOCK_SIZE as u64, 0)?;
         at_most("offset of a filter", u64::from(file.filter_offset) + 1, size)?;
         at_most("offset of an index", u64::from(file.index_offset) + 1, file.filter_offset.into())?;
-        at_most("deletes of a layer file", file.deletes.into(), file.rows.into()).map(|()| file)
+        at_most("deletes of a layer file", file.deletes, file.rows).map(|()| file)
     }
 }
 
