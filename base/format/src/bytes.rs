@@ -2,6 +2,16 @@
 
 use crate::Reason;
 
+/// Appends a number as LEB128: seven bits per byte, lowest first.
+#[inline]
+pub fn push_varint(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
 /// Appends little-endian numbers and length-prefixed bytes.
 #[derive(Debug, Default, Clone)]
 pub struct Writer {

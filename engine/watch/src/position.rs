@@ -9,6 +9,7 @@
 //! sequence. A last entry has the subject. Earlier releases ignore such entries.
 
 use slotcask_format::StoreId;
+use slotcask_format::bytes::push_varint;
 use slotcask_format::checksum::Seed;
 use std::fmt;
 use std::str::FromStr;
@@ -187,8 +188,8 @@ impl fmt::Display for Position {
                 epochs.push(place.epoch);
                 epochs.len() - 1
             });
-            put_number(&mut shards, at as u64);
-            put_number(&mut shards, place.sequence);
+            push_varint(&mut shards, at as u64);
+            push_varint(&mut shards, place.sequence);
         }
         let used = epochs.len();
         for (number, passed) in (0..).zip(self.all_passed()) {
@@ -204,12 +205,12 @@ impl fmt::Display for Position {
         }
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&self.store.0);
-        put_number(&mut bytes, epochs.len() as u64);
+        push_varint(&mut bytes, epochs.len() as u64);
         for epoch in epochs {
-            put_number(&mut bytes, u64::from(epoch.number));
+            push_varint(&mut bytes, u64::from(epoch.number));
             bytes.extend_from_slice(&epoch.id);
         }
-        put_number(&mut bytes, self.shard_count() as u64);
+        push_varint(&mut bytes, self.shard_count() as u64);
         bytes.extend_from_slice(&shards);
         bytes.extend_from_slice(&check(&self.store, &bytes).to_le_bytes());
         bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -278,15 +279,7 @@ fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     Some(*first)
 }
 
-/// LEB128: seven bits per byte, lowest first.
-fn put_number(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
+/// Reads what [`push_varint`] wrote.
 fn take_number(rest: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {

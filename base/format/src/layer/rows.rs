@@ -9,6 +9,7 @@
 //! | value | its bytes |
 
 use super::LARGE_KEY_LEN_MAX;
+use crate::bytes::push_varint;
 use crate::reason::Reason;
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -74,15 +75,6 @@ pub fn shared_len(one: &[u8], other: &[u8]) -> usize {
     at + one[at..].iter().zip(&other[at..]).take_while(|(one, other)| one == other).count()
 }
 
-#[inline]
-fn push_varint(mut number: usize, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
 /// Collects the rows of a block. Their keys must ascend.
 #[derive(Debug, Default)]
 pub struct RowWriter {
@@ -101,10 +93,10 @@ impl RowWriter {
         let (shape, before, is_first) = (row.shape(), self.body.len(), self.count == 0);
         let shared = if is_first { 0 } else { shared_len(&self.last_key, row.key) };
         let is_alike = !is_first && shape == self.shape;
-        push_varint(shared << 1 | usize::from(is_alike), &mut self.body);
+        push_varint(&mut self.body, (shared << 1 | usize::from(is_alike)) as u64);
         if !is_alike {
-            push_varint(shape.0, &mut self.body);
-            push_varint(shape.1, &mut self.body);
+            push_varint(&mut self.body, shape.0 as u64);
+            push_varint(&mut self.body, shape.1 as u64);
         }
         let expiry_len = if shape.1 & EXPIRES == 0 { 0 } else { 8 };
         let len = self.body.len() + row.key.len() - shared + expiry_len + (shape.1 >> 2);

@@ -10,7 +10,7 @@
 
 use super::{BLOCK_ROWS_MAX, BlockKind, ROW_BLOCK_ALIGN, ROW_SIZE_MAX, ROWS_END_MAX};
 use super::{RowBlock, block_of, position_of};
-use crate::bytes::Reader;
+use crate::bytes::{Reader, push_varint};
 use crate::reason::Reason;
 use crate::record::{EXTENSION_LEN_MAX, FLAG_LZ4, Record, RecordKind, SLOT_NONE, record_size};
 
@@ -89,22 +89,22 @@ impl RowWriter {
             | bit(position.is_some(), HAS_BLOCK);
         let shared = key.iter().zip(&self.key).take_while(|(new, old)| new == old).count();
         out.push(tag);
-        write_number(out, shared as u64);
+        push_varint(out, shared as u64);
         if tag & HAS_LENGTHS != 0 {
-            write_number(out, next.key_len as u64);
-            write_number(out, next.value_len as u64);
+            push_varint(out, next.key_len as u64);
+            push_varint(out, next.value_len as u64);
         }
         if tag & HAS_SEQUENCE != 0 {
             // Zigzag encoding: small differences of either sign become small numbers.
             let change = sequence.wrapping_sub(last.sequence) as i64;
-            write_number(out, (change << 1 ^ change >> 63) as u64);
+            push_varint(out, (change << 1 ^ change >> 63) as u64);
         }
         if tag & HAS_EPOCH != 0 {
-            write_number(out, u64::from(epoch));
+            push_varint(out, u64::from(epoch));
         }
-        position.into_iter().for_each(|position| write_number(out, position));
+        position.into_iter().for_each(|position| push_varint(out, position));
         if tag & HAS_EXTENSION != 0 {
-            write_number(out, extension.len() as u64);
+            push_varint(out, extension.len() as u64);
             out.extend_from_slice(extension);
         }
         out.extend_from_slice(&key[shared..]);
@@ -295,15 +295,6 @@ impl Rows {
         let Row { position, extension_len, key_len, value_len, .. } = self.rows[index];
         (position.into(), record_size(extension_len.into(), key_len.into(), value_len.into()))
     }
-}
-
-#[inline]
-fn write_number(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
 }
 
 #[inline(always)]
