@@ -4,7 +4,7 @@
 //! as a full log does, until [`ShardLog::prepare`] has replaced that mark. So a run without writes changes no file, and
 //! a log whose manifest says "closed" has no flush beyond the end that it names.
 
-use crate::error::{LogError, Result};
+use crate::error::Result;
 use crate::segments::{Maintenance, Preparation};
 use crate::shard::ShardLog;
 use slotcask_format::flush::FLUSH_CLOSE;
@@ -37,21 +37,14 @@ impl<S> ShardLog<S> {
 
     /// Ends the manifest with a mark that holds `state`.
     fn mark(&self, maintenance: &mut Maintenance, state: ManifestState) -> Result<()> {
-        if let Some(cause) = self.poison_cause() {
-            return Err(LogError::Poisoned { cause });
-        }
+        self.check_poison()?;
         let Maintenance { manifest, state: before, .. } = maintenance;
         let room = match manifest.is_full_for(&state) {
             true => manifest.replace(&self.env, &self.ident, before, &state),
             false => Ok(()),
         };
         let marked = room.and_then(|()| manifest.mark(&state).map_err(|error| (error, true)));
-        marked.map_err(|(error, is_grave)| {
-            if is_grave {
-                self.poison(error.to_string());
-            }
-            error
-        })?;
+        marked.map_err(|failure| self.poison_if_grave(failure))?;
         *before = state;
         Ok(())
     }
@@ -96,9 +89,7 @@ impl<S> ShardLog<S> {
         }) {
             std::thread::yield_now();
         }
-        if let Some(cause) = self.poison_cause() {
-            return Err(LogError::Poisoned { cause });
-        }
+        self.check_poison()?;
         let end = {
             let writer = &self.locked.lock().writer;
             CleanEnd {

@@ -171,9 +171,7 @@ impl<S> ShardLog<S> {
         edit: impl FnOnce(&mut ManifestState),
     ) -> Result<()> {
         let mut maintenance = self.lock_maintenance();
-        if let Some(cause) = self.poison_cause() {
-            return Err(LogError::Poisoned { cause });
-        }
+        self.check_poison()?;
         let mut state = maintenance.state.clone();
         edit(&mut state);
         state.durable_sequence = state.durable_sequence.max(self.durable());

@@ -10,7 +10,7 @@
 //!
 //! The shards of a store share both limits, because one shard's writes may fill the history and a copy takes all shards.
 
-use crate::error::{LogError, Result};
+use crate::error::Result;
 use crate::history::{self, Limit};
 use crate::segments::Maintenance;
 use crate::shard::ShardLog;
@@ -192,9 +192,7 @@ impl<S> ShardLog<S> {
             return Ok(());
         }
         let mut maintenance = self.lock_maintenance();
-        if let Some(cause) = self.poison_cause() {
-            return Err(LogError::Poisoned { cause });
-        }
+        self.check_poison()?;
         let mut state = maintenance.state.clone();
         self.trim(&mut maintenance, &mut state);
         let free = history::released(&maintenance.state, &[], &state);

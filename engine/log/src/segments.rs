@@ -146,9 +146,7 @@ impl<S> ShardLog<S> {
     /// failure that may have damaged the log, such as a failed sync or manifest append, poisons the shard.
     pub fn prepare(&self) -> Result<Preparation> {
         let mut maintenance = self.lock_maintenance();
-        if let Some(cause) = self.poison_cause() {
-            return Err(LogError::Poisoned { cause });
-        }
+        self.check_poison()?;
         if self.wake_for_writer(&mut maintenance)? {
             return Ok(self.made(&mut maintenance));
         }
@@ -193,10 +191,8 @@ impl<S> ShardLog<S> {
                 self.add_prepared(prepared);
                 Ok(self.made(&mut maintenance))
             }
-            Err((error, grave)) => {
-                if grave {
-                    self.poison(error.to_string());
-                }
+            Err(failure) => {
+                let error = self.poison_if_grave(failure);
                 maintenance.refused = Some(error.clone());
                 Err(error)
             }
@@ -210,9 +206,7 @@ impl<S> ShardLog<S> {
     /// Same as [`ShardLog::prepare`], except that a lack of space returns false.
     pub fn try_grow(&self) -> Result<bool> {
         let Some(mut maintenance) = self.maintenance.try_lock() else { return Ok(false) };
-        if let Some(cause) = self.poison_cause() {
-            return Err(LogError::Poisoned { cause });
-        }
+        self.check_poison()?;
         let grown = match self.wake_for_writer(&mut maintenance) {
             Ok(false) => self.grow_for_flush(&mut maintenance),
             woken => woken,
@@ -315,9 +309,7 @@ impl<S> ShardLog<S> {
         committed: impl FnOnce(),
     ) -> Result<()> {
         let mut maintenance = self.lock_maintenance();
-        if let Some(cause) = self.poison_cause() {
-            return Err(LogError::Poisoned { cause });
-        }
+        self.check_poison()?;
         let mut state = maintenance.state.clone();
         edit(&mut state);
         assert!(redo_sequence >= state.redo_sequence);
@@ -416,9 +408,7 @@ impl<S> ShardLog<S> {
     /// Flushes until everything before offset `end` of a segment is on disk.
     fn flush_through(&self, generation: u64, end: u64) -> Result<()> {
         while !self.files.is_flushed(generation, end - 1) {
-            if let Some(cause) = self.poison_cause() {
-                return Err(LogError::Poisoned { cause });
-            }
+            self.check_poison()?;
             let mut empty = false;
             let led = self.try_lead(|flush, _| {
                 empty = !self.has_unflushed();
@@ -463,9 +453,7 @@ impl<S> ShardLog<S> {
     /// Same as [`ShardLog::commit_checkpoint`].
     pub fn commit_state(&self, edit: impl FnOnce(&mut ManifestState)) -> Result<()> {
         let mut maintenance = self.lock_maintenance();
-        if let Some(cause) = self.poison_cause() {
-            return Err(LogError::Poisoned { cause });
-        }
+        self.check_poison()?;
         let mut state = maintenance.state.clone();
         edit(&mut state);
         state.durable_sequence = state.durable_sequence.max(self.durable());
@@ -478,20 +466,19 @@ impl<S> ShardLog<S> {
         mut state: ManifestState,
     ) -> Result<()> {
         self.list_readers(&mut state);
-        match maintenance.commit(&self.env, &self.ident, state) {
-            Ok(()) => {
-                self.count_history(maintenance);
-                self.manifest_sequence.store(maintenance.manifest.sequence, Ordering::Release);
-                self.forget_gone(&maintenance.state);
-                Ok(())
-            }
-            Err((error, grave)) => {
-                if grave {
-                    self.poison(error.to_string());
-                }
-                Err(error)
-            }
+        maintenance.commit(&self.env, &self.ident, state).map_err(|it| self.poison_if_grave(it))?;
+        self.count_history(maintenance);
+        self.manifest_sequence.store(maintenance.manifest.sequence, Ordering::Release);
+        self.forget_gone(&maintenance.state);
+        Ok(())
+    }
+
+    /// Poisons the shard if a failure may have damaged the log. Returns the error.
+    pub(crate) fn poison_if_grave(&self, (error, is_grave): (LogError, bool)) -> LogError {
+        if is_grave {
+            self.poison(error.to_string());
         }
+        error
     }
 }
 

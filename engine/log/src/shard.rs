@@ -264,6 +264,11 @@ impl<S> ShardLog<S> {
         self.commit.poison_cause()
     }
 
+    /// Returns [`LogError::Poisoned`] if the log has failed.
+    pub(crate) fn check_poison(&self) -> Result<()> {
+        self.poison_cause().map_or(Ok(()), |cause| Err(LogError::Poisoned { cause }))
+    }
+
     /// Poisons the shard: from now on, writes and waits for sequences that are not yet durable fail with `cause`. With
     /// waves, this holds for all shards.
     pub fn poison(&self, cause: impl Into<Cause>) {

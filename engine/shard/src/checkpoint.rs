@@ -33,9 +33,7 @@ impl Shard {
     /// # Errors
     /// A failed write or sync of pages poisons the shard. Lack of space for a new manifest does not poison it.
     pub fn checkpoint(&self, upkeep: &mut Upkeep, between: &mut dyn FnMut()) -> Result<()> {
-        if let Some(cause) = self.log.poison_cause() {
-            return Err(self.poisoned(&cause));
-        }
+        self.check_poison()?;
         self.limit_small()?;
         // A failing spill must not leave ever more frozen memtables.
         self.spill_for_checkpoint(between)?;

@@ -524,9 +524,7 @@ impl Shard {
     /// An error cancels the merge and leaves the shard unchanged.
     pub(crate) fn step_merge(&self, upkeep: &mut Upkeep) -> Result<Progress> {
         let Some(mut running) = upkeep.merge.take() else { return Ok(Progress::Ended(None)) };
-        if let Some(cause) = self.log.poison_cause() {
-            return Err(self.poisoned(&cause));
-        }
+        self.check_poison()?;
         let stage = std::mem::replace(&mut running.stage, Stage::Ended);
         running.stage = match stage {
             Stage::Ended => return Ok(Progress::Ended(None)),

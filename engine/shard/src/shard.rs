@@ -278,4 +278,9 @@ impl Shard {
     pub fn poisoned(&self, cause: &str) -> Error {
         Error::Poisoned { shard: self.id(), cause: cause.to_owned() }
     }
+
+    /// Returns [`Error::Poisoned`] if the log has failed.
+    pub(crate) fn check_poison(&self) -> Result<()> {
+        self.log.poison_cause().map_or(Ok(()), |cause| Err(self.poisoned(&cause)))
+    }
 }

@@ -74,9 +74,7 @@ impl Shard {
         let active = self.log.segment();
         // A concurrent writer may take the new segment, but that also ends the active segment.
         while self.log.segment() == active {
-            if let Some(cause) = self.log.poison_cause() {
-                return Err(self.poisoned(&cause));
-            }
+            self.check_poison()?;
             let made = {
                 let mut guard = self.lock();
                 if guard.rotate() {
@@ -226,10 +224,8 @@ impl Shard {
             }
         }
         drop(upkeep);
-        match self.log.poison_cause() {
-            Some(cause) => Err(self.poisoned(&cause)),
-            None => tended.failed.map_or(Ok(done), Err),
-        }
+        self.check_poison()?;
+        tended.failed.map_or(Ok(done), Err)
     }
 
     /// The work that writers depend on: prepares segments, grows fixed tables, flushes, takes due checkpoints, and

@@ -2,7 +2,7 @@
 
 use crate::changes::Changes;
 use crate::commit::Commit;
-use crate::error::{LogError, Result};
+use crate::error::Result;
 use crate::files::Files;
 use crate::filled::Filled;
 use crate::growth::cut_data;
@@ -464,10 +464,7 @@ impl<S> ShardLog<S> {
         while self.has_unflushed() && self.poison_cause().is_none() {
             self.flush_background();
         }
-        match self.poison_cause() {
-            Some(cause) => Err(LogError::Poisoned { cause }),
-            None => Ok(()),
-        }
+        self.check_poison()
     }
 }
 

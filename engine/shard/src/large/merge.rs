@@ -328,8 +328,7 @@ impl Shard {
             let _directory = self.loading.read();
             let merges = &mut *self.large.merges.lock();
             if !self.may_merge_large() {
-                first =
-                    first.and(self.log.poison_cause().map_or(Ok(()), |it| Err(self.poisoned(&it))));
+                first = first.and(self.check_poison());
                 break;
             }
             let (mut steps, mut stepped) = (Steps::default(), Vec::new());

@@ -50,9 +50,7 @@ impl Shard {
         if !self.large.is_used() {
             return Ok(false);
         }
-        if let Some(cause) = self.log.poison_cause() {
-            return Err(self.poisoned(&cause));
-        }
+        self.check_poison()?;
         // The files of a cleared table may be the room that a spill needs.
         let mut done = self.commit_removals()?;
         self.remove_retired(false);
