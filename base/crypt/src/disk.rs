@@ -8,7 +8,7 @@ use slotcask_format::mutants;
 use slotcask_io::{
     AlignedBuf, DirEntry, Disk, Entropy, Env, File, FileLock, OpenMode, PinUser, Pins, Result, Stat,
 };
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -73,6 +73,10 @@ fn shown(stat: Stat) -> Stat {
 }
 
 impl Disk for EncryptedDisk {
+    fn wrapped(&self) -> Option<&dyn Disk> {
+        Some(&*self.disk)
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         Ok(Arc::new(match mode {
             OpenMode::Create => self.create(path)?,
@@ -126,28 +130,8 @@ impl Disk for EncryptedDisk {
         self.disk.pins(dir, user)
     }
 
-    fn absolute(&self, path: &Path) -> Result<PathBuf> {
-        self.disk.absolute(path)
-    }
-
-    fn size_bytes(&self, dir: &Path) -> Option<u64> {
-        self.disk.size_bytes(dir)
-    }
-
-    fn free_bytes(&self, dir: &Path) -> Option<u64> {
-        self.disk.free_bytes(dir)
-    }
-
-    fn fallbacks(&self) -> Vec<String> {
-        self.disk.fallbacks()
-    }
-
     fn is_encrypted(&self) -> bool {
         true
-    }
-
-    fn is_simulated(&self) -> bool {
-        self.disk.is_simulated()
     }
 
     fn hidden_bytes(&self) -> u64 {

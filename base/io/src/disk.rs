@@ -199,12 +199,18 @@ pub trait Disk: Send + Sync + Debug {
     /// error.
     fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>>;
 
+    /// The disk that this one wraps, if any. By default, that disk answers [`Disk::absolute`] and the questions about
+    /// sizes and features.
+    fn wrapped(&self) -> Option<&dyn Disk> {
+        None
+    }
+
     /// Makes `path` independent of the working directory.
     ///
     /// # Errors
     /// Fails if the working directory cannot be determined.
     fn absolute(&self, path: &Path) -> Result<PathBuf> {
-        Ok(path.to_owned())
+        self.wrapped().map_or_else(|| Ok(path.to_owned()), |disk| disk.absolute(path))
     }
 
     /// Takes a shared lock on the existing file `path`, which excludes [`Disk::lock`]. A disk
@@ -225,32 +231,34 @@ pub trait Disk: Send + Sync + Debug {
     }
 
     /// Returns the size of the file system of `dir` in bytes, if known.
-    fn size_bytes(&self, _dir: &Path) -> Option<u64> {
-        None
+    fn size_bytes(&self, dir: &Path) -> Option<u64> {
+        self.wrapped()?.size_bytes(dir)
     }
 
     /// Returns the free bytes on the file system of `dir`, if known.
-    fn free_bytes(&self, _dir: &Path) -> Option<u64> {
-        None
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        self.wrapped()?.free_bytes(dir)
     }
 
     /// Describes each feature that this disk lacks (O_DIRECT, io_uring, ...) in one sentence, with
     /// advice.
-    fn fallbacks(&self) -> Vec<String>;
+    fn fallbacks(&self) -> Vec<String> {
+        self.wrapped().map_or_else(Vec::new, Disk::fallbacks)
+    }
 
     /// Returns whether this disk encrypts its files.
     fn is_encrypted(&self) -> bool {
-        false
+        self.wrapped().is_some_and(Disk::is_encrypted)
     }
 
     /// Returns whether the files exist only in a simulation.
     fn is_simulated(&self) -> bool {
-        false
+        self.wrapped().is_some_and(Disk::is_simulated)
     }
 
     /// Bytes that each file takes on the device beyond its size.
     fn hidden_bytes(&self) -> u64 {
-        0
+        self.wrapped().map_or(0, Disk::hidden_bytes)
     }
 }
 

@@ -12,7 +12,7 @@
 use crate::disk::{DirEntry, Disk, File, FileLock, LockedName, OpenMode, PinUser, Pins, Stat};
 use crate::error::{IoError, IoErrorKind, Result};
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 /// Callback for when the directory is found to be moved or replaced.
@@ -77,6 +77,10 @@ impl fmt::Debug for GuardedDisk {
 }
 
 impl Disk for GuardedDisk {
+    fn wrapped(&self) -> Option<&dyn Disk> {
+        Some(&*self.disk)
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         self.within(parent(path), || self.disk.open(path, mode))
     }
@@ -120,33 +124,5 @@ impl Disk for GuardedDisk {
 
     fn pins(&self, dir: &Path, user: PinUser) -> Result<Option<Arc<dyn Pins>>> {
         self.disk.pins(dir, user)
-    }
-
-    fn absolute(&self, path: &Path) -> Result<PathBuf> {
-        self.disk.absolute(path)
-    }
-
-    fn size_bytes(&self, dir: &Path) -> Option<u64> {
-        self.disk.size_bytes(dir)
-    }
-
-    fn free_bytes(&self, dir: &Path) -> Option<u64> {
-        self.disk.free_bytes(dir)
-    }
-
-    fn fallbacks(&self) -> Vec<String> {
-        self.disk.fallbacks()
-    }
-
-    fn is_encrypted(&self) -> bool {
-        self.disk.is_encrypted()
-    }
-
-    fn is_simulated(&self) -> bool {
-        self.disk.is_simulated()
-    }
-
-    fn hidden_bytes(&self) -> u64 {
-        self.disk.hidden_bytes()
     }
 }

@@ -13,7 +13,7 @@ use slotcask_io::{
     Arrived, DirEntry, Disk, File, FileLock, IoError, IoErrorKind, OpenMode, Result, Stat, Write,
 };
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -26,6 +26,10 @@ impl KeepingDisk {
 }
 
 impl Disk for KeepingDisk {
+    fn wrapped(&self) -> Option<&dyn Disk> {
+        Some(self.disk())
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         if mode == OpenMode::Create {
             self.0.vacate(path)?;
@@ -85,30 +89,6 @@ impl Disk for KeepingDisk {
 
     fn lock_shared(&self, path: &Path) -> Result<Box<dyn FileLock>> {
         self.disk().lock_shared(path)
-    }
-
-    fn absolute(&self, path: &Path) -> Result<PathBuf> {
-        self.disk().absolute(path)
-    }
-
-    fn size_bytes(&self, dir: &Path) -> Option<u64> {
-        self.disk().size_bytes(dir)
-    }
-
-    fn fallbacks(&self) -> Vec<String> {
-        self.disk().fallbacks()
-    }
-
-    fn is_encrypted(&self) -> bool {
-        self.disk().is_encrypted()
-    }
-
-    fn is_simulated(&self) -> bool {
-        self.disk().is_simulated()
-    }
-
-    fn hidden_bytes(&self) -> u64 {
-        self.disk().hidden_bytes()
     }
 }
 
