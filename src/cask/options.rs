@@ -204,10 +204,7 @@ impl Store {
     /// [`Error::NotEnoughReplicas`], the table exists.
     pub fn create_cask(&self, name: &str, options: &CaskOptions) -> Result<CaskTable> {
         promoted!(self.inner, store => store.create_cask(name, options));
-        self.inner.check_writable("create a table")?;
-        let created = self.inner.create(options.schema(name)?);
-        let created = created.map_err(|error| error.refusing("a new table"))?;
-        self.inner.await_followers()?;
+        let created = self.inner.create_replicated(|| options.schema(name))?;
         Ok(CaskTable::new(self.inner.clone(), created.into_cask()?))
     }
 
@@ -243,18 +240,11 @@ impl Store {
     ) -> Result<CaskTable> {
         promoted!(self.inner, store => store.cask_or_create(name, options));
         self.await_table(name)?;
-        let table = match self.open_cask(name) {
-            Err(Error::NoSuchTable { .. }) => {
-                self.inner.check_writable("create a table")?;
-                match self.inner.create_soon(options.borrow().schema(name)?, &mut |_| {}) {
-                    // Another thread created it first.
-                    Err(Error::TableExists { .. }) => self.open_cask(name),
-                    Err(error) => Err(error.refusing("a new table")),
-                    Ok(created) => Ok(CaskTable::new(self.inner.clone(), created.into_cask()?)),
-                }
-            }
-            result => result,
-        }?;
+        let table = self.inner.open_or_create(
+            || self.open_cask(name),
+            || options.borrow().schema(name),
+            |created| Ok(CaskTable::new(self.inner.clone(), created.into_cask()?)),
+        )?;
         if let Some(limits) = options.borrow().limits() {
             table.set_limits(limits);
         }

@@ -61,10 +61,7 @@ impl Store {
     /// As [`Store::create_cask`].
     pub fn create_large(&self, name: &str, options: &LargeOptions) -> Result<LargeTable> {
         promoted!(self.inner, store => store.create_large(name, options));
-        self.inner.check_writable("create a table")?;
-        let created = self.inner.create(options.schema(name)?);
-        let created = created.map_err(|error| error.refusing("a new table"))?;
-        self.inner.await_followers()?;
+        let created = self.inner.create_replicated(|| options.schema(name))?;
         Ok(LargeTable::new(self.inner.clone(), created.into_large()?))
     }
 
@@ -99,17 +96,10 @@ impl Store {
     ) -> Result<LargeTable> {
         promoted!(self.inner, store => store.large_or_create(name, options));
         self.await_table(name)?;
-        match self.open_large(name) {
-            Err(Error::NoSuchTable { .. }) => {
-                self.inner.check_writable("create a table")?;
-                match self.inner.create_soon(options.borrow().schema(name)?, &mut |_| {}) {
-                    // Another thread created it first.
-                    Err(Error::TableExists { .. }) => self.open_large(name),
-                    Err(error) => Err(error.refusing("a new table")),
-                    Ok(created) => Ok(LargeTable::new(self.inner.clone(), created.into_large()?)),
-                }
-            }
-            result => result,
-        }
+        self.inner.open_or_create(
+            || self.open_large(name),
+            || options.borrow().schema(name),
+            |created| Ok(LargeTable::new(self.inner.clone(), created.into_large()?)),
+        )
     }
 }

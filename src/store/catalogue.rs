@@ -118,6 +118,36 @@ impl StoreInner {
         }
     }
 
+    /// Creates a user's table, and waits until it is durable and the followers have it.
+    pub(crate) fn create_replicated(
+        &self,
+        schema: impl FnOnce() -> Result<TableSchema>,
+    ) -> Result<NamedTable> {
+        self.check_writable("create a table")?;
+        let created = self.create(schema()?).map_err(|error| error.refusing("a new table"))?;
+        self.await_followers()?;
+        Ok(created)
+    }
+
+    /// Opens a table with `open`. If it is missing, creates it as [`StoreInner::create_soon`] does, and passes it to `new`.
+    pub(crate) fn open_or_create<T>(
+        &self,
+        open: impl Fn() -> Result<T>,
+        schema: impl FnOnce() -> Result<TableSchema>,
+        new: impl FnOnce(NamedTable) -> Result<T>,
+    ) -> Result<T> {
+        match open() {
+            Err(Error::NoSuchTable { .. }) => self.check_writable("create a table")?,
+            opened => return opened,
+        }
+        match self.create_soon(schema()?, &mut |_| {}) {
+            // Another thread created it first.
+            Err(Error::TableExists { .. }) => open(),
+            Err(error) => Err(error.refusing("a new table")),
+            Ok(created) => new(created),
+        }
+    }
+
     /// Creates a table on all its shards. Durable when this returns.
     pub(crate) fn create(&self, schema: TableSchema) -> Result<NamedTable> {
         self.create_with(schema, true, &mut |_| {})
