@@ -15,7 +15,7 @@ use crate::store::StoreInner;
 use crate::store::names::{NamedTable, TableParts};
 use parking_lot::MutexGuard;
 use slotcask_cask::Keydir;
-use slotcask_fixed::{FixedOptions, FixedTable, GrowthOptions, ShardIdent, SlotBudget};
+use slotcask_fixed::{FixedOptions, FixedTable, ShardIdent, SlotBudget};
 use slotcask_format::feature::Feature;
 use slotcask_format::guards::LOADING;
 use slotcask_format::guards::{GuardKind, is_discarded};
@@ -24,8 +24,8 @@ use slotcask_format::mutants;
 use slotcask_format::record::record_size;
 use slotcask_format::schema::{Ddl, DdlAction, Placement, TableKind, TableSchema};
 use slotcask_shard::{
-    Bar, EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, is_on_shard, log_ddl,
-    small_bytes,
+    Bar, EXTENSION_ROOM, Error, NewTable, Result, Shard, TableInfo, fixed_defaults, is_on_shard,
+    log_ddl,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,18 +93,11 @@ impl StoreInner {
 
     fn fixed_options(&self) -> FixedOptions {
         let small = self.shards[0].log.config().segment_size < 1 << 20;
-        let growth = if small {
-            GrowthOptions { min_bytes: 16 << 10, fraction: 16 }
-        } else {
-            GrowthOptions::default()
-        };
         FixedOptions {
             huge_pages: self.options.huge_pages,
             torn_page_protection: self.torn_page_protection,
-            growth,
             batch_bytes: self.options.checkpoint_batch,
-            small_bytes: small_bytes(small),
-            ..FixedOptions::default()
+            ..fixed_defaults(small)
         }
     }
 

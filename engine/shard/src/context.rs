@@ -27,11 +27,14 @@ const SMALL_TABLE: usize = 1024;
 /// [`SMALL_TABLE`] for the small stores that tests use.
 const SMALL_TABLE_OF_SMALL: usize = 80;
 
-/// Returns the maximum bytes of slots that a table can have on a shard before it gets its own
-/// files. `small` selects the limit for the small stores that tests use.
+/// Returns the default options of fixed tables. `small` selects the sizes for the small stores that tests use.
 #[must_use]
-pub const fn small_bytes(small: bool) -> usize {
-    if small { SMALL_TABLE_OF_SMALL } else { SMALL_TABLE }
+pub fn fixed_defaults(small: bool) -> FixedOptions {
+    let (small_bytes, growth) = match small {
+        true => (SMALL_TABLE_OF_SMALL, GrowthOptions { min_bytes: 16 << 10, fraction: 16 }),
+        false => (SMALL_TABLE, GrowthOptions::default()),
+    };
+    FixedOptions { small_bytes, growth, ..FixedOptions::default() }
 }
 
 /// Maximum number of threads that load a shard. With more threads, memory and disk are the bottleneck.
@@ -166,18 +169,12 @@ impl ShardContext {
     }
 
     pub(crate) fn fixed_options(&self) -> FixedOptions {
-        let growth = if self.small {
-            GrowthOptions { min_bytes: 16 << 10, fraction: 16 }
-        } else {
-            GrowthOptions::default()
-        };
         FixedOptions {
             huge_pages: self.huge_pages,
             torn_page_protection: self.torn_page_protection,
-            growth,
             batch_bytes: self.checkpoint_batch,
-            small_bytes: small_bytes(self.small),
             load_threads: self.threads_now(),
+            ..fixed_defaults(self.small)
         }
     }
 

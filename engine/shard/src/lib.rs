@@ -76,7 +76,7 @@ pub use between_writes::between_writes;
 pub use catalogue::{Catalogue, CatalogueEntry, is_on_shard};
 pub use change::log_ddl;
 pub use clock_mark::{ClockMark, ClockMarks};
-pub use context::{Budgets, ShardContext, index_hash, small_bytes};
+pub use context::{Budgets, ShardContext, fixed_defaults, index_hash};
 pub use deadlines::SlotPlace;
 pub use error::{Error, Result};
 pub use expiry::LeasedKey;
