@@ -5,6 +5,7 @@ use crate::tools::check::read_header;
 use crate::tools::logs::{Accepted, open_logs};
 use slotcask_format::file_name::ShardFile;
 use slotcask_format::flush::FlushHeader;
+use slotcask_format::manifest::{ManifestRecordHeader, ManifestState};
 use slotcask_format::record::{self, Record};
 use slotcask_format::schema::{Ddl, TableKind};
 use slotcask_format::slot::{SlotKind, SlotLayout, decode_slot, slot_seed};
@@ -12,6 +13,7 @@ use slotcask_format::slot_file::SLOT_FILE_DATA_OFFSET;
 use slotcask_io::{AlignedBuf, Env, OpenMode};
 use slotcask_log::recovery::{LogVisitor, Opening};
 use slotcask_shard::{Error, Result, ShardContext, is_on_shard};
+use std::ops::Range;
 use std::path::Path;
 
 /// Bytes of records that are read at once; a longer batch is read whole.
@@ -22,13 +24,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn context(env: &Env, root: &Path) -> Result<(ShardContext, u8)> {
-    let (header, _) = read_header(env, root)?;
-    let context = ShardContext::to_read(env, root, &header.superblock, &header.history);
-    Ok((context, header.superblock.shard_count.get() as u8))
-}
-
-fn shards(shard: Option<u32>, count: u8) -> Result<std::ops::Range<u8>> {
+fn shards(shard: Option<u32>, count: u8) -> Result<Range<u8>> {
     match shard {
         None => Ok(0..count),
         Some(one) if one < u32::from(count) => Ok(one as u8..one as u8 + 1),
@@ -39,11 +35,22 @@ fn shards(shard: Option<u32>, count: u8) -> Result<std::ops::Range<u8>> {
     }
 }
 
+/// Runs `dump` on the chosen shards while the store is kept closed.
+fn with_shards(
+    env: &Env,
+    root: &Path,
+    shard: Option<u32>,
+    dump: impl FnOnce(&ShardContext, Range<u8>) -> Result<()>,
+) -> Result<()> {
+    kept_closed(env, root, || {
+        let (header, _) = read_header(env, root)?;
+        let context = ShardContext::to_read(env, root, &header.superblock, &header.history);
+        dump(&context, shards(shard, header.superblock.shard_count.get() as u8)?)
+    })
+}
+
 /// Opens the chosen logs. Their ends depend on the other logs, whose damage is left to `check`.
-fn logs(
-    context: &ShardContext,
-    chosen: std::ops::Range<u8>,
-) -> impl Iterator<Item = (u8, Result<Opening>)> {
+fn logs(context: &ShardContext, chosen: Range<u8>) -> impl Iterator<Item = (u8, Result<Opening>)> {
     (0..=u8::MAX).zip(open_logs(context).0).filter(move |(number, _)| chosen.contains(number))
 }
 
@@ -98,9 +105,8 @@ pub fn dump_log(
     shard: Option<u32>,
     out: &mut dyn FnMut(&str),
 ) -> Result<()> {
-    kept_closed(env, root, || {
-        let (context, count) = context(env, root)?;
-        for (number, opening) in logs(&context, shards(shard, count)?) {
+    with_shards(env, root, shard, |context, chosen| {
+        for (number, opening) in logs(context, chosen) {
             opening?.scan(1, &mut Printer { shard: number, out })?;
         }
         Ok(())
@@ -120,9 +126,8 @@ pub fn dump_changes(
     from: Option<u64>,
     out: &mut dyn FnMut(&str),
 ) -> Result<()> {
-    kept_closed(env, root, || {
-        let (context, count) = context(env, root)?;
-        for (number, opening) in logs(&context, shards(shard, count)?) {
+    with_shards(env, root, shard, |context, chosen| {
+        for (number, opening) in logs(context, chosen) {
             let of_log = |error| Error::of_log(error, u32::from(number));
             let (ident, mut opening) = (context.ident(number), opening?);
             opening.scan(u64::MAX, &mut Accepted::default())?;
@@ -163,13 +168,10 @@ pub fn dump_manifest(
     shard: Option<u32>,
     out: &mut dyn FnMut(&str),
 ) -> Result<()> {
-    kept_closed(env, root, || {
-        let (context, count) = context(env, root)?;
-        for number in shards(shard, count)? {
+    with_shards(env, root, shard, |context, chosen| {
+        for number in chosen {
             let mut listener =
-                |header: &slotcask_format::manifest::ManifestRecordHeader,
-                 offset: u64,
-                 state: &slotcask_format::manifest::ManifestState| {
+                |header: &ManifestRecordHeader, offset: u64, state: &ManifestState| {
                     out(&format!(
                         "shard {number} offset {offset} record {} {state:?}",
                         header.sequence
@@ -193,9 +195,8 @@ pub fn dump_layers(
     shard: Option<u32>,
     out: &mut dyn FnMut(&str),
 ) -> Result<()> {
-    kept_closed(env, root, || {
-        let (context, count) = context(env, root)?;
-        for number in shards(shard, count)? {
+    with_shards(env, root, shard, |context, chosen| {
+        for number in chosen {
             let opening = Opening::read(&context.env, &context.ident(number), &context.log)
                 .map_err(|error| Error::of_log(error, u32::from(number)))?;
             for state in opening.state().large.iter() {
@@ -233,13 +234,17 @@ pub fn dump_layers(
 /// [`Error::TableKind`] for another kind. Returns [`Error::Locked`] in the same cases as [`dump_log`]. Other errors if
 /// there is no store or no such table.
 pub fn dump_slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)) -> Result<()> {
-    kept_closed(env, root, || slots(env, root, table, out))
+    with_shards(env, root, None, |context, all| slots(context, all, table, out))
 }
 
-fn slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)) -> Result<()> {
-    let (context, count) = context(env, root)?;
+fn slots(
+    context: &ShardContext,
+    all: Range<u8>,
+    table: &str,
+    out: &mut dyn FnMut(&str),
+) -> Result<()> {
     let (mut found, mut newer) = (false, Vec::new());
-    for number in 0..count {
+    for number in all {
         let of_log = |error| Error::of_log(error, u32::from(number));
         let ident = context.ident(number);
         let opening = Opening::read(&context.env, &ident, &context.log).map_err(of_log)?;
@@ -289,7 +294,7 @@ fn slots(env: &Env, root: &Path, table: &str, out: &mut dyn FnMut(&str)) -> Resu
     }
     // A closing leaves a short log without a checkpoint.
     for (shard, table) in newer {
-        let mut opening = slotcask_shard::open_log(&context, shard)?;
+        let mut opening = slotcask_shard::open_log(context, shard)?;
         let from = opening.state().redo_sequence;
         opening.scan(from, &mut Newer { table, from, printer: Printer { shard, out } })?;
     }
