@@ -66,6 +66,7 @@ pub struct FixedTable {
     pub(crate) life: u64,
     /// Value of `life` in the last committed checkpoint.
     pub(crate) committed_life: u64,
+    /// Sequence of the last clear, or 0. Part of the manifest's [`slotcask_format::manifest::TableState`].
     pub(crate) clear_sequence: u64,
     /// Number of committed checkpoints since the opening.
     pub(crate) checkpoints: u64,
@@ -210,13 +211,6 @@ impl FixedTable {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    /// Sequence of the last clear; 0 if there was none. Part of the manifest's
-    /// [`slotcask_format::manifest::TableState`].
-    #[must_use]
-    pub fn clear_sequence(&self) -> u64 {
-        self.clear_sequence
     }
 
     /// Finds the slot of `key` and its metadata.

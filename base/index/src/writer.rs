@@ -69,12 +69,6 @@ impl SlotWriter {
         self.shared.lookup_meta(hash, key, &mut [])
     }
 
-    /// Prefetches the bucket of a hash. Call this well before [`find`](Self::find).
-    #[inline]
-    pub fn prefetch_find(&self, hash: u64) {
-        self.shared.prefetch(hash);
-    }
-
     /// Reads the bucket of a hash, and prefetches the slot that probably holds the key.
     #[inline]
     pub fn prefetch_slot(&self, hash: u64) {

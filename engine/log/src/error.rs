@@ -1,7 +1,7 @@
 //! Errors of the log.
 
 use crate::reader::Gone;
-use slotcask_io::{IoError, IoErrorKind};
+use slotcask_io::IoError;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -67,12 +67,6 @@ impl LogError {
     #[must_use]
     pub fn is_out_of_resources(&self) -> bool {
         matches!(self, Self::Io(error) if error.is_out_of_resources())
-    }
-
-    /// True when a required file does not exist.
-    #[must_use]
-    pub fn is_not_found(&self) -> bool {
-        matches!(self, Self::Io(error) if error.kind == IoErrorKind::NotFound)
     }
 }
 
