@@ -6,6 +6,7 @@
 use crate::config::LogIdent;
 use crate::error::{LogError, Result};
 use crate::segments::lending;
+use slotcask_format::check::{at_most, equal};
 use slotcask_format::checksum::Seed;
 use slotcask_format::file_name::{ShardFile, TEMPORARY};
 use slotcask_format::manifest::{
@@ -154,34 +155,8 @@ impl ManifestScan {
         while offset < bytes.len() {
             match decode_record(seed, offset as u64, &bytes[offset..]) {
                 Ok((header, state, size)) => {
-                    let found = header.sequence.get();
-                    if found > NUMBER_MAX {
-                        let what = "manifest record number";
-                        return Err(bad(
-                            offset as u64,
-                            Reason::Range { what, found, max: NUMBER_MAX },
-                        ));
-                    }
-                    let (sequence, previous) =
-                        last.as_ref().map_or((header.sequence.get(), 0), |(last, _)| {
-                            (last.sequence.get() + 1, last.checksum.get())
-                        });
-                    for (what, expected, found) in [
-                        ("manifest record number", sequence, header.sequence.get()),
-                        ("checksum of the record before", previous, header.previous.get()),
-                    ] {
-                        if expected != found {
-                            return Err(bad(
-                                offset as u64,
-                                Reason::Mismatch { what, expected, found },
-                            ));
-                        }
-                    }
-                    let state = ManifestState::decode(state)
+                    let state = next_state(last.as_ref().map(|(last, _)| last), &header, state)
                         .map_err(|reason| bad(offset as u64, reason))?;
-                    if let Some(reason) = state.invalid() {
-                        return Err(bad(offset as u64, reason));
-                    }
                     listener(&header, offset as u64, &state);
                     (last, last_offset) = (Some((header, state)), offset as u64);
                     offset += size;
@@ -460,4 +435,20 @@ impl Manifest {
         self.sequence += 1;
         self.previous = record.checksum;
     }
+}
+
+/// Checks that the record with `header` follows the record `last`, and returns its valid state.
+fn next_state(
+    last: Option<&ManifestRecordHeader>,
+    header: &ManifestRecordHeader,
+    state: &[u8],
+) -> std::result::Result<ManifestState, Reason> {
+    let number = header.sequence.get();
+    at_most("manifest record number", number, NUMBER_MAX)?;
+    let (sequence, previous) =
+        last.map_or((number, 0), |last| (last.sequence.get() + 1, last.checksum.get()));
+    equal("manifest record number", sequence, number)?;
+    equal("checksum of the record before", previous, header.previous.get())?;
+    let state = ManifestState::decode(state)?;
+    state.invalid().map_or(Ok(state), Err)
 }
