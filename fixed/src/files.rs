@@ -12,7 +12,7 @@ use slotcask_format::slot_file::{
     MAP_FILE_MAGIC, SLOT_FILE_DATA_OFFSET, SLOT_FILE_MAGIC, SlotFileHeader,
 };
 use slotcask_format::{BLOCK_SIZE, Reason};
-use slotcask_io::{AlignedBuf, Disk, Env, File, IoErrorKind, OpenMode};
+use slotcask_io::{AlignedBuf, Env, File, IoErrorKind, OpenMode};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zerocopy::IntoBytes;
@@ -111,7 +111,7 @@ impl Files {
     pub(crate) fn create(place: &Place) -> Result<Self> {
         let env = &place.env;
         let make = |path: &Path, magic: u32| -> Result<Arc<dyn File>> {
-            remove_if_there(&*env.disk, path)?;
+            env.disk.remove_if_there(path)?;
             let file = env.disk.open(path, OpenMode::Create)?;
             let mut blocks = AlignedBuf::zeroed(2 * BLOCK_SIZE);
             let header = place.header(magic);
@@ -217,13 +217,6 @@ fn check_header(
     }
 }
 
-fn remove_if_there(disk: &dyn Disk, path: &Path) -> Result<()> {
-    if disk.stat(path)?.is_some() {
-        disk.remove(path)?;
-    }
-    Ok(())
-}
-
 /// Returns whether the table's slot file or page map exists.
 ///
 /// # Errors
@@ -243,7 +236,7 @@ pub fn has_files(env: &Env, dir: &Path, table: u32) -> Result<bool> {
 /// [`FixedError::Io`] when the disk fails.
 pub fn remove_files(env: &Env, dir: &Path, table: u32) -> Result<()> {
     for file in [ShardFile::Slots(table), ShardFile::Map(table)] {
-        remove_if_there(&*env.disk, &dir.join(file.name()))?;
+        env.disk.remove_if_there(&dir.join(file.name()))?;
     }
     Ok(())
 }

@@ -262,6 +262,16 @@ pub trait Disk: Send + Sync + Debug {
     }
 }
 
+impl dyn Disk + '_ {
+    /// Removes a file if it exists.
+    ///
+    /// # Errors
+    /// Same as [`Disk::remove`].
+    pub fn remove_if_there(&self, path: &Path) -> Result<()> {
+        self.stat(path)?.map_or(Ok(()), |_| self.remove(path))
+    }
+}
+
 /// An open file. All methods may be called from several threads.
 pub trait File: Send + Sync + Debug {
     /// Fills `buf` from `offset`.

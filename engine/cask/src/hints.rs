@@ -187,9 +187,7 @@ pub fn write_hint(
     let name = ShardFile::Hint(file.generation).name();
     let temporary = ident.dir.join(format!("{name}{TEMPORARY}"));
     let mut written = |keys: &[u8]| -> Result<()> {
-        if env.disk.stat(&temporary)?.is_some() {
-            env.disk.remove(&temporary)?;
-        }
+        env.disk.remove_if_there(&temporary)?;
         let out = env.disk.open(&temporary, OpenMode::Create)?;
         let keys_size = if keys.is_empty() { 0 } else { keys_size(keys.len()) };
         out.allocate((hint.size() + keys_size) as u64)?;

@@ -30,8 +30,7 @@ impl<'a> SmallFile<'a> {
 
     /// Removes the temporary file of an interrupted replacement.
     pub fn remove_leftover(&self) -> slotcask_io::Result<()> {
-        let (disk, temporary) = (&self.env.disk, self.temporary());
-        disk.stat(&temporary)?.map_or(Ok(()), |_| disk.remove(&temporary))
+        self.env.disk.remove_if_there(&self.temporary())
     }
 
     /// Writes and syncs the temporary file.

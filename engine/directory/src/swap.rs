@@ -174,10 +174,8 @@ pub fn finish(env: &Env, root: &Path) -> Result<()> {
         }
         env.disk.rename(&from, &to)?;
         env.disk.sync_dir(root)?;
-        if env.disk.stat(&from)?.is_some() {
-            // Renaming a file to another name of the same file removes neither name.
-            env.disk.remove(&from)?;
-        }
+        // Renaming a file to another name of the same file removes neither name.
+        env.disk.remove_if_there(&from)?;
     }
     // Make the removals durable. If a name in `install` came back after a power loss, the next opening would replace
     // the current file with that outdated version.

@@ -305,9 +305,7 @@ impl Manifest {
             }
         };
         let written = |size: u64| -> Result<(Arc<dyn File>, u64)> {
-            if env.disk.stat(&temporary)?.is_some() {
-                env.disk.remove(&temporary)?;
-            }
+            env.disk.remove_if_there(&temporary)?;
             let file = env.disk.open(&temporary, OpenMode::Create)?;
             file.allocate(size)?;
             file.write_at(0, &whole(size))?;
