@@ -1,21 +1,9 @@
 //! CPU cache prefetching.
 
+pub(crate) use slotcask_io::prefetch as line;
+
 /// Size of a cache line in bytes.
 pub(crate) const LINE: usize = 64;
-
-/// Prefetches the cache line that holds `target`. No-op on unsupported architectures.
-#[inline(always)]
-pub(crate) fn line<T>(target: &T) {
-    #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
-    {
-        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        // SAFETY: a prefetch has no observable effect and never faults. It is an SSE instruction,
-        // which every x86-64 CPU has.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(target).cast()) };
-    }
-    #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
-    let _ = target;
-}
 
 /// Prefetches up to the first eight cache lines of a slot, and its last line. The hardware
 /// prefetcher covers the rest of a larger slot.
