@@ -2,7 +2,6 @@
 
 use slotcask_index::IndexError;
 use slotcask_io::{IoError, NoMemory};
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -63,7 +62,8 @@ pub enum FixedError {
 }
 
 /// Damage on disk that no crash can explain.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}: {what} {at} of table {table} on shard {shard} is corrupt: {reason}", path.display())]
 pub struct Corruption {
     /// The kind of the damaged item: "slot", "page", "map block", "key", ...
     pub what: &'static str,
@@ -77,21 +77,6 @@ pub struct Corruption {
     pub at: u64,
     /// The broken rule.
     pub reason: String,
-}
-
-impl fmt::Display for Corruption {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}: {} {} of table {} on shard {} is corrupt: {}",
-            self.path.display(),
-            self.what,
-            self.at,
-            self.table,
-            self.shard,
-            self.reason
-        )
-    }
 }
 
 impl From<Corruption> for FixedError {
