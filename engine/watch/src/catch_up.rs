@@ -3,7 +3,7 @@
 
 use crate::change::{Change, What, next_unit};
 use crate::event::{CancelReason, EventKind};
-use crate::hub::{Hub, RUN_SIZE};
+use crate::hub::{Hub, read_run};
 use crate::position::{Place, Position};
 use crate::source::{ReadError, Run, Source, Standing};
 use crate::watching::{Behind, Unit};
@@ -64,17 +64,8 @@ impl<S: Source> Hub<S> {
         if behind.next == live {
             return true;
         }
-        let reader = match behind.reader.take() {
-            Some(reader) => Ok(reader),
-            None => self.source.reader(shard, behind.next),
-        };
         let mut bytes = std::mem::take(&mut self.bytes);
-        bytes.clear();
-        let read = reader.and_then(|mut reader| {
-            let run = self.source.read(&mut reader, RUN_SIZE, &mut bytes)?;
-            behind.reader = Some(reader);
-            Ok(run)
-        });
+        let read = read_run(&self.source, shard, behind.next, &mut behind.reader, &mut bytes);
         let caught = match read {
             // The reader found no durable records, although the shared read is further ahead. Retry later; nothing is
             // lost.

@@ -26,7 +26,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 /// Bytes of records per read; a larger batch is read whole.
-pub(crate) const RUN_SIZE: usize = 256 << 10;
+const RUN_SIZE: usize = 256 << 10;
 /// Number of records that are matched to their watchers before any is delivered, so that the memory of these watchers
 /// can be prefetched together.
 const GROUP: usize = 16;
@@ -227,17 +227,8 @@ impl<S: Source> Hub<S> {
 
     fn read_live(&mut self, shard: u8) -> bool {
         let live = &mut self.live[usize::from(shard)];
-        let reader = match live.reader.take() {
-            Some(reader) => Ok(reader),
-            None => self.source.reader(shard, live.next),
-        };
         let mut bytes = std::mem::take(&mut self.bytes);
-        bytes.clear();
-        let read = reader.and_then(|mut reader| {
-            let run = self.source.read(&mut reader, RUN_SIZE, &mut bytes)?;
-            live.reader = Some(reader);
-            Ok(run)
-        });
+        let read = read_run(&self.source, shard, live.next, &mut live.reader, &mut bytes);
         let done = match read {
             Ok(None) => false,
             Ok(Some(run)) => {
@@ -441,4 +432,19 @@ impl<S: Source> Hub<S> {
         }
         true
     }
+}
+
+/// Replaces `bytes` with the next run of a shard. Without a `kept` reader, opens one at `next`. A failure drops the reader.
+pub(crate) fn read_run<S: Source>(
+    source: &S,
+    shard: u8,
+    next: u64,
+    kept: &mut Option<S::Reader>,
+    bytes: &mut Vec<u8>,
+) -> Result<Option<Run>, ReadError> {
+    bytes.clear();
+    let mut reader = kept.take().map_or_else(|| source.reader(shard, next), Ok)?;
+    let run = source.read(&mut reader, RUN_SIZE, bytes)?;
+    *kept = Some(reader);
+    Ok(run)
 }
