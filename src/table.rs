@@ -36,10 +36,8 @@ impl Store {
     /// [`Error::NotEnoughReplicas`], the table exists.
     pub fn create_table(&self, name: &str, options: impl Borrow<TableOptions>) -> Result<Table> {
         promoted!(self.inner, store => store.create_table(name, options));
-        self.inner.check_writable("create a table")?;
-        let schema = options.borrow().schema(name, self.inner.shard_count)?;
-        let created = self.inner.create(schema).map_err(|error| error.refusing("a new table"))?;
-        self.inner.await_followers()?;
+        let schema = || options.borrow().schema(name, self.inner.shard_count);
+        let created = self.inner.create_replicated(schema)?;
         Ok(Table::new(self.inner.clone(), created.into_fixed()?))
     }
 
@@ -62,19 +60,11 @@ impl Store {
     pub fn table_or_create(&self, name: &str, options: impl Borrow<TableOptions>) -> Result<Table> {
         promoted!(self.inner, store => store.table_or_create(name, options));
         self.await_table(name)?;
-        match self.open_table(name) {
-            Err(Error::NoSuchTable { .. }) => {
-                self.inner.check_writable("create a table")?;
-                let schema = options.borrow().schema(name, self.inner.shard_count)?;
-                match self.inner.create_soon(schema, &mut |_| {}) {
-                    // Another thread created it first.
-                    Err(Error::TableExists { .. }) => self.open_table(name),
-                    Err(error) => Err(error.refusing("a new table")),
-                    Ok(created) => Ok(Table::new(self.inner.clone(), created.into_fixed()?)),
-                }
-            }
-            result => result,
-        }
+        self.inner.open_or_create(
+            || self.open_table(name),
+            || options.borrow().schema(name, self.inner.shard_count),
+            |created| Ok(Table::new(self.inner.clone(), created.into_fixed()?)),
+        )
     }
 
     /// Opens a table. Does not wait for a concurrent creation or drop: a table that is being created is still missing,
