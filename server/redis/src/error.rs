@@ -130,6 +130,17 @@ impl fmt::Display for Unreadable {
     }
 }
 
+/// The error with Redis's general code, `ERR`.
+#[cold]
+pub fn refusal(reason: impl fmt::Display) -> CommandError {
+    CommandError::Text(format!("ERR {reason}"))
+}
+
+/// Fails with a [`refusal`].
+pub fn refuse<T>(reason: &str) -> Result<T, CommandError> {
+    Err(refusal(reason))
+}
+
 /// Converts an error of the store to one for the client. The first word tells clients whether they can retry.
 pub fn store_error(error: &Error) -> String {
     let code = match error {

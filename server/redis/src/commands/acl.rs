@@ -6,7 +6,7 @@ use crate::commands::command::{Command, Flags, Special};
 use crate::commands::options::{integer, is, text};
 use crate::commands::queue::Queue;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, config, find, gate};
+use crate::commands::{CommandError, Context, Done, config, find, gate, refusal, refuse};
 use crate::lanes::may_block;
 use crate::rules::call::Call;
 use crate::rules::names::CATEGORIES;
@@ -17,7 +17,6 @@ use crate::rules::{TOO_MANY_USERS, USERS_MAX, file, names};
 use slotcask_io::{Entropy, OsEntropy};
 use slotcask_resp::{Arguments, Replies};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
 use std::path::Path;
 
 /// Subcommands of `ACL`.
@@ -38,10 +37,6 @@ pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
 
 /// Maximum bytes of a change. A member can forward any command of this size.
 const SIZE_MAX: usize = 1 << 20;
-
-fn refusal(reason: impl Display) -> CommandError {
-    CommandError::Text(format!("ERR {reason}"))
-}
 
 /// Returns whether a call changes the users.
 pub fn is_change(command: &Command, arguments: Arguments<'_>) -> bool {
@@ -73,7 +68,7 @@ pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             return Err(subcommands::too_many("ACL", arguments));
         }
         "SETUSER" | "DELUSER" if arguments.from(0).map(<[u8]>::len).sum::<usize>() > SIZE_MAX => {
-            return Err(refusal("a command that changes users has at most 1 MiB"));
+            return refuse("a command that changes users has at most 1 MiB");
         }
         "SETUSER" => change(context, |_| set(users, arguments))?,
         "DELUSER" => change(context, |count| delete(users, arguments, count))?,
@@ -166,9 +161,9 @@ fn dry_run(replies: &mut Replies, users: &Users, arguments: Arguments<'_>) -> Do
 /// `ACL GENPASS [bits]`.
 fn password(bits: Option<&[u8]>) -> Result<String, CommandError> {
     let bits @ 1..=4096 = bits.map_or(Ok(256), integer)? else {
-        return Err(refusal(
+        return refuse(
             "ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096",
-        ));
+        );
     };
     let mut bytes = vec![0; (bits as usize).div_ceil(8)];
     OsEntropy.fill(&mut bytes);
@@ -202,9 +197,9 @@ fn set(users: &Users, arguments: Arguments<'_>) -> Result<Change, CommandError> 
     let new = old.with(arguments.from(3), parsing).map_err(refusal)?;
     let opens = new.takes_any_password && arguments.from(3).any(|rule| is(rule, "nopass"));
     if name == DEFAULT && opens && users.has_secret() {
-        return Err(refusal(
+        return refuse(
             "the server's secret stays a password of the user 'default', so nopass cannot apply; resetpass removes its other passwords",
-        ));
+        );
     }
     let mut change = Change::default();
     change.put(&new);
@@ -225,9 +220,9 @@ pub fn set_password(context: &mut Context<'_>, password: &[u8]) -> Done {
     gate::admit(context.client, find(b"acl"), arguments)?;
     let users = &server.clients.users;
     if users.has_secret() {
-        return Err(refusal(
+        return refuse(
             "CONFIG SET failed (possibly related to argument 'requirepass') - the server's secret would stay a password: change --secret-file instead",
-        ));
+        );
     }
     if !may_block() {
         return Err(slotcask::Error::WouldBlock.into());
@@ -247,7 +242,7 @@ fn delete(
     let found = arguments.from(2).filter_map(|name| users.find(name));
     let names: BTreeSet<String> = found.map(|user| user.name.clone()).collect();
     if names.contains(DEFAULT) {
-        return Err(refusal("The 'default' user cannot be removed"));
+        return refuse("The 'default' user cannot be removed");
     }
     let mut change = Change::default();
     names.iter().for_each(|name| change.delete(name));
@@ -266,9 +261,9 @@ pub fn with_file(users: &Users, arguments: Arguments<'_>) -> Option<Queue> {
 /// Reads the file for `ACL LOAD`.
 fn read_file(users: &Users) -> Result<Vec<u8>, CommandError> {
     let Some(path) = &users.options.file else {
-        return Err(refusal(
+        return refuse(
             "This Redis instance is not configured to use an ACL file. The store keeps the users; to load them from a file, give --acl-file",
-        ));
+        );
     };
     file::read(path).map_err(|error| refusal(format_args!("{}: {error}", path.display())))
 }
@@ -318,9 +313,9 @@ fn protect_old(users: &Users, path: &Path, text: &[u8]) -> Done {
     let old_text = file::read(path).map_err(failed)?;
     let old = initial::parse(&old_text);
     if !users.are_stored() && !old.as_ref().is_ok_and(|old| users.lines(old.values()) == text) {
-        return Err(refusal(
+        return refuse(
             "the store has no users, and those of --acl-file would be lost: run ACL LOAD, or remove the file",
-        ));
+        );
     }
     if !old.is_ok_and(|old| old.keys().all(|name| users.find(name.as_bytes()).is_some())) {
         let mut copy = file::resolve(path).map_err(failed)?.into_os_string();

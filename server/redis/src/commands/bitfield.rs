@@ -2,7 +2,7 @@
 
 use crate::commands::bits::offset;
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refusal, refuse};
 use slotcask_resp::Arguments;
 
 /// An integer within a value.
@@ -41,7 +41,7 @@ impl Field {
             _ => (false, None),
         };
         let width = width.ok_or_else(|| {
-            CommandError::text("ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")
+            refusal("Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.")
         })?;
         let offset = match place {
             [b'#', number @ ..] => offset(number, width)?,
@@ -102,7 +102,7 @@ fn parse(arguments: Arguments<'_>) -> Result<Vec<(Field, Operation)>, CommandErr
                 _ if is(kind, "WRAP") => Overflow::Wrap,
                 _ if is(kind, "SAT") => Overflow::Saturate,
                 _ if is(kind, "FAIL") => Overflow::Fail,
-                _ => return Err(CommandError::text("ERR Invalid OVERFLOW type specified")),
+                _ => return refuse("Invalid OVERFLOW type specified"),
             };
             at += 2;
             continue;
@@ -132,7 +132,7 @@ pub fn bitfield(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 pub fn bitfield_ro(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let operations = parse(arguments)?;
     if operations.iter().any(|(_, operation)| !matches!(operation, Operation::Get)) {
-        return Err(CommandError::text("ERR BITFIELD_RO only supports the GET subcommand"));
+        return refuse("BITFIELD_RO only supports the GET subcommand");
     }
     run(context, arguments.get(1), &operations)
 }

@@ -3,7 +3,7 @@
 use crate::commands::command::{Command, commands};
 use crate::commands::elements::expect_work;
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context, Done, bitfield};
+use crate::commands::{CommandError, Context, Done, bitfield, refusal, refuse};
 use crate::keyspace::Until;
 use slotcask_resp::Arguments;
 
@@ -34,7 +34,7 @@ fn bit(value: &[u8], offset: usize) -> bool {
 pub fn offset(text: &[u8], width: usize) -> Result<usize, CommandError> {
     let offset = integer(text).ok().and_then(|fields| fields.checked_mul(width as i64));
     let offset = offset.filter(|offset| (0..REDIS_VALUE_MAX * 8).contains(offset));
-    let wrong = || CommandError::text("ERR bit offset is not an integer or out of range");
+    let wrong = || refusal("bit offset is not an integer or out of range");
     offset.map(|offset| offset as usize).ok_or_else(wrong)
 }
 
@@ -54,7 +54,7 @@ pub fn setbit(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let new = match arguments.get(3) {
         b"0" => false,
         b"1" => true,
-        _ => return Err(CommandError::text("ERR bit is not an integer or out of range")),
+        _ => return refuse("bit is not an integer or out of range"),
     };
     let mut text = context.view.text(key)?.unwrap_or_default();
     let byte = text.read(offset / 8..offset / 8 + 1)?.first().copied();
@@ -155,7 +155,7 @@ pub fn bitpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let wanted = match integer(arguments.get(2))? {
         0 => false,
         1 => true,
-        _ => return Err(CommandError::text("ERR The bit argument must be 1 or 0.")),
+        _ => return refuse("The bit argument must be 1 or 0."),
     };
     let count = arguments.len();
     if count > 6 {
@@ -192,8 +192,7 @@ fn join(result: &mut Vec<u8>, value: &[u8], f: impl Fn(u8, u8) -> u8) {
 pub fn bitop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let names = ["AND", "OR", "XOR", "NOT", "DIFF", "DIFF1", "ANDOR", "ONE"];
     let name = names.into_iter().find(|it| is(arguments.get(1), it)).ok_or(CommandError::Syntax)?;
-    let needs =
-        |keys| Err(CommandError::Text(format!("ERR BITOP {name} must be called with {keys}.")));
+    let needs = |keys| refuse(&format!("BITOP {name} must be called with {keys}."));
     match (name, arguments.len()) {
         ("NOT", 5..) => return needs("a single source key"),
         ("DIFF" | "DIFF1" | "ANDOR", 4) => return needs("at least two source keys"),

@@ -1,7 +1,7 @@
 //! Conditions on the value of a string, and the commands that delete a key if one holds.
 
 use crate::commands::options::is;
-use crate::commands::{CommandError, Context, Done, keys};
+use crate::commands::{CommandError, Context, Done, keys, refuse};
 use crate::keyspace::view::View;
 use slotcask_resp::Arguments;
 use xxhash_rust::xxh3::xxh3_64;
@@ -36,7 +36,7 @@ impl Comparison {
         } else if operand.len() == DIGEST_LEN {
             is(operand, &digest_of(&text.read(0..usize::MAX)?))
         } else {
-            return Err(CommandError::text("ERR must be exactly 16 hexadecimal characters"));
+            return refuse("must be exactly 16 hexadecimal characters");
         };
         Ok(Some(is_equal == self.wants_equal))
     }
@@ -62,17 +62,13 @@ pub fn delex(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         (4, Some(comparison)) => comparison.holds(&mut context.view, key, arguments.get(3)),
         // Redis checks the condition only if the key has a string.
         (4, None) => context.view.text(key).and_then(|text| match text {
-            Some(_) => {
-                Err(CommandError::text("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"))
-            }
+            Some(_) => refuse("Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"),
             None => Ok(None),
         }),
         _ => Err(CommandError::ArgumentCount { command: "delex".to_owned() }),
     };
     if matches!(holds, Err(CommandError::WrongType)) {
-        return Err(CommandError::text(
-            "ERR Key should be of string type if conditions are specified",
-        ));
+        return refuse("Key should be of string type if conditions are specified");
     }
     delete_if(context, key, holds? == Some(true))
 }

@@ -3,7 +3,7 @@
 use crate::backend::lease::LEASE_MS;
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, acl, encodings};
+use crate::commands::{CommandError, Context, Done, acl, encodings, refusal, refuse};
 use crate::glob::Pattern;
 use crate::keyspace::maxmemory::parse_redis_size;
 use crate::pubsub::notifications::Notifications;
@@ -46,7 +46,7 @@ pub fn config(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             context.replies.ok();
             Ok(())
         }
-        Some(_) => Err(CommandError::text("ERR The server is running without a config file")),
+        Some(_) => refuse("The server is running without a config file"),
         None => Ok(()),
     }
 }
@@ -205,9 +205,7 @@ fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         return Err(CommandError::Syntax);
     }
     let failed = |name: &str, reason: &str| {
-        CommandError::Text(format!(
-            "ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}"
-        ))
+        refusal(format!("CONFIG SET failed (possibly related to argument '{name}') - {reason}"))
     };
     let settings = settings(context);
     let mut changes: Vec<(&str, &str, &[u8])> = Vec::new();
@@ -216,10 +214,10 @@ fn set(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             return Err(failed(PASSWORD, "the store keeps it, so set it in a command of its own"));
         }
         let Some((known, now)) = settings.iter().find(|(known, _)| is(name, known)) else {
-            return Err(CommandError::Text(format!(
-                "ERR Unknown option or number of arguments for CONFIG SET - '{}'",
+            return refuse(&format!(
+                "Unknown option or number of arguments for CONFIG SET - '{}'",
                 text(name)
-            )));
+            ));
         };
         if changes.iter().any(|(other, ..)| other == known) {
             return Err(failed(known, "duplicate parameter"));

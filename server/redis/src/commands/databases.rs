@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::commands::command::Special;
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context, Done, Session, find};
+use crate::commands::{CommandError, Context, Done, Session, find, refusal, refuse};
 use crate::settings::DATABASES;
 use slotcask_resp::Arguments;
 use std::sync::atomic::Ordering;
@@ -22,9 +22,7 @@ impl Session {
 /// Parses the number of a database.
 pub fn database(text: &[u8]) -> Result<u8, CommandError> {
     let number = i32::try_from(integer(text)?).map_err(|_| {
-        CommandError::text(
-            "ERR value is out of range, value must between -2147483648 and 2147483647",
-        )
+        refusal("value is out of range, value must between -2147483648 and 2147483647")
     })?;
     u8::try_from(number).ok().filter(|db| *db < DATABASES).ok_or(CommandError::Database)
 }
@@ -46,7 +44,7 @@ pub fn select(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 pub fn swapdb(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     for (at, which) in [(1, "first"), (2, "second")] {
         if integer(arguments.get(at)).ok().and_then(|it| i32::try_from(it).ok()).is_none() {
-            return Err(CommandError::Text(format!("ERR invalid {which} DB index")));
+            return refuse(&format!("invalid {which} DB index"));
         }
     }
     let (one, other) = (database(arguments.get(1))?, database(arguments.get(2))?);

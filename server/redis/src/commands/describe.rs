@@ -3,7 +3,7 @@
 use crate::commands::command::{Categories, Command, Flags, Route, Special, columns, counted};
 use crate::commands::options::is;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, Pattern, table};
+use crate::commands::{CommandError, Context, Done, Pattern, refusal, refuse, table};
 use crate::connection::loading;
 use crate::rules::names::{self, CATEGORIES, Entry, category};
 use slotcask_resp::{Arguments, Replies};
@@ -130,11 +130,11 @@ fn list(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
 
 /// Returns the command and the keys of a call.
 fn keys_in<'a>(words: Arguments<'a>) -> Result<(&'static Command, Vec<&'a [u8]>), CommandError> {
-    let invalid = |what: &str| CommandError::Text(format!("ERR Invalid {what}"));
+    let invalid = |what: &str| refusal(format!("Invalid {what}"));
     let command = table::find(words.get(0)).ok_or_else(|| invalid("command specified"))?;
     let is_script = command.special == Special::Eval;
     if !is_script && command.keys.0 == 0 && command.more_keys.is_none() {
-        return Err(CommandError::text("ERR The command has no key arguments"));
+        return refuse("The command has no key arguments");
     }
     if !command.takes(words.len()) {
         return Err(invalid("number of arguments specified for command"));

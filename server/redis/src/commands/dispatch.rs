@@ -6,7 +6,8 @@ use crate::commands::isolation::{self, Isolation, Ladder};
 use crate::commands::long::{self, Length};
 use crate::commands::modes::Muted;
 use crate::commands::{
-    Command, CommandError, Context, acl, gate, monitor, subcommands, table, transaction, waiting,
+    Command, CommandError, Context, acl, gate, monitor, refuse, subcommands, table, transaction,
+    waiting,
 };
 use crate::connection::answer_memory;
 use crate::groups;
@@ -453,10 +454,10 @@ fn check(
     let command = gate::admit(context.client, command, arguments)?;
     if context.session.feed.is_some() && !context.replies.resp3 && !command.is_for_subscribers() {
         // Clients of version 2 cannot distinguish events from answers.
-        return Err(CommandError::Text(format!(
-            "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
+        return refuse(&format!(
+            "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
             command.name
-        )));
+        ));
     }
     if context.server.keyspace.has_hash_slots() {
         match groups::gate::admit(context, command, arguments) {
@@ -469,7 +470,7 @@ fn check(
         // A transaction may run twice, and the users do not change with its commit.
         let changes_users = acl::is_change(command, arguments);
         if changes_users || command.flags.contains(Flags::NO_MULTI) {
-            return Err(CommandError::text("ERR Command not allowed inside a transaction"));
+            return refuse("Command not allowed inside a transaction");
         }
         context.server.check_queued(command)?;
         if !command.subcommands.is_empty() && arguments.len() > 1 {

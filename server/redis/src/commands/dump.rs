@@ -2,7 +2,7 @@
 
 use crate::commands::elements::expect_work;
 use crate::commands::options::{Clock, integer, is};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refusal, refuse};
 use crate::keyspace::Until;
 use crate::keyspace::dates::Lead;
 use crate::types::collections::Type;
@@ -25,7 +25,7 @@ impl From<slotcask_rdb::Error> for CommandError {
 }
 
 fn bad_format() -> CommandError {
-    CommandError::text("ERR Bad data format")
+    refusal("Bad data format")
 }
 
 /// `DUMP key`.
@@ -73,12 +73,10 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             _ if (is_idle || is_frequency) && !has_access => {
                 let number = integer(words.next().ok_or(CommandError::Syntax)?)?;
                 if is_idle && number < 0 {
-                    return Err(CommandError::text("ERR Invalid IDLETIME value, must be >= 0"));
+                    return refuse("Invalid IDLETIME value, must be >= 0");
                 }
                 if is_frequency && !(0..=255).contains(&number) {
-                    return Err(CommandError::text(
-                        "ERR Invalid FREQ value, must be >= 0 and <= 255",
-                    ));
+                    return refuse("Invalid FREQ value, must be >= 0 and <= 255");
                 }
                 has_access = true;
             }
@@ -90,7 +88,7 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         return Err(CommandError::text("BUSYKEY Target key name already exists."));
     }
     let until = match integer(arguments.get(2))? {
-        ..0 => return Err(CommandError::text("ERR Invalid TTL value, must be >= 0")),
+        ..0 => return refuse("Invalid TTL value, must be >= 0"),
         0 => Until::Forever,
         ttl if is_absolute => {
             context.server.keyspace.dated(Clock::UnixMillis.deadline(ttl, "restore")?)
@@ -180,9 +178,9 @@ fn items(
     payload.timed_items(max, |item, expires_at_ms| {
         (size, len) = (size + item.size().max(1), len + 1);
         if size > max {
-            return Err(CommandError::Text(format!(
-                "ERR the value exceeds {max} bytes (--request-max): copy it with `slotcask redis import`"
-            )));
+            return refuse(&format!(
+                "the value exceeds {max} bytes (--request-max): copy it with `slotcask redis import`"
+            ));
         }
         expect_work(len + size / 64)?;
         each(item, expires_at_ms)
@@ -196,7 +194,7 @@ fn write(
     payload: Payload<'_>,
     until: Option<Until>,
 ) -> Done {
-    let missing = || CommandError::text("ERR no such key");
+    let missing = || refusal("no such key");
     let stored =
         until.is_none().then(|| context.view.stored(key)?.ok_or_else(missing)).transpose()?;
     let stored = stored.as_deref();

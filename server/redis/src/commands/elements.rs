@@ -1,7 +1,7 @@
 //! The parts that the commands of several collections share: opening, scans and random draws.
 
 use crate::commands::options::{cursor, integer, is};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refuse};
 use crate::glob::Pattern;
 use crate::lanes::may_block;
 use crate::types::collections::Type;
@@ -117,9 +117,7 @@ pub fn scan<C: Type>(
         while let Some(word) = words.next() {
             if is(word, "NOVALUES") {
                 if C::KIND != Kind::Hash {
-                    return Err(CommandError::text(
-                        "ERR NOVALUES option can only be used in HSCAN",
-                    ));
+                    return refuse("NOVALUES option can only be used in HSCAN");
                 }
                 page.has_values = false;
                 continue;
@@ -172,7 +170,7 @@ impl Draws {
             return Err(CommandError::Syntax);
         }
         if has_pairs && count.abs() > i64::MAX / 2 {
-            return Err(CommandError::text("ERR value is out of range"));
+            return refuse("value is out of range");
         }
         Ok(Some(Self { count: count.unsigned_abs() as usize, repeats: count < 0, has_pairs }))
     }
@@ -189,9 +187,9 @@ impl Draws {
 /// Parses an integer whose negative is one too.
 pub fn symmetric(text: &[u8]) -> Result<i64, CommandError> {
     match integer(text)? {
-        i64::MIN => Err(CommandError::text(
-            "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
-        )),
+        i64::MIN => refuse(
+            "value is out of range, value must between -9223372036854775807 and 9223372036854775807",
+        ),
         number => Ok(number),
     }
 }

@@ -1,7 +1,7 @@
 //! Commands that read or change expiry times.
 
 use crate::commands::options::{Clock, integer, is, text};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refuse};
 use crate::keyspace::Until;
 use slotcask::Expiry;
 use slotcask_resp::Arguments;
@@ -25,23 +25,16 @@ impl Conditions {
                 _ if is(word, "GT") => &mut conditions.later,
                 _ if is(word, "LT") => &mut conditions.earlier,
                 _ => {
-                    return Err(CommandError::Text(format!(
-                        "ERR Unsupported option {}",
-                        text(word)
-                    )));
+                    return refuse(&format!("Unsupported option {}", text(word)));
                 }
             };
             *flag = true;
         }
         if conditions.none && (conditions.any || conditions.later || conditions.earlier) {
-            return Err(CommandError::text(
-                "ERR NX and XX, GT or LT options at the same time are not compatible",
-            ));
+            return refuse("NX and XX, GT or LT options at the same time are not compatible");
         }
         if conditions.later && conditions.earlier {
-            return Err(CommandError::text(
-                "ERR GT and LT options at the same time are not compatible",
-            ));
+            return refuse("GT and LT options at the same time are not compatible");
         }
         Ok(conditions)
     }

@@ -5,7 +5,7 @@
 use crate::acl::catalogue;
 use crate::client::Client;
 use crate::commands::command::{Command, Flags};
-use crate::commands::{Done, Session, find, subcommands};
+use crate::commands::{Done, Session, find, refuse, subcommands};
 use crate::connection::clients::Clients;
 use crate::error::denial::Place;
 use crate::error::{self, CommandError};
@@ -89,9 +89,9 @@ pub fn log_in(caller: Caller<'_>, arguments: Arguments<'_>) -> Done {
     let credentials = match arguments.len() {
         1 => return Err(CommandError::ArgumentCount { command: "auth".to_owned() }),
         2 if caller.0.users.is_default_open() => {
-            return Err(CommandError::text(
-                "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
-            ));
+            return refuse(
+                "AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
+            );
         }
         2 => (DEFAULT.as_bytes(), arguments.get(1)),
         3 => (arguments.get(1), arguments.get(2)),

@@ -3,7 +3,7 @@
 use crate::commands::command::{Categories, Command, commands};
 use crate::commands::elements::expect_work;
 use crate::commands::options::{is, text};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refusal, refuse};
 use slotcask_collections::hyperloglog::{HyperLogLog, Invalid, Run, Union};
 use slotcask_resp::Arguments;
 
@@ -90,7 +90,7 @@ fn pfmerge(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// `PFDEBUG GETREG | DECODE | ENCODING | TODENSE key`.
 fn pfdebug(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (word, key) = (arguments.get(1), arguments.get(2));
-    let missing = || CommandError::text("ERR The specified key does not exist");
+    let missing = || refusal("The specified key does not exist");
     let mut counter = open(context, key)?.ok_or_else(missing)?;
     let has_changed = (is(word, "GETREG") || is(word, "TODENSE")) && counter.make_dense();
     let replies = &mut *context.replies;
@@ -103,9 +103,9 @@ fn pfdebug(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     } else if is(word, "ENCODING") {
         replies.simple(if counter.is_dense() { "dense" } else { "sparse" });
     } else if !is(word, "DECODE") {
-        return Err(CommandError::Text(format!("ERR Unknown PFDEBUG subcommand '{}'", text(word))));
+        return refuse(&format!("Unknown PFDEBUG subcommand '{}'", text(word)));
     } else if counter.is_dense() {
-        return Err(CommandError::text("ERR HLL encoding is not sparse"));
+        return refuse("HLL encoding is not sparse");
     } else {
         let describe = |(Run { value, len }, size)| match (value, size) {
             (0, 1) => format!("z:{len}"),

@@ -2,7 +2,7 @@
 
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, table};
+use crate::commands::{Context, Done, refuse, table};
 use crate::stats::spikes::{Event, History, Spikes, now_s};
 use slotcask_resp::{Arguments, Replies};
 use std::fmt::Write;
@@ -52,9 +52,7 @@ pub fn latency(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         Some("GRAPH") => {
             let Some((event, history)) = named.first() else {
                 let name = text(arguments.get(2));
-                return Err(CommandError::Text(format!(
-                    "ERR No samples available for event '{name}'"
-                )));
+                return refuse(&format!("No samples available for event '{name}'"));
             };
             replies.text(&chart(*event, history));
         }

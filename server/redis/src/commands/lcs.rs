@@ -1,7 +1,7 @@
 //! `LCS`: the longest common subsequence of two values.
 
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context};
+use crate::commands::{CommandError, Context, refusal, refuse};
 use slotcask_resp::Arguments;
 
 /// A run of bytes that both values share. It starts at `first` in the first value, and at `second` in the other.
@@ -15,9 +15,7 @@ struct Run {
 /// Returns the string of a key, or an empty one. `LCS` has its own error for other types.
 fn string(context: &mut Context<'_>, key: &[u8]) -> Result<Vec<u8>, CommandError> {
     context.view.value(key).map(Option::unwrap_or_default).map_err(|error| match error {
-        CommandError::WrongType => {
-            CommandError::text("ERR The specified keys must contain string values")
-        }
+        CommandError::WrongType => refusal("The specified keys must contain string values"),
         error => error,
     })
 }
@@ -39,17 +37,13 @@ pub fn lcs(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), Co
         }
     }
     if wants_len && wants_runs {
-        return Err(CommandError::text(
-            "ERR If you want both the length and indexes, please just use IDX.",
-        ));
+        return refuse("If you want both the length and indexes, please just use IDX.");
     }
     let first = string(context, arguments.get(1))?;
     let second = string(context, arguments.get(2))?;
     let size = (first.len() + 1).saturating_mul(second.len() + 1).saturating_mul(size_of::<u32>());
     if size > context.server.settings.request.size {
-        return Err(CommandError::text(
-            "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
-        ));
+        return refuse("Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
     }
     let runs = find(&first, &second);
     let len: usize = runs.iter().map(|run| run.len).sum();

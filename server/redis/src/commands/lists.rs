@@ -4,7 +4,7 @@ use crate::commands::command::{Command, commands, counted};
 use crate::commands::elements::{add, expect_work, positions, symmetric};
 use crate::commands::options::{at_least, integer, is, positive};
 use crate::commands::waiting::{self, Pop, Wait};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refusal, refuse};
 use crate::keyspace::receipt::Source;
 use slotcask_collections::{End, List};
 use slotcask_resp::Arguments;
@@ -240,9 +240,9 @@ fn lpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             _ => return Err(CommandError::Syntax),
         }
         if rank == 0 {
-            return Err(CommandError::text(
-                "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
-            ));
+            return refuse(
+                "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
+            );
         }
     }
     let list = context.read_or_empty::<List>(arguments.get(1))?;
@@ -282,10 +282,9 @@ fn ltrim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// `LSET key index item`.
 fn lset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let key = arguments.get(1);
-    let mut list =
-        context.view.open::<List>(key)?.ok_or_else(|| CommandError::text("ERR no such key"))?;
+    let mut list = context.view.open::<List>(key)?.ok_or_else(|| refusal("no such key"))?;
     let at = position(integer(arguments.get(2))?, list.len());
-    list.set(at.ok_or_else(|| CommandError::text("ERR index out of range"))?, arguments.get(3))?;
+    list.set(at.ok_or_else(|| refusal("index out of range"))?, arguments.get(3))?;
     context.replies.ok();
     context.view.save(key, list, "lset")
 }

@@ -57,7 +57,7 @@ mod tracking;
 pub mod transaction;
 pub mod waiting;
 
-pub use crate::error::{CommandError, store_error};
+pub use crate::error::{CommandError, refusal, refuse, store_error};
 pub use crate::glob::Pattern;
 pub use command::Command;
 pub use dispatch::{Ran, run};

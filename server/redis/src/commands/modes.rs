@@ -1,7 +1,7 @@
 //! Subcommands of `CLIENT` that change how connections are served.
 
 use crate::commands::options::{integer, is, text};
-use crate::commands::{CommandError, Context, Done, Session, subcommands};
+use crate::commands::{CommandError, Context, Done, Session, refusal, refuse, subcommands};
 use slotcask_resp::Arguments;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -64,13 +64,13 @@ pub fn set_info(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let (option, value) = (arguments.get(2), arguments.get(3));
     let names = ["lib-name", "lib-ver"];
     let Some(at) = names.iter().position(|name| is(option, name)) else {
-        return Err(CommandError::Text(format!("ERR Unrecognized option '{}'", text(option))));
+        return refuse(&format!("Unrecognized option '{}'", text(option)));
     };
     if value.iter().any(|byte| !(b'!'..=b'~').contains(byte)) {
-        return Err(CommandError::Text(format!(
-            "ERR {} cannot contain spaces, newlines or special characters.",
+        return refuse(&format!(
+            "{} cannot contain spaces, newlines or special characters.",
             names[at]
-        )));
+        ));
     }
     context.client.library.lock()[at] = text(value);
     context.replies.ok();
@@ -95,11 +95,11 @@ pub fn pause(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         word if arguments.len() == 4 && is(word, "ALL") => false,
         word if arguments.len() == 4 && is(word, "WRITE") => true,
         _ if arguments.len() == 4 => {
-            return Err(CommandError::text("ERR CLIENT PAUSE mode must be WRITE or ALL"));
+            return refuse("CLIENT PAUSE mode must be WRITE or ALL");
         }
         _ => return Err(subcommands::too_many("CLIENT", arguments)),
     };
-    let wrong = |text: &str| CommandError::Text(format!("ERR timeout is {text}"));
+    let wrong = |text: &str| refusal(format!("timeout is {text}"));
     let time = integer(arguments.get(2)).map_err(|_| wrong("not an integer or out of range"))?;
     let time = Duration::from_millis(u64::try_from(time).map_err(|_| wrong("negative"))?);
     let end = Instant::now().checked_add(time).ok_or_else(|| wrong("out of range"))?;

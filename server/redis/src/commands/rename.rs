@@ -2,7 +2,7 @@
 
 use crate::commands::databases::database;
 use crate::commands::options::is;
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refuse};
 use crate::keyspace::Until;
 use crate::keyspace::view::View;
 use crate::types::value::{ListWrite, Value};
@@ -42,7 +42,7 @@ fn transfer(
 pub fn rename(context: &mut Context<'_>, arguments: Arguments<'_>, replaces: bool) -> Done {
     let (from, to, view) = (arguments.get(1), arguments.get(2), &mut context.view);
     if !view.exists(from)? {
-        return Err(CommandError::text("ERR no such key"));
+        return refuse("no such key");
     }
     let moves = from != to && (replaces || !view.exists(to)?);
     if moves {

@@ -3,7 +3,7 @@
 use crate::commands::command::{Command, Flags, Route, Special, commands};
 use crate::commands::options::{integer, is};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{self, CommandError, Context, Done, dispatch, gate, monitor, server};
+use crate::commands::{self, CommandError, Context, Done, dispatch, gate, monitor, refuse, server};
 use crate::groups;
 use crate::lanes::{Lane, may_block};
 use crate::stats::calls::Outcome;
@@ -82,9 +82,7 @@ fn run(
 ) -> Done {
     let server = context.server;
     if script.refuses_hash_slots && server.keyspace.has_hash_slots() {
-        return Err(CommandError::text(
-            "ERR Can not run script on cluster, 'no-cluster' flag is set.",
-        ));
+        return refuse("Can not run script on cluster, 'no-cluster' flag is set.");
     }
     let (scripts, is_long) = (&server.clients.scripts, context.runs_long_scripts());
     let guard = Guard::new(Instant::now() + if is_long { scripts.time_max } else { MOMENT });
@@ -264,7 +262,7 @@ pub fn script(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             let mode = arguments.from(2).next();
             let is_known = mode.is_none_or(|mode| is(mode, "SYNC") || is(mode, "ASYNC"));
             if arguments.len() > 3 || !is_known {
-                return Err(CommandError::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
+                return refuse("SCRIPT FLUSH only support SYNC|ASYNC option");
             }
             scripts.flush();
             replies.ok();

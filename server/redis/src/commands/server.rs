@@ -5,8 +5,8 @@ use crate::commands::command::{Categories, Special, commands};
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{
-    Command, CommandError, Context, Done, config, databases, describe, info, keys, latency,
-    monitor, object, slowlog, table,
+    Command, Context, Done, config, databases, describe, info, keys, latency, monitor, object,
+    refuse, slowlog, table,
 };
 use crate::host::Admin;
 use crate::lanes::Lane;
@@ -78,7 +78,7 @@ pub fn function(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         let mut words = arguments.from(2);
         while let Some(word) = words.next() {
             if !(is(word, "WITHCODE") || is(word, "LIBRARYNAME") && words.next().is_some()) {
-                return Err(CommandError::Text(format!("ERR Unknown argument {}", text(word))));
+                return refuse(&format!("Unknown argument {}", text(word)));
             }
         }
         context.replies.array(0);
@@ -87,7 +87,7 @@ pub fn function(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     match arguments.len() {
         2 => {}
         3 if is(arguments.get(2), "ASYNC") || is(arguments.get(2), "SYNC") => {}
-        3 => return Err(CommandError::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
+        3 => return refuse("FUNCTION FLUSH only supports SYNC|ASYNC option"),
         _ => {
             return Err(subcommands::too_many("FUNCTION", arguments));
         }

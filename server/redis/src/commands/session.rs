@@ -7,7 +7,9 @@ use crate::commands::kill::{client_type, has_type, kill};
 use crate::commands::modes::{self, Muted};
 use crate::commands::options::{integer, is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, Session, databases, gate, tracking};
+use crate::commands::{
+    CommandError, Context, Done, Session, databases, gate, refusal, refuse, tracking,
+};
 use crate::connection::clients::Clients;
 use crate::groups;
 use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
@@ -134,9 +136,7 @@ pub fn selects_resp3(arguments: Arguments<'_>, resp3: bool) -> Result<bool, Comm
         None => Ok(resp3),
         Some(Ok(version @ (2 | 3))) => Ok(version == 3),
         Some(Ok(_)) => Err(CommandError::text("NOPROTO unsupported protocol version")),
-        Some(Err(_)) => {
-            Err(CommandError::text("ERR Protocol version is not an integer or out of range"))
-        }
+        Some(Err(_)) => refuse("Protocol version is not an integer or out of range"),
     }
 }
 
@@ -159,10 +159,7 @@ pub fn greet(
             name = Some(client_name(arguments.get(at + 1))?);
             at += 2;
         } else {
-            return Err(CommandError::Text(format!(
-                "ERR Syntax error in HELLO option '{}'",
-                text(word)
-            )));
+            return refuse(&format!("Syntax error in HELLO option '{}'", text(word)));
         }
     }
     if let Some(credentials) = credentials {
@@ -204,9 +201,7 @@ pub fn greet(
 /// Checks the name of a connection. It must be printable and have no spaces.
 pub fn client_name(name: &[u8]) -> Result<String, CommandError> {
     if name.iter().any(|byte| !(b'!'..=b'~').contains(byte)) {
-        return Err(CommandError::text(
-            "ERR Client names cannot contain spaces, newlines or special characters.",
-        ));
+        return refuse("Client names cannot contain spaces, newlines or special characters.");
     }
     Ok(text(name))
 }
@@ -298,7 +293,7 @@ fn select_clients(
         4.. if is(word, "ID") => {
             let ids = arguments.from(3).map(|id| integer(id).map(i64::cast_unsigned));
             let ids = ids.collect::<Result<Vec<u64>, _>>();
-            let ids = ids.map_err(|_| CommandError::text("ERR Invalid client ID"))?;
+            let ids = ids.map_err(|_| refusal("Invalid client ID"))?;
             clients.retain(|client| ids.contains(&client.id));
         }
         _ => return Err(CommandError::Syntax),

@@ -3,7 +3,7 @@
 use crate::commands::command::{Command, commands, counted};
 use crate::commands::elements::{self, Draws, add, expect_work};
 use crate::commands::options::{at_least, integer, is, positive};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refuse};
 use crate::keyspace::Until;
 use slotcask_collections::Set;
 use slotcask_resp::Arguments;
@@ -244,7 +244,7 @@ fn store(
 fn sintercard(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let keys = at_least(arguments.get(1), 1, "numkeys should be greater than 0")?;
     if keys > arguments.len() - 2 {
-        return Err(CommandError::text("ERR Number of keys can't be greater than number of args"));
+        return refuse("Number of keys can't be greater than number of args");
     }
     let (mut words, mut limit, mut count) = (arguments.from(2 + keys), 0, 0);
     while let Some(word) = words.next() {

@@ -4,7 +4,7 @@ use crate::commands::command::{Categories, Command, commands};
 use crate::commands::doubles::double;
 use crate::commands::elements::expect_work;
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context, Done, gate, sets};
+use crate::commands::{CommandError, Context, Done, gate, refusal, refuse, sets};
 use crate::keyspace::Until;
 use crate::types::value::Value;
 use slotcask_collections::{End, Hash, Kind, List, SortedSet};
@@ -89,9 +89,9 @@ impl<'a> Pattern<'a> {
         };
         *fetched += value.as_ref().map_or(0, Vec::len).max(FETCH_MIN);
         if *fetched > FETCHED_MAX {
-            return Err(CommandError::text(
-                "ERR the patterns of SORT fetch at most 1 GiB; sort fewer elements, or use LIMIT",
-            ));
+            return refuse(
+                "the patterns of SORT fetch at most 1 GiB; sort fewer elements, or use LIMIT",
+            );
         }
         Ok(value)
     }
@@ -123,7 +123,7 @@ enum Weight {
 fn number(text: &[u8]) -> Result<f64, CommandError> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let number = if text.is_empty() { Ok(0.0) } else { double(text.trim_ascii_start()) };
-    number.map_err(|_| CommandError::text("ERR One or more scores can't be converted into double"))
+    number.map_err(|_| refusal("One or more scores can't be converted into double"))
 }
 
 impl<'a> Sort<'a> {
@@ -258,7 +258,7 @@ fn sort(context: &mut Context<'_>, arguments: Arguments<'_>, may_store: bool) ->
         && !gate::reads_all_keys(context.client, arguments)
     {
         let reason = "option of SORT denied due to insufficient ACL permissions.";
-        return Err(CommandError::Text(format!("ERR {option} {reason}")));
+        return refuse(&format!("{option} {reason}"));
     }
     let mut elements = sort.read(context, arguments.get(1))?;
     if !sort.keeps_order {

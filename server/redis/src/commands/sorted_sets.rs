@@ -9,7 +9,7 @@ use crate::commands::elements::{self, Draws, add, begin_elements, begin_pair};
 use crate::commands::options::{is, positive};
 use crate::commands::sets::Operation;
 use crate::commands::waiting::Pop;
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refuse};
 use crate::keyspace::receipt::Source;
 use combining::{Output, combine};
 use ranges::{By, count, range, remove};
@@ -128,7 +128,7 @@ fn zadd(context: &mut Context<'_>, arguments: Arguments<'_>, increments: bool) -
             return add_members(context, arguments.get(1), options, &members);
         }
     };
-    Err(CommandError::Text(format!("ERR {refusal}")))
+    refuse(refusal)
 }
 
 /// Runs a valid `ZADD`, and writes its answer.
@@ -148,7 +148,7 @@ pub fn add_members(
         }
         let score = old.filter(|_| options.increments).map_or(number, |old| old + number);
         if score.is_nan() {
-            return Err(CommandError::text("ERR resulting score is not a number (NaN)"));
+            return refuse("resulting score is not a number (NaN)");
         }
         if !old.is_some_and(|old| {
             options.only_higher && score <= old || options.only_lower && score >= old

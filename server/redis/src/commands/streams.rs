@@ -11,7 +11,7 @@ mod releasing;
 use crate::commands::command::{Command, commands};
 use crate::commands::elements::expect_work;
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refuse};
 use ids::{NewId, interval, strict};
 use slotcask_collections::Stream;
 use slotcask_collections::stream::{BlockLimits, Id, Keep, References, Words};
@@ -48,10 +48,6 @@ pub static COMMANDS: &[Command] = commands! { STREAM:
     "xinfo" -2 READ_PART THIRD info::xinfo, "Describes a stream, its groups or their consumers",
         subcommands: info::SUBCOMMANDS;
 };
-
-fn refuse<T>(reason: &str) -> Result<T, CommandError> {
-    Err(CommandError::Text(format!("ERR {reason}")))
-}
 
 fn write_id(replies: &mut Replies, id: Id) {
     replies.bulk(id.to_string().as_bytes());

@@ -5,7 +5,7 @@ use crate::commands::command::{Command, Route, commands};
 use crate::commands::conditions::{self, Comparison};
 use crate::commands::key_use::compares;
 use crate::commands::options::{Clock, integer, is};
-use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, ranges};
+use crate::commands::{CommandError, Context, Done, counters, expiry, lcs, ranges, refuse};
 use crate::keyspace::view::View;
 use crate::keyspace::{Keyspace, Until};
 use crate::lanes::Lane;
@@ -320,8 +320,8 @@ fn end_of_pairs(arguments: Arguments<'_>) -> Result<usize, CommandError> {
         Ok(Ok(count @ 1..)) if count as usize <= (arguments.len() - 2) / 2 => {
             Ok(2 + 2 * count as usize)
         }
-        Ok(Ok(1..)) => Err(CommandError::text("ERR wrong number of key-value pairs")),
-        _ => Err(CommandError::text("ERR invalid numkeys value")),
+        Ok(Ok(1..)) => refuse("wrong number of key-value pairs"),
+        _ => refuse("invalid numkeys value"),
     }
 }
 

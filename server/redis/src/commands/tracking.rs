@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::client::login::Grant;
 use crate::client::pushes::Key;
 use crate::commands::options::{integer, is, text};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refuse};
 use crate::connection::tracking::{Mode, Scope};
 use slotcask_resp::Arguments;
 use std::collections::BTreeSet;
@@ -76,10 +76,6 @@ impl<'a> Options<'a> {
             _ => Ok(Scope::Reads),
         }
     }
-}
-
-fn refuse<T>(reason: &str) -> Result<T, CommandError> {
-    Err(CommandError::Text(format!("ERR {reason}")))
 }
 
 /// `CLIENT TRACKING ON | OFF [REDIRECT id] [BCAST] [PREFIX prefix ..] [OPTIN] [OPTOUT] [NOLOOP]`.

@@ -3,7 +3,7 @@
 
 use crate::commands::command::{Special, commands};
 use crate::commands::queue::Queue;
-use crate::commands::{Command, CommandError, Context, Done, Session, dispatch, table};
+use crate::commands::{Command, CommandError, Context, Done, Session, dispatch, refuse, table};
 use crate::groups;
 use crate::keyspace::absent::AbsentKey;
 use crate::keyspace::locks::Name;
@@ -117,7 +117,7 @@ impl Session {
 /// `MULTI`.
 pub fn multi(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     if context.session.queue.is_some() {
-        return Err(CommandError::text("ERR MULTI calls can not be nested"));
+        return refuse("MULTI calls can not be nested");
     }
     context.session.queue = Some(Queue::default());
     context.replies.ok();
@@ -127,7 +127,7 @@ pub fn multi(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
 /// `EXEC`.
 pub fn exec(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     let Some(queue) = context.session.queue.take() else {
-        return Err(CommandError::text("ERR EXEC without MULTI"));
+        return refuse("EXEC without MULTI");
     };
     // `EXEC` may be repeated, so a queued `UNWATCH` must not reach the watched keys.
     let watched = std::mem::take(&mut context.session.watched);
@@ -179,7 +179,7 @@ fn run(context: &mut Context<'_>, queue: &Queue, watched: &Watched) -> Done {
 /// `DISCARD`.
 pub fn discard(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
     if context.session.queue.is_none() {
-        return Err(CommandError::text("ERR DISCARD without MULTI"));
+        return refuse("DISCARD without MULTI");
     }
     context.session.end_transaction();
     context.replies.ok();
@@ -204,7 +204,7 @@ pub struct Watched {
 /// `WATCH key ...`.
 pub fn watch(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if context.session.queue.is_some() {
-        return Err(CommandError::text("ERR WATCH inside MULTI is not allowed"));
+        return refuse("WATCH inside MULTI is not allowed");
     }
     let (Watched { keys, size }, view) = (&mut context.session.watched, &mut context.view);
     let keyspace = &context.server.keyspace;

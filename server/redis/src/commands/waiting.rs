@@ -2,7 +2,7 @@
 
 use crate::commands::command::{Command, Flags};
 use crate::commands::options::{at_least, integer, is};
-use crate::commands::{CommandError, Context, Done, doubles};
+use crate::commands::{CommandError, Context, Done, doubles, refuse};
 use crate::effects::notice::Ticket;
 use crate::keyspace::receipt::{Row, Source};
 use crate::receipts::Id;
@@ -271,7 +271,7 @@ pub fn unblock(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         word if arguments.len() == 3 || is(word, "TIMEOUT") => false,
         word if is(word, "ERROR") => true,
         _ => {
-            return Err(CommandError::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
+            return refuse("CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
         }
     };
     let waiters = &context.server.clients.waiters;

@@ -3,6 +3,7 @@
 use super::point;
 use crate::commands::CommandError;
 use crate::commands::options::integer;
+use crate::error::{refusal, refuse};
 use slotcask_collections::geo::{Point, Shape};
 use slotcask_resp::Arguments;
 
@@ -13,12 +14,10 @@ pub struct Polygon(pub Vec<Point>);
 impl Polygon {
     /// Parses `count longitude latitude ...`.
     pub fn parse(arguments: Arguments<'_>, at: usize) -> Result<Self, CommandError> {
-        let count = integer(arguments.get(at))
-            .map_err(|_| CommandError::text("ERR invalid number of vertices"))?;
+        let count =
+            integer(arguments.get(at)).map_err(|_| refusal("invalid number of vertices"))?;
         if count < 3 || count as usize > (arguments.len() - at - 1) / 2 {
-            return Err(CommandError::text(
-                "ERR GEOSEARCH BYPOLYGON must have at least 3 vertices",
-            ));
+            return refuse("GEOSEARCH BYPOLYGON must have at least 3 vertices");
         }
         (0..count as usize)
             .map(|index| point(arguments, at + 1 + 2 * index))

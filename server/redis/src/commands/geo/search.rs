@@ -5,7 +5,7 @@ use super::{point, unit, write_distance, write_point};
 use crate::commands::doubles::double;
 use crate::commands::elements::expect_work;
 use crate::commands::options::{integer, is, text};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refusal, refuse};
 use crate::keyspace::Until;
 use slotcask_collections::SortedSet;
 use slotcask_collections::geo::{Point, Shape};
@@ -62,14 +62,14 @@ struct Match {
 }
 
 fn length(word: &[u8], name: &str) -> Result<f64, CommandError> {
-    double(word).map_err(|_| CommandError::Text(format!("ERR need numeric {name}")))
+    double(word).map_err(|_| refusal(format!("need numeric {name}")))
 }
 
 /// Parses `radius unit`.
 fn circle(arguments: Arguments<'_>, at: usize) -> Result<(Shape, f64), CommandError> {
     let radius = length(arguments.get(at), "radius")?;
     if radius < 0.0 {
-        return Err(CommandError::text("ERR radius cannot be negative"));
+        return refuse("radius cannot be negative");
     }
     unit(arguments.get(at + 1)).map(|unit| (Shape::Circle { radius: radius * unit }, unit))
 }
@@ -79,7 +79,7 @@ fn rectangle(arguments: Arguments<'_>, at: usize) -> Result<(Shape, f64), Comman
     let width = length(arguments.get(at), "width")?;
     let height = length(arguments.get(at + 1), "height")?;
     if width < 0.0 || height < 0.0 {
-        return Err(CommandError::text("ERR height or width cannot be negative"));
+        return refuse("height or width cannot be negative");
     }
     let unit = unit(arguments.get(at + 2))?;
     Ok((Shape::Box { width: width * unit, height: height * unit }, unit))
@@ -90,7 +90,7 @@ fn place_of(set: &SortedSet, member: &[u8]) -> Result<Point, CommandError> {
     match set.score(member)? {
         Some(score) => Ok(Point::of_score(score)),
         None if set.is_empty() => Ok(Point::default()),
-        None => Err(CommandError::text("ERR could not decode requested zset member")),
+        None => refuse("could not decode requested zset member"),
     }
 }
 
@@ -152,7 +152,7 @@ impl<'a> Search<'a> {
         let is_box = self.shape.map(|(shape, _)| matches!(shape, Shape::Box { .. }));
         if has("COUNT", 1) {
             let count = usize::try_from(integer(arguments.get(at + 1))?).ok().filter(|it| *it > 0);
-            self.count = Some(count.ok_or_else(|| CommandError::text("ERR COUNT must be > 0"))?);
+            self.count = Some(count.ok_or_else(|| refusal("COUNT must be > 0"))?);
             Ok(1)
         } else if may_store && !is_search && (has("STORE", 1) || has("STOREDIST", 1)) {
             self.destination = Some(arguments.get(at + 1));

@@ -2,6 +2,7 @@
 
 use crate::commands::CommandError;
 use crate::commands::options::{Clock, at_least, integer, is, text};
+use crate::error::refuse;
 use crate::keyspace::Keyspace;
 use slotcask_resp::Arguments;
 use std::ops::Range;
@@ -14,12 +15,8 @@ const TIME_MAX_MS: u64 = (1 << 46) - 1;
 const TWICE: &str = "FIELDS keyword specified multiple times";
 const MISSING: &str = "missing FIELDS argument";
 
-fn fail<T>(reason: &str) -> Result<T> {
-    Err(CommandError::Text(format!("ERR {reason}")))
-}
-
 fn unknown<T>(word: &[u8]) -> Result<T> {
-    fail(&format!("unknown argument: {}", text(word)))
+    refuse(&format!("unknown argument: {}", text(word)))
 }
 
 /// The arguments at these positions.
@@ -35,12 +32,12 @@ pub fn only_fields(
     arguments: Arguments<'_>,
 ) -> Result<impl ExactSizeIterator<Item = &[u8]> + Clone> {
     if !is(arguments.get(2), "FIELDS") {
-        return fail("Mandatory argument FIELDS is missing or not at the right position");
+        return refuse("Mandatory argument FIELDS is missing or not at the right position");
     }
     if at_least(arguments.get(3), 1, "Number of fields must be a positive integer")?
         != arguments.len() - 4
     {
-        return fail("The `numfields` parameter must match the number of arguments");
+        return refuse("The `numfields` parameter must match the number of arguments");
     }
     Ok(words(arguments, 4..arguments.len()))
 }
@@ -53,8 +50,8 @@ fn counted(
     invalid: &str,
 ) -> Result<Range<usize>> {
     match at_least(arguments.get(at), 1, invalid)? {
-        count if count > i32::MAX as usize => fail(invalid),
-        count if at + count * width >= arguments.len() => fail("wrong number of arguments"),
+        count if count > i32::MAX as usize => refuse(invalid),
+        count if at + count * width >= arguments.len() => refuse("wrong number of arguments"),
         count => Ok(at + 1..at + 1 + count * width),
     }
 }
@@ -75,7 +72,7 @@ pub fn scale(clock: Clock, (now_ms, keyspace): Now<'_>) -> (u64, u64) {
 /// Parses an expiry time, which may have passed.
 pub fn time(number: &[u8], clock: Clock, now: Now<'_>, command: &'static str) -> Result<u64> {
     let number =
-        u64::try_from(integer(number)?).or_else(|_| fail("invalid expire time, must be >= 0"))?;
+        u64::try_from(integer(number)?).or_else(|_| refuse("invalid expire time, must be >= 0"))?;
     let (base_ms, unit_ms) = scale(clock, now);
     let at_ms = number.saturating_mul(unit_ms).saturating_add(base_ms);
     match at_ms <= TIME_MAX_MS || now.1.lead().to_date(at_ms) <= TIME_MAX_MS {
@@ -111,9 +108,9 @@ impl Condition {
             } else if !is(word, "FIELDS") {
                 return unknown(word);
             } else if !fields.is_empty() {
-                return fail(TWICE);
+                return refuse(TWICE);
             } else if at + 2 > arguments.len() {
-                return fail("FIELDS requires at least numfields and one field argument");
+                return refuse("FIELDS requires at least numfields and one field argument");
             } else {
                 fields =
                     counted(arguments, at, 1, "Parameter `numFields` should be greater than 0")?;
@@ -121,8 +118,8 @@ impl Condition {
             }
         }
         match (fields.is_empty(), has_several) {
-            (true, _) => fail(MISSING),
-            (_, true) => fail("Multiple condition flags specified"),
+            (true, _) => refuse(MISSING),
+            (_, true) => refuse("Multiple condition flags specified"),
             _ => Ok((condition, fields)),
         }
     }
@@ -165,29 +162,29 @@ impl Options {
             at += 1;
             if is(word, "FIELDS") {
                 options.fields = match (options.fields.is_empty(), is_last) {
-                    (false, _) => fail(TWICE),
+                    (false, _) => refuse(TWICE),
                     (_, true) => {
-                        fail(&format!("wrong number of arguments for '{command}' command"))
+                        refuse(&format!("wrong number of arguments for '{command}' command"))
                     }
                     _ => counted(arguments, at, width, "invalid number of fields"),
                 }?;
                 at = options.fields.end;
             } else if clock.is_some() || is(word, no_time) {
                 if std::mem::replace(&mut has_time, true) {
-                    return fail(&format!(
+                    return refuse(&format!(
                         "Only one of EX, PX, EXAT, PXAT or {no_time} arguments can be specified"
                     ));
                 }
                 options.keeps_times = is_set && clock.is_none();
                 let Some(clock) = clock else { continue };
                 if is_last {
-                    return fail("missing expire time");
+                    return refuse("missing expire time");
                 }
                 options.expires_at_ms = Some(time(arguments.get(at), clock, now, command)?);
                 at += 1;
             } else if is_set && (is(word, "FXX") || is(word, "FNX")) {
                 if options.fields_exist.replace(is(word, "FXX")).is_some() {
-                    return fail("Only one of FXX or FNX arguments can be specified");
+                    return refuse("Only one of FXX or FNX arguments can be specified");
                 }
             } else if is_set && (is(word, "XX") || is(word, "NX")) {
                 if options.key_exists.replace(is(word, "XX")) == Some(is(word, "NX")) {
@@ -197,6 +194,6 @@ impl Options {
                 return unknown(word);
             }
         }
-        if options.fields.is_empty() { fail(MISSING) } else { Ok(options) }
+        if options.fields.is_empty() { refuse(MISSING) } else { Ok(options) }
     }
 }

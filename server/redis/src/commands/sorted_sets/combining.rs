@@ -5,7 +5,7 @@ use crate::commands::doubles::double;
 use crate::commands::elements::{begin_elements, expect_work};
 use crate::commands::options::{at_least, integer, is, text};
 use crate::commands::sets::Operation;
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refusal, refuse};
 use crate::keyspace::Until;
 use slotcask_collections::{Result as Read, Set, SortedSet};
 use slotcask_resp::Arguments;
@@ -88,9 +88,7 @@ impl Combination {
         let first = if matches!(output, Output::Store(_)) { 3 } else { 2 };
         let Ok(count @ 1..) = usize::try_from(integer(arguments.get(first - 1))?) else {
             let name = text(arguments.get(0)).to_ascii_lowercase();
-            return Err(CommandError::Text(format!(
-                "ERR at least 1 input key is needed for '{name}' command"
-            )));
+            return refuse(&format!("at least 1 input key is needed for '{name}' command"));
         };
         if count > arguments.len() - first {
             return Err(CommandError::Syntax);
@@ -105,8 +103,7 @@ impl Combination {
         while let Some(word) = words.next() {
             if has_weights && is(word, "WEIGHTS") && words.len() >= count {
                 for ((_, weight), text) in parsed.inputs.iter_mut().zip(&mut words) {
-                    *weight = double(text)
-                        .map_err(|_| CommandError::text("ERR weight value is not a float"))?;
+                    *weight = double(text).map_err(|_| refusal("weight value is not a float"))?;
                 }
             } else if output == Output::Members && is(word, "WITHSCORES") {
                 parsed.has_scores = true;

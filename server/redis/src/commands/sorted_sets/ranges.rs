@@ -3,7 +3,7 @@
 use super::write_members;
 use crate::commands::elements::{expect_work, positions};
 use crate::commands::options::{integer, is};
-use crate::commands::{CommandError, Context, Done, doubles};
+use crate::commands::{CommandError, Context, Done, doubles, refusal, refuse};
 use crate::keyspace::Until;
 use slotcask_collections::SortedSet;
 use slotcask_resp::Arguments;
@@ -37,7 +37,7 @@ impl<'a> Cut<'a> {
         let score = |text: &[u8], is_after| {
             let score =
                 if text.is_empty() { Some(0.0) } else { doubles::parse(text.trim_ascii_start()) };
-            let score = score.ok_or_else(|| CommandError::text("ERR min or max is not a float"))?;
+            let score = score.ok_or_else(|| refusal("min or max is not a float"))?;
             Ok(Self::Score(score, is_after))
         };
         match (by, text) {
@@ -47,7 +47,7 @@ impl<'a> Cut<'a> {
             (_, b"+") => Ok(Self::Last),
             (_, [b'(', name @ ..]) => Ok(Self::Name(name, !is_max)),
             (_, [b'[', name @ ..]) => Ok(Self::Name(name, is_max)),
-            _ => Err(CommandError::text("ERR min or max not valid string range item")),
+            _ => refuse("min or max not valid string range item"),
         }
     }
 
@@ -107,14 +107,12 @@ pub fn range(
     }
     let (by, is_reversed) = (by.unwrap_or(By::Rank), is_reversed.unwrap_or(false));
     if limit.1 != -1 && by == By::Rank {
-        return Err(CommandError::text(
-            "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
-        ));
+        return refuse(
+            "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
+        );
     }
     if has_scores && by == By::Name {
-        return Err(CommandError::text(
-            "ERR syntax error, WITHSCORES not supported in combination with BYLEX",
-        ));
+        return refuse("syntax error, WITHSCORES not supported in combination with BYLEX");
     }
     let swaps = usize::from(is_reversed && by != By::Rank);
     let bounds = Bounds::parse(by, arguments.get(at + 1 + swaps), arguments.get(at + 2 - swaps))?;

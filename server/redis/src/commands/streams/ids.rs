@@ -2,6 +2,7 @@
 
 use super::refuse;
 use crate::commands::CommandError;
+use crate::error::refusal;
 use slotcask_collections::stream::Id;
 use std::ops::RangeInclusive;
 
@@ -9,7 +10,7 @@ use std::ops::RangeInclusive;
 const LEN_MAX: usize = 127;
 
 fn invalid() -> CommandError {
-    CommandError::text("ERR Invalid stream ID specified as stream command argument")
+    refusal("Invalid stream ID specified as stream command argument")
 }
 
 fn number(text: &[u8]) -> Option<u64> {
