@@ -108,26 +108,16 @@ impl CommandError {
 }
 
 /// The reason why a typed value cannot be read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ThisError)]
 pub enum Unreadable {
     /// The tag is unknown to this release.
+    #[error(
+        "the value has the unknown type tag {0:#04x}: read it with the release that wrote it, or replace or delete the key"
+    )]
     Tag(u8),
     /// The value has the tag of a list, but no items, or ends within an item.
+    #[error("the value is marked as a list, but is incomplete: replace or delete the key")]
     List,
-}
-
-impl fmt::Display for Unreadable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Tag(tag) => write!(
-                f,
-                "the value has the unknown type tag {tag:#04x}: read it with the release that wrote it, or replace or delete the key"
-            ),
-            Self::List => f.write_str(
-                "the value is marked as a list, but is incomplete: replace or delete the key",
-            ),
-        }
-    }
 }
 
 /// The error with Redis's general code, `ERR`.

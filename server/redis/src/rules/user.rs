@@ -103,11 +103,14 @@ fn shown(rule: &[u8]) -> String {
 }
 
 /// A refused rule.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mistake {
+    #[error("Error in ACL SETUSER modifier '{0}': {1}")]
     Rule(String, Fault),
     /// The selector that begins with this word has no end.
+    #[error("{reason} starting at '{0}'.", reason = self.reason())]
     Unclosed(String),
+    #[error("{TOO_MANY}")]
     TooMany,
 }
 
@@ -118,18 +121,6 @@ impl Mistake {
             Self::Rule(_, fault) => fault,
             Self::Unclosed(_) => "Unmatched parenthesis in acl selector",
             Self::TooMany => TOO_MANY,
-        }
-    }
-}
-
-impl fmt::Display for Mistake {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Rule(rule, fault) => {
-                write!(out, "Error in ACL SETUSER modifier '{rule}': {fault}")
-            }
-            Self::Unclosed(word) => write!(out, "{} starting at '{word}'.", self.reason()),
-            Self::TooMany => out.write_str(TOO_MANY),
         }
     }
 }
