@@ -45,6 +45,13 @@ impl Replies {
         }
     }
 
+    /// The bytes of the answers that `write` adds, in RESP2 and without a limit.
+    pub fn encode(write: impl FnOnce(&mut Self)) -> Vec<u8> {
+        let mut replies = Self::new(usize::MAX);
+        write(&mut replies);
+        replies.bytes.to_vec()
+    }
+
     /// Counts large answers as a part of `buffers`.
     pub fn within(mut self, buffers: &Buffers) -> Self {
         self.buffers = Some(buffers.clone());
@@ -191,6 +198,18 @@ impl Replies {
     /// Writes the header of an array. `len` elements must follow.
     pub fn array(&mut self, len: usize) {
         self.number(b'*', len);
+    }
+
+    /// Adds an array of bulk strings.
+    pub fn bulks(&mut self, items: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
+        self.array(items.len());
+        items.for_each(|item| self.bulk(item.as_ref()));
+    }
+
+    /// Adds the name of a map's field. The caller adds the value.
+    pub fn field(&mut self, name: &str) -> &mut Self {
+        self.bulk(name.as_bytes());
+        self
     }
 
     /// Inserts the header that `write` writes at `at`, an earlier result of [`Replies::len`]. This suits an array or map

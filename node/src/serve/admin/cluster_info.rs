@@ -210,14 +210,10 @@ impl Member {
             let asked = Wait::parse(arguments).ok()?;
             return Some(Box::pin(async move {
                 let count = cluster.copies(asked.count, asked.timeout).await;
-                count.map_or_else(
-                    |error| done(Err(error)),
-                    |count| {
-                        let mut replies = Replies::new(usize::MAX);
-                        asked.write(true, count, &mut replies);
-                        replies.buffer().to_vec()
-                    },
-                )
+                match count {
+                    Ok(count) => Replies::encode(|replies| asked.write(true, count, replies)),
+                    Err(error) => done(Err(error)),
+                }
             }));
         }
         let address = text(arguments.get(3));
@@ -240,8 +236,7 @@ impl Member {
 
 /// Encodes the answer to a cluster request.
 fn done(result: Result<Option<Comparison>, Error>) -> Vec<u8> {
-    let mut replies = Replies::new(usize::MAX);
-    match result {
+    Replies::encode(|replies| match result {
         Ok(None) => replies.ok(),
         Ok(Some(comparison)) => {
             let members = comparison.members.iter().map(|(address, digest)| match digest {
@@ -256,8 +251,7 @@ fn done(result: Result<Option<Comparison>, Error>) -> Vec<u8> {
         }
         Err(Error::Consensus { reason, .. }) => replies.error(&format!("ERR {reason}")),
         Err(error) => replies.error(&format!("ERR {error}")),
-    }
-    replies.buffer().to_vec()
+    })
 }
 
 /// The state of a cluster for `slotcask cluster status`.

@@ -93,10 +93,8 @@ fn of_members(status: &ClusterStatus) -> (Vec<Node>, usize) {
 pub fn recover(cluster: Arc<Cluster>, arguments: Arguments<'_>) -> Deferred {
     let recovery = parse(arguments);
     Box::pin(async move {
-        let mut replies = Replies::new(usize::MAX);
         let Some(recovery) = recovery else {
-            replies.error("ERR syntax error");
-            return replies.buffer().to_vec();
+            return Replies::encode(|it| it.error("ERR syntax error"));
         };
         match recovery.run(cluster).await {
             Ok((plan, is_done)) => {
@@ -106,11 +104,10 @@ pub fn recover(cluster: Arc<Cluster>, arguments: Arguments<'_>) -> Deferred {
                 });
                 let findings = Vec::from_iter(plan.findings.iter().map(describe));
                 let all = json!({ "recovered": is_done, "groups": Vec::from_iter(groups), "findings": findings });
-                replies.bulk(all.to_string().as_bytes());
+                Replies::encode(|it| it.bulk(all.to_string().as_bytes()))
             }
-            Err(error) => replies.error(&format!("ERR {error}")),
+            Err(error) => Replies::encode(|it| it.error(&format!("ERR {error}"))),
         }
-        replies.buffer().to_vec()
     })
 }
 

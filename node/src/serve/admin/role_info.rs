@@ -36,10 +36,7 @@ impl Position {
         replies.count(self.offset.unwrap_or(0));
         replies.array(self.followers.len());
         for (host, port, offset, ..) in &self.followers {
-            replies.array(3);
-            [host, &port.to_string(), &offset.to_string()]
-                .iter()
-                .for_each(|word| replies.bulk(word.as_bytes()));
+            replies.bulks([host, &port.to_string(), &offset.to_string()].iter());
         }
     }
 

@@ -207,17 +207,14 @@ impl Session {
                 self.subscribe(&name, arguments);
             }
             ("ping", 1 | 2) if !self.subscribed.is_empty() && !replies.resp3 => {
-                replies.array(2);
-                replies.bulk(b"pong");
-                replies.bulk(arguments.from(1).next().unwrap_or_default());
+                replies.bulks([b"pong", arguments.from(1).next().unwrap_or_default()].iter());
             }
             ("ping", 1) => replies.simple("PONG"),
             ("ping", 2) => replies.bulk(arguments.get(1)),
             ("role", 1) => {
                 replies.array(2);
                 replies.bulk(b"sentinel");
-                replies.array(1);
-                replies.bulk(self.sentinel.name.as_bytes());
+                replies.bulks([&self.sentinel.name].iter());
             }
             ("info", _) => replies.text(&self.sentinel.info()),
             ("hello", _) => self.hello(arguments),
@@ -245,10 +242,8 @@ impl Session {
             replies.bulk(word.as_bytes());
         }
         replies.integer(if resp3 { 3 } else { 2 });
-        replies.bulk(b"id");
-        replies.count(self.id);
-        replies.bulk(b"modules");
-        replies.array(0);
+        replies.field("id").count(self.id);
+        replies.field("modules").array(0);
     }
 
     fn subscribe(&mut self, word: &str, arguments: Arguments<'_>) {
@@ -289,9 +284,7 @@ impl Session {
                 let Some(leader) = view.leader().filter(|_| is_known) else {
                     return replies.null_array();
                 };
-                replies.array(2);
-                replies.bulk(leader.host.as_bytes());
-                return replies.bulk(leader.port.to_string().as_bytes());
+                return replies.bulks([&leader.host, &leader.port.to_string()].iter());
             }
             ("master" | "replicas" | "slaves" | "sentinels" | "ckquorum", 3) if !is_known => {
                 return replies.error("ERR No such master with that name");
@@ -332,7 +325,6 @@ impl Session {
 fn write_fields(replies: &mut Replies, fields: &Fields) {
     replies.map(fields.len());
     for (field, value) in fields {
-        replies.bulk(field.as_bytes());
-        replies.bulk(value.as_bytes());
+        replies.field(field).bulk(value.as_bytes());
     }
 }

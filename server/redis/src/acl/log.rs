@@ -81,20 +81,17 @@ impl Log {
             entries.iter().take(count)
         {
             replies.map(10);
-            replies.bulk(b"count");
-            replies.count(*count);
+            replies.field("count").count(*count);
             let reason = ["auth", "command", "key", "channel"][denial.reason as usize];
             let place = ["toplevel", "multi", "multi", "lua"][denial.place as usize];
             let words = ["reason", reason, "context", place].map(str::as_bytes);
             let names = [&b"object"[..], &denial.object, b"username", &denial.user, b"age-seconds"];
             words.into_iter().chain(names).for_each(|word| replies.bulk(word));
             replies.double(&(now.saturating_sub(*updated_ms) as f64 / 1000.0).to_string());
-            replies.bulk(b"client-info");
-            replies.bulk(client.as_bytes());
+            replies.field("client-info").bulk(client.as_bytes());
             let names = ["entry-id", "timestamp-created", "timestamp-last-updated"];
             for (name, number) in names.into_iter().zip([id, created_ms, updated_ms]) {
-                replies.bulk(name.as_bytes());
-                replies.count(*number);
+                replies.field(name).count(*number);
             }
         }
     }

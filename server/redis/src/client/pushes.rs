@@ -115,8 +115,7 @@ impl Pushes {
             match stale {
                 Stale::All => out.null(),
                 Stale::Keys(keys) => {
-                    out.array(keys.len());
-                    keys.iter().for_each(|key| out.bulk(key));
+                    out.bulks(keys.iter());
                 }
             }
         }

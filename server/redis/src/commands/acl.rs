@@ -84,8 +84,8 @@ pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             Some(user) => describe(replies, &users.shown(&user)),
             None => replies.null(),
         },
-        "LIST" => list(replies, users.all().iter().map(|user| users.shown(user).line())),
-        "USERS" => list(replies, users.all().iter().map(|user| &user.name)),
+        "LIST" => replies.bulks(users.all().iter().map(|user| users.shown(user).line())),
+        "USERS" => replies.bulks(users.all().iter().map(|user| &user.name)),
         "LOG" if first.is_some_and(|word| is(word, "RESET")) => {
             users.log.clear();
             replies.ok();
@@ -96,29 +96,20 @@ pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     Ok(())
 }
 
-fn list(replies: &mut Replies, items: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
-    replies.array(items.len());
-    items.for_each(|item| replies.bulk(item.as_ref()));
-}
-
 /// `ACL GETUSER`.
 fn describe(replies: &mut Replies, user: &User) {
     let permissions = |replies: &mut Replies, selector: &Selector| {
         let rules = [selector.commands(), selector.keys(), selector.channels()];
         for (name, rules) in ["commands", "keys", "channels"].into_iter().zip(rules) {
-            replies.bulk(name.as_bytes());
-            replies.bulk(&rules.join(&b' '));
+            replies.field(name).bulk(&rules.join(&b' '));
         }
     };
     replies.map(6);
-    replies.bulk(b"flags");
-    replies.set(user.flags().len());
+    replies.field("flags").set(user.flags().len());
     user.flags().iter().for_each(|flag| replies.bulk(flag.as_bytes()));
-    replies.bulk(b"passwords");
-    list(replies, user.hashes());
+    replies.field("passwords").bulks(user.hashes());
     permissions(replies, &user.selectors[0]);
-    replies.bulk(b"selectors");
-    replies.array(user.selectors.len() - 1);
+    replies.field("selectors").array(user.selectors.len() - 1);
     for selector in &user.selectors[1..] {
         replies.map(3);
         permissions(replies, selector);
@@ -128,14 +119,14 @@ fn describe(replies: &mut Replies, user: &User) {
 /// `ACL CAT [category]`.
 fn categories(replies: &mut Replies, name: Option<&[u8]>) -> Done {
     let Some(name) = name else {
-        list(replies, CATEGORIES.iter());
+        replies.bulks(CATEGORIES.iter());
         return Ok(());
     };
     let unknown = || refusal(format_args!("Unknown category '{}'", text(name)));
     let bit = names::category(name).ok_or_else(unknown)?;
     let members =
         names::entries().iter().filter(|entry| entry.is_served && entry.categories & bit != 0);
-    list(replies, members.map(|entry| &entry.name).collect::<Vec<_>>().into_iter());
+    replies.bulks(members.map(|entry| &entry.name).collect::<Vec<_>>().into_iter());
     Ok(())
 }
 

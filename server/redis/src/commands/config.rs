@@ -188,8 +188,7 @@ fn get(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     settings.retain(|(name, _)| patterns.iter().any(|pattern| pattern.matches(name.as_bytes())));
     context.replies.map(settings.len());
     for (name, value) in settings {
-        context.replies.bulk(name.as_bytes());
-        context.replies.bulk(value.as_bytes());
+        context.replies.field(name).bulk(value.as_bytes());
     }
     Ok(())
 }

@@ -87,8 +87,7 @@ pub fn answer(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
         }
         Some("GETKEYS") => {
             let (_, keys) = keys_in(arguments.skip(2))?;
-            replies.array(keys.len());
-            keys.iter().for_each(|key| replies.bulk(key));
+            replies.bulks(keys.iter());
         }
         Some(_) if is_all => document(table::COMMANDS.clone(), replies),
         Some(_) => document(named.flatten().collect(), replies),
@@ -105,8 +104,7 @@ pub fn command(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 fn names(replies: &mut Replies, is_wanted: impl Fn(&Entry) -> bool) {
     let wanted: Vec<_> =
         names::entries().iter().filter(|entry| entry.is_served && is_wanted(entry)).collect();
-    replies.array(wanted.len());
-    wanted.iter().for_each(|entry| replies.bulk(entry.name.as_bytes()));
+    replies.bulks(wanted.iter().map(|entry| &entry.name));
 }
 
 fn list(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
@@ -177,8 +175,7 @@ fn document(commands: Vec<&Command>, replies: &mut Replies) {
         replies.bulk(command.name.as_bytes());
         replies.map(2);
         for (name, value) in [("summary", command.summary), ("group", command.group)] {
-            replies.bulk(name.as_bytes());
-            replies.bulk(value.as_bytes());
+            replies.field(name).bulk(value.as_bytes());
         }
     }
 }

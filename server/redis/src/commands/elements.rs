@@ -138,8 +138,7 @@ pub fn scan<C: Type>(
     }
     context.replies.array(2);
     context.replies.bulk(next.to_string().as_bytes());
-    context.replies.array(page.words.len());
-    page.words.iter().for_each(|word| context.replies.bulk(word));
+    context.replies.bulks(page.words.iter());
     Ok(())
 }
 

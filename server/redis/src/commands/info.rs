@@ -84,13 +84,11 @@ pub fn memory_stats(context: &mut Context<'_>) -> Result<(), CommandError> {
     ];
     context.replies.map(figures.len() + ratios.len());
     for (name, figure) in figures {
-        context.replies.bulk(name.as_bytes());
-        context.replies.count(figure.unwrap_or(0));
+        context.replies.field(name).count(figure.unwrap_or(0));
     }
     for (name, part, whole, scale) in ratios {
-        context.replies.bulk(name.as_bytes());
         let ratio = |(part, whole): (u64, u64)| scale * part as f64 / whole.max(1) as f64;
-        doubles::write(context.replies, part.zip(whole).map_or(0.0, ratio));
+        doubles::write(context.replies.field(name), part.zip(whole).map_or(0.0, ratio));
     }
     Ok(())
 }

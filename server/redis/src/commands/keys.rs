@@ -121,8 +121,7 @@ pub fn keys(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if size > max {
         return Err(CommandError::AnswerTooLong { max });
     }
-    context.replies.array(found.len());
-    found.iter().for_each(|key| context.replies.bulk(key));
+    context.replies.bulks(found.iter());
     Ok(())
 }
 
@@ -178,8 +177,7 @@ pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     context.replies.array(2);
     context.replies.bulk(next.to_string().as_bytes());
-    context.replies.array(found.len());
-    found.iter().for_each(|key| context.replies.bulk(key));
+    context.replies.bulks(found.iter());
     Ok(())
 }
 

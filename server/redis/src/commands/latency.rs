@@ -68,13 +68,10 @@ fn histograms(is_named: impl Fn(&str) -> bool, replies: &mut Replies) {
     let called: Vec<_> = all.filter(|(name, read)| read.calls() > 0 && is_named(name)).collect();
     replies.map(called.len());
     for (name, read) in called {
-        replies.bulk(name.as_bytes());
-        replies.map(2);
-        replies.bulk(b"calls");
-        replies.count(read.calls());
-        replies.bulk(b"histogram_usec");
+        replies.field(name).map(2);
+        replies.field("calls").count(read.calls());
         let buckets = read.by_powers_of_two();
-        replies.map(buckets.len());
+        replies.field("histogram_usec").map(buckets.len());
         buckets.into_iter().flat_map(<[u64; 2]>::from).for_each(|it| replies.count(it));
     }
 }

@@ -51,8 +51,7 @@ pub fn lcs(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), Co
     if wants_runs {
         let listed = runs.iter().filter(|run| run.len >= min);
         replies.map(2);
-        replies.bulk(b"matches");
-        replies.array(listed.clone().count());
+        replies.field("matches").array(listed.clone().count());
         for run in listed {
             replies.array(if with_len { 3 } else { 2 });
             for begin in [run.first, run.second] {
@@ -64,8 +63,7 @@ pub fn lcs(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), Co
                 replies.count(run.len as u64);
             }
         }
-        replies.bulk(b"len");
-        replies.count(len as u64);
+        replies.field("len").count(len as u64);
     } else if wants_len {
         replies.count(len as u64);
     } else {

@@ -41,8 +41,7 @@ pub fn pubsub(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             }
             let pattern = arguments.from(2).next().map(Pattern::new);
             let names = channels.list(kind, pattern.as_ref());
-            replies.array(names.len());
-            names.iter().for_each(|name| replies.bulk(name));
+            replies.bulks(names.iter());
         }
         _ => {
             replies.array(2 * arguments.from(2).len());

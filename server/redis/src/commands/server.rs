@@ -124,9 +124,7 @@ pub fn time(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
 /// Writes the answer to `TIME`.
 pub fn write_time(replies: &mut Replies) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    replies.array(2);
-    replies.bulk(now.as_secs().to_string().as_bytes());
-    replies.bulk(now.subsec_micros().to_string().as_bytes());
+    replies.bulks([now.as_secs().to_string(), now.subsec_micros().to_string()].iter());
 }
 
 /// Passes an administrative command to the host.

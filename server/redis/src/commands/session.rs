@@ -51,9 +51,7 @@ pub static CLUSTER: &[Command] = commands! { CLUSTER:
 pub fn ping(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if context.session.feed.is_some() && !context.replies.resp3 && arguments.len() <= 2 {
         // Answer in the shape of a message, because RESP2 subscribers expect only messages.
-        context.replies.array(2);
-        context.replies.bulk(b"pong");
-        context.replies.bulk(arguments.get(1));
+        context.replies.bulks([b"pong", arguments.get(1)].iter());
         return Ok(());
     }
     match arguments.len() {
@@ -180,21 +178,16 @@ pub fn greet(
     client.resp3.store(resp3, Ordering::Relaxed);
     replies.map(7);
     for (name, value) in [("server", &*clients.server_name), ("version", REDIS_VERSION)] {
-        replies.bulk(name.as_bytes());
-        replies.bulk(value.as_bytes());
+        replies.field(name).bulk(value.as_bytes());
     }
-    replies.bulk(b"proto");
-    replies.integer(if replies.resp3 { 3 } else { 2 });
-    replies.bulk(b"id");
-    replies.count(client.id);
+    replies.field("proto").integer(if resp3 { 3 } else { 2 });
+    replies.field("id").count(client.id);
     for (name, value) in
         [("mode", clients.mode()), ("role", if is_master { "master" } else { "replica" })]
     {
-        replies.bulk(name.as_bytes());
-        replies.bulk(value.as_bytes());
+        replies.field(name).bulk(value.as_bytes());
     }
-    replies.bulk(b"modules");
-    replies.array(0);
+    replies.field("modules").array(0);
     Ok(())
 }
 

@@ -45,8 +45,7 @@ pub fn slowlog(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<()
                     replies.count(*number);
                     replies.count(entry.at_s);
                     replies.count(entry.took.as_micros() as u64);
-                    replies.array(entry.words.len());
-                    entry.words.iter().for_each(|word| replies.bulk(word));
+                    replies.bulks(entry.words.iter());
                     replies.bulk(entry.address.to_string().as_bytes());
                     replies.bulk(entry.name.as_bytes());
                 }

@@ -188,12 +188,9 @@ pub fn info(context: &mut Context<'_>) {
     let flags = flags.iter().filter(|(is_set, _)| *is_set);
     let replies = &mut *context.replies;
     replies.map(3);
-    replies.bulk(b"flags");
-    replies.set(flags.clone().count());
+    replies.field("flags").set(flags.clone().count());
     flags.for_each(|(_, flag)| replies.bulk(flag.as_bytes()));
-    replies.bulk(b"redirect");
-    replies.integer(pushes.redirect.load(Ordering::Relaxed));
-    replies.bulk(b"prefixes");
-    replies.array(mode.map_or(0, |mode| mode.prefixes.len()));
+    replies.field("redirect").integer(pushes.redirect.load(Ordering::Relaxed));
+    replies.field("prefixes").array(mode.map_or(0, |mode| mode.prefixes.len()));
     mode.iter().flat_map(|mode| &mode.prefixes).for_each(|prefix| replies.bulk(prefix));
 }

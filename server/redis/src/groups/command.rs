@@ -160,8 +160,7 @@ fn keys_in(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         context.replies.count(count);
         return Ok(());
     }
-    context.replies.array(keys.len());
-    keys.iter().for_each(|key| context.replies.bulk(key));
+    context.replies.bulks(keys.iter());
     Ok(())
 }
 

@@ -170,14 +170,12 @@ impl Topology {
         for group in &self.groups {
             let hash_slots = self.hash_slots(group);
             replies.map(2);
-            replies.bulk(b"slots");
-            replies.array(2 * hash_slots.ranges().len());
+            replies.field("slots").array(2 * hash_slots.ranges().len());
             for (first, last) in hash_slots.ranges() {
                 replies.count((*first).into());
                 replies.count((*last).into());
             }
-            replies.bulk(b"nodes");
-            replies.array(group.nodes.len());
+            replies.field("nodes").array(group.nodes.len());
             for (at, node) in group.nodes.iter().enumerate() {
                 let health = match node.is_up {
                     true => "online",
@@ -237,11 +235,9 @@ impl Topology {
 pub fn fields(replies: &mut Replies, texts: &[(&str, &str)], numbers: &[(&str, u64)]) {
     replies.map(texts.len() + numbers.len());
     for (name, text) in texts {
-        replies.bulk(name.as_bytes());
-        replies.bulk(text.as_bytes());
+        replies.field(name).bulk(text.as_bytes());
     }
     for (name, number) in numbers {
-        replies.bulk(name.as_bytes());
-        replies.count(*number);
+        replies.field(name).count(*number);
     }
 }

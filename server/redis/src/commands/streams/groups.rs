@@ -299,9 +299,7 @@ fn summarize(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     replies.array(owners.len());
     for (name, count) in owners {
-        replies.array(2);
-        replies.bulk(&name);
-        replies.bulk(count.to_string().as_bytes());
+        replies.bulks([&name[..], count.to_string().as_bytes()].iter());
     }
     Ok(())
 }

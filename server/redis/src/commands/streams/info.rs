@@ -19,12 +19,6 @@ pub const SUBCOMMANDS: &[Subcommand] = subcommands! {
 /// Default for the number of entries in each list of `FULL`.
 const LISTED: usize = 10;
 
-/// Writes the name of a field, and returns `replies` for its value.
-fn field<'a>(replies: &'a mut Replies, name: &str) -> &'a mut Replies {
-    replies.bulk(name.as_bytes());
-    replies
-}
-
 /// `XINFO STREAM | GROUPS | CONSUMERS key ...`.
 pub fn xinfo(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let Some(name) = subcommands::find(context, "XINFO", SUBCOMMANDS, arguments)? else {
@@ -52,20 +46,20 @@ pub fn xinfo(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 fn begin_stream(replies: &mut Replies, stream: &Stream, more: usize) {
     let progress = stream.progress();
     replies.map(7 + more);
-    field(replies, "length").count(stream.len() as u64);
-    field(replies, "radix-tree-keys").count(stream.block_count() as u64);
-    field(replies, "radix-tree-nodes").count(stream.block_count() as u64 + 1);
-    write_id(field(replies, "last-generated-id"), progress.last_id);
-    write_id(field(replies, "max-deleted-entry-id"), progress.max_deleted_id);
-    field(replies, "entries-added").integer(progress.entries_added as i64);
-    write_id(field(replies, "recorded-first-entry-id"), stream.first_id());
+    replies.field("length").count(stream.len() as u64);
+    replies.field("radix-tree-keys").count(stream.block_count() as u64);
+    replies.field("radix-tree-nodes").count(stream.block_count() as u64 + 1);
+    write_id(replies.field("last-generated-id"), progress.last_id);
+    write_id(replies.field("max-deleted-entry-id"), progress.max_deleted_id);
+    replies.field("entries-added").integer(progress.entries_added as i64);
+    write_id(replies.field("recorded-first-entry-id"), stream.first_id());
 }
 
 fn summary(replies: &mut Replies, stream: &Stream) -> Done {
     begin_stream(replies, stream, 3);
-    field(replies, "groups").count(stream.group_count() as u64);
+    replies.field("groups").count(stream.group_count() as u64);
     for (name, at) in [("first-entry", 0), ("last-entry", stream.len().saturating_sub(1))] {
-        field(replies, name);
+        replies.field(name);
         if stream.is_empty() {
             replies.null();
         }
@@ -76,12 +70,12 @@ fn summary(replies: &mut Replies, stream: &Stream) -> Done {
 
 /// Writes the three fields that tell how far a group has read.
 fn write_position(replies: &mut Replies, stream: &Stream, group: &Group) {
-    write_id(field(replies, "last-delivered-id"), group.last_id);
+    write_id(replies.field("last-delivered-id"), group.last_id);
     let entries_read = group.entries_read.map(|count| count as i64);
     for (name, count) in [("entries-read", entries_read), ("lag", stream.lag(group))] {
         match count {
-            Some(count) => field(replies, name).integer(count),
-            None => field(replies, name).null(),
+            Some(count) => replies.field(name).integer(count),
+            None => replies.field(name).null(),
         }
     }
 }
@@ -92,9 +86,9 @@ fn groups(context: &mut Context<'_>, stream: &Stream) -> Done {
     replies.array(groups.len());
     for group in &groups {
         replies.map(6);
-        field(replies, "name").bulk(&group.name);
-        field(replies, "consumers").count(stream.consumer_count(group)? as u64);
-        field(replies, "pending").count(stream.pending_count(group, None)? as u64);
+        replies.field("name").bulk(&group.name);
+        replies.field("consumers").count(stream.consumer_count(group)? as u64);
+        replies.field("pending").count(stream.pending_count(group, None)? as u64);
         write_position(replies, stream, group);
     }
     Ok(())
@@ -108,10 +102,10 @@ fn consumers(context: &mut Context<'_>, stream: &Stream, group: &Group) -> Done 
     for consumer in &consumers {
         let inactive = consumer.active_at.map_or(-1, |at| now.saturating_sub(at) as i64);
         replies.map(4);
-        field(replies, "name").bulk(&consumer.name);
-        field(replies, "pending").count(stream.pending_count(group, Some(consumer))? as u64);
-        field(replies, "idle").count(now.saturating_sub(consumer.seen_at));
-        field(replies, "inactive").integer(inactive);
+        replies.field("name").bulk(&consumer.name);
+        replies.field("pending").count(stream.pending_count(group, Some(consumer))? as u64);
+        replies.field("idle").count(now.saturating_sub(consumer.seen_at));
+        replies.field("inactive").integer(inactive);
     }
     Ok(())
 }
@@ -120,23 +114,23 @@ fn consumers(context: &mut Context<'_>, stream: &Stream, group: &Group) -> Done 
 fn full(context: &mut Context<'_>, stream: &Stream, listed: usize) -> Done {
     context.expect_answers(stream.group_count())?;
     begin_stream(context.replies, stream, 2);
-    field(context.replies, "entries");
+    context.replies.field("entries");
     write_entries(context, stream, first(0..stream.len(), listed), false)?;
     let groups = stream.groups()?;
-    field(context.replies, "groups").array(groups.len());
+    context.replies.field("groups").array(groups.len());
     for group in &groups {
         context.replies.map(7);
-        field(context.replies, "name").bulk(&group.name);
+        context.replies.field("name").bulk(&group.name);
         write_position(context.replies, stream, group);
         list_pending(context, stream, (group, None), listed)?;
         let consumers = stream.consumers(group)?;
-        field(context.replies, "consumers").array(consumers.len());
+        context.replies.field("consumers").array(consumers.len());
         for consumer in &consumers {
             let replies = &mut *context.replies;
             replies.map(5);
-            field(replies, "name").bulk(&consumer.name);
-            field(replies, "seen-time").count(consumer.seen_at);
-            field(replies, "active-time").integer(consumer.active_at.map_or(-1, |at| at as i64));
+            replies.field("name").bulk(&consumer.name);
+            replies.field("seen-time").count(consumer.seen_at);
+            replies.field("active-time").integer(consumer.active_at.map_or(-1, |at| at as i64));
             list_pending(context, stream, (group, Some(consumer)), listed)?;
         }
     }
@@ -159,7 +153,7 @@ fn list_pending(
         all.push(pending);
         all.len() < listed
     })?;
-    field(context.replies, "pel-count").count(count as u64);
-    let replies = field(context.replies, "pending");
+    context.replies.field("pel-count").count(count as u64);
+    let replies = context.replies.field("pending");
     write_pending(replies, (stream, group), (&all, consumer.is_none()), |it| it.delivered_at)
 }
