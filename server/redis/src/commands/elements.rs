@@ -54,6 +54,17 @@ pub fn add(replies: &mut Replies, bytes: &[u8]) -> bool {
     !replies.is_too_long()
 }
 
+/// `HLEN`, `LLEN`, `SCARD`, `XLEN` and `ZCARD key`.
+pub fn length<C: Type>(
+    context: &mut Context<'_>,
+    arguments: Arguments<'_>,
+    len: impl Fn(&C) -> usize,
+) -> Done {
+    let found = context.read::<C>(arguments.get(1))?;
+    context.replies.count(found.as_ref().map_or(0, len) as u64);
+    Ok(())
+}
+
 /// Writes the header of an array of elements, or of pairs. RESP3 has an array for each pair, which [`begin_pair`] begins.
 pub fn begin_elements(replies: &mut Replies, count: usize, has_pairs: bool) {
     replies.array(if has_pairs && !replies.resp3 { 2 * count } else { count });

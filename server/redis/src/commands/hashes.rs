@@ -4,7 +4,7 @@ mod arguments;
 mod expiry;
 
 use crate::commands::command::{Command, commands};
-use crate::commands::elements::{self, Draws, add, begin_pair};
+use crate::commands::elements::{self, Draws, add, begin_pair, length};
 use crate::commands::long_double::LongDouble;
 use crate::commands::options::{Clock, integer, is};
 use crate::commands::{CommandError, Context, Done, strings};
@@ -23,7 +23,7 @@ pub static COMMANDS: &[Command] = commands! { HASH:
     "hincrby" 4 PUT_FAST ONE hincrby, "Increments the integer in a field";
     "hincrbyfloat" 4 PUT_FAST ONE hincrbyfloat, "Increments the floating-point number in a field";
     "hexists" 3 READ ONE/ASKS hexists, "Returns whether a field exists";
-    "hlen" 2 READ ONE/ASKS hlen, "Returns the number of fields of a hash";
+    "hlen" 2 READ ONE/ASKS length[Hash::len], "Returns the number of fields of a hash";
     "hstrlen" 3 READ ONE/ASKS hstrlen, "Returns the length of a field's value";
     "hkeys" 2 READ_PART ONE all[true, false], "Returns all fields of a hash";
     "hvals" 2 READ_PART ONE all[false, true], "Returns all values of a hash";
@@ -188,13 +188,6 @@ fn hmget(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 fn hexists(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let exists = context.read_or_empty::<Hash>(arguments.get(1))?.contains(arguments.get(2))?;
     context.replies.integer(exists.into());
-    Ok(())
-}
-
-/// `HLEN key`.
-fn hlen(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let len = context.read_or_empty::<Hash>(arguments.get(1))?.len();
-    context.replies.count(len as u64);
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Commands for lists.
 
 use crate::commands::command::{Command, commands, counted};
-use crate::commands::elements::{add, expect_work, positions, symmetric};
+use crate::commands::elements::{add, expect_work, length, positions, symmetric};
 use crate::commands::options::{at_least, integer, is, positive};
 use crate::commands::waiting::{self, Pop, Wait};
 use crate::commands::{CommandError, Context, Done, refusal, refuse};
@@ -27,7 +27,7 @@ pub static COMMANDS: &[Command] = commands! { LIST:
     "blmove" 6 PUT_BLOCKS TWO/MOVES lmove, "Waits for an item, and moves it to another list";
     "rpoplpush" 3 PUT TWO/MOVES lmove, "Moves the last item of a list to the head of another";
     "brpoplpush" 4 PUT_BLOCKS TWO/MOVES lmove, "Waits for the last item of a list, and moves it to the head of another";
-    "llen" 2 READ ONE/ASKS llen, "Returns the length of a list";
+    "llen" 2 READ ONE/ASKS length[List::len], "Returns the length of a list";
     "lindex" 3 READ_PART ONE lindex, "Returns the list item at an index";
     "lrange" 4 READ_PART ONE lrange, "Returns the list items between two indexes";
     "lpos" -3 READ_PART ONE lpos, "Returns the indexes of items that equal the argument";
@@ -172,13 +172,6 @@ fn lmove(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     context.replies.bulk(&item);
     context.view.save(from, source, POPS[from_end as usize])
-}
-
-/// `LLEN key`.
-fn llen(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let len = context.read_or_empty::<List>(arguments.get(1))?.len();
-    context.replies.count(len as u64);
-    Ok(())
 }
 
 /// Converts an index to a position in a list of `len` items. A negative index counts from the tail.

@@ -1,7 +1,7 @@
 //! Commands for sets.
 
 use crate::commands::command::{Command, commands, counted};
-use crate::commands::elements::{self, Draws, add, expect_work};
+use crate::commands::elements::{self, Draws, add, expect_work, length};
 use crate::commands::options::{at_least, integer, is, positive};
 use crate::commands::{CommandError, Context, Done, refuse};
 use crate::keyspace::Until;
@@ -15,7 +15,7 @@ pub static COMMANDS: &[Command] = commands! { SET:
     "sismember" 3 READ ONE/ASKS sismember[false], "Returns whether a set has a member";
     "smismember" -3 READ ONE sismember[true], "Returns for several members whether a set has them";
     "smembers" 2 READ_PART ONE smembers, "Returns all members of a set";
-    "scard" 2 READ ONE/ASKS scard, "Returns the number of members of a set";
+    "scard" 2 READ ONE/ASKS length[Set::len], "Returns the number of members of a set";
     "spop" -2 TAKE_FAST ONE/POPS spop, "Removes and returns random members of a set";
     "srandmember" -2 READ_PART ONE srandmember, "Returns random members of a set";
     "smove" 4 TAKE_FAST TWO/MOVES smove, "Moves a member to another set";
@@ -109,13 +109,6 @@ fn sismember(context: &mut Context<'_>, arguments: Arguments<'_>, has_several: b
 fn smembers(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let set = context.read_or_empty(arguments.get(1))?;
     write_members(context, &set)
-}
-
-/// `SCARD key`.
-fn scard(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let len = context.read_or_empty::<Set>(arguments.get(1))?.len();
-    context.replies.count(len as u64);
-    Ok(())
 }
 
 /// `SPOP key [count]`.

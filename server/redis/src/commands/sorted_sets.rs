@@ -5,7 +5,7 @@ mod ranges;
 
 use crate::commands::command::{Command, commands, counted};
 use crate::commands::doubles::{self, double};
-use crate::commands::elements::{self, Draws, add, begin_elements, begin_pair};
+use crate::commands::elements::{self, Draws, add, begin_elements, begin_pair, length};
 use crate::commands::options::{is, positive};
 use crate::commands::sets::Operation;
 use crate::commands::waiting::Pop;
@@ -22,7 +22,7 @@ pub static COMMANDS: &[Command] = commands! { SORTED_SET:
     "zadd" -4 PUT_FAST ONE/UPDATES zadd[false], "Adds members to a sorted set, or changes their scores";
     "zincrby" 4 PUT_FAST ONE zadd[true], "Increments the score of a member";
     "zrem" -3 TAKE_FAST ONE/DELETES zrem, "Removes members of a sorted set";
-    "zcard" 2 READ ONE/ASKS zcard, "Returns the number of members of a sorted set";
+    "zcard" 2 READ ONE/ASKS length[SortedSet::len], "Returns the number of members of a sorted set";
     "zscore" 3 READ ONE zscore[false], "Returns the score of a member";
     "zmscore" -3 READ ONE zscore[true], "Returns the scores of several members";
     "zrank" -3 READ ONE zrank["zrank"], "Returns the position of a member, from the lowest score";
@@ -182,13 +182,6 @@ fn zrem(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     context.replies.count(removed);
     if removed > 0 { context.view.save(arguments.get(1), set, "zrem") } else { Ok(()) }
-}
-
-/// `ZCARD key`.
-fn zcard(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let len = context.read_or_empty::<SortedSet>(arguments.get(1))?.len();
-    context.replies.count(len as u64);
-    Ok(())
 }
 
 /// `ZSCORE key member` and `ZMSCORE key member ...`.

@@ -9,7 +9,7 @@ mod reading;
 mod releasing;
 
 use crate::commands::command::{Command, commands};
-use crate::commands::elements::expect_work;
+use crate::commands::elements::{expect_work, length};
 use crate::commands::options::{integer, is};
 use crate::commands::{CommandError, Context, Done, refuse};
 use ids::{NewId, interval, strict};
@@ -22,7 +22,7 @@ use std::ops::Range;
 pub static COMMANDS: &[Command] = commands! { STREAM:
     "xadd" -5 PUT_FAST ONE/UPDATES xadd, "Adds an entry to a stream",
         is_newer: |words| has_references(words, true);
-    "xlen" 2 READ ONE/ASKS xlen, "Returns the number of entries of a stream";
+    "xlen" 2 READ ONE/ASKS length[Stream::len], "Returns the number of entries of a stream";
     "xrange" -4 READ_PART ONE xrange[false], "Returns the entries within ids";
     "xrevrange" -4 READ_PART ONE xrange[true], "Returns the entries within ids, from the newest";
     "xdel" -3 TAKE_FAST ONE/DELETES xdel, "Deletes entries of a stream";
@@ -229,13 +229,6 @@ fn xtrim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let removed = options.trim(&mut stream, block_limits(context))?;
     context.replies.count(removed as u64);
     if removed > 0 { context.view.save(key, stream, "xtrim") } else { Ok(()) }
-}
-
-/// `XLEN key`.
-fn xlen(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let len = context.read::<Stream>(arguments.get(1))?.map_or(0, |stream| stream.len());
-    context.replies.count(len as u64);
-    Ok(())
 }
 
 /// `XRANGE key start end [COUNT count]` and `XREVRANGE key end start [COUNT count]`.
