@@ -226,8 +226,8 @@ pub fn bitop(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if !result.is_empty() {
         context.view.put_any(destination, &result, Until::Forever)?;
         context.view.notify(b'$', "set", destination);
-    } else if context.view.delete(destination)? {
-        context.view.notify(b'g', "del", destination);
+    } else {
+        context.view.discard(destination)?;
     }
     context.replies.count(result.len() as u64);
     Ok(())

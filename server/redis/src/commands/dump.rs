@@ -98,9 +98,7 @@ pub fn restore(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let payload = payload(arguments.get(3))?;
     if matches!(until, Until::At(at) if context.view.has_passed(at)?) {
         items(context, payload, |_, _| Ok(()))?;
-        if context.view.delete(key)? {
-            context.view.notify(b'g', "del", key);
-        }
+        context.view.discard(key)?;
     } else {
         write(context, key, payload, Some(until))?;
         context.view.notify(b'g', "restore", key);

@@ -56,10 +56,7 @@ const SHARD_SHIFT: u32 = 45;
 pub fn del(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let mut count = 0;
     for key in arguments.from(1) {
-        if context.view.delete(key)? {
-            context.view.notify(b'g', "del", key);
-            count += 1;
-        }
+        count += u64::from(context.view.discard(key)?);
     }
     context.replies.count(count);
     Ok(())

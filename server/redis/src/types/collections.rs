@@ -118,10 +118,7 @@ impl View<'_> {
         event: &str,
     ) -> Result<(), CommandError> {
         if collection.is_gone() {
-            if self.delete(key)? {
-                self.notify(b'g', "del", key);
-            }
-            return Ok(());
+            return self.discard(key).map(drop);
         }
         let Some(stored) = collection.as_items(event)? else {
             return self.put_collection(key, collection, until);

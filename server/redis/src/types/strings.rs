@@ -204,16 +204,23 @@ impl View<'_> {
         self.replace_stored(key, &encode_string(string))
     }
 
+    /// Deletes a key, and records the keyspace event if it existed. Returns whether it did.
+    #[inline]
+    pub fn discard(&mut self, key: &[u8]) -> Result<bool, CommandError> {
+        let existed = self.delete(key)?;
+        if existed {
+            self.notify(b'g', "del", key);
+        }
+        Ok(existed)
+    }
+
     /// Changes the expiry time of a key that has a value, and records the keyspace event. If the new time has passed, the key
     /// is deleted.
     pub fn expire(&mut self, key: &[u8], until: Until) -> Result<(), CommandError> {
         let (command, event) = match until {
             Until::Forever => (ListWrite::Persist, "persist"),
             Until::At(at) if self.has_passed(at)? => {
-                if self.delete(key)? {
-                    self.notify(b'g', "del", key);
-                }
-                return Ok(());
+                return self.discard(key).map(drop);
             }
             _ => (ListWrite::Expire, "expire"),
         };
