@@ -7,17 +7,16 @@ use base64::engine::general_purpose::STANDARD;
 use slotcask_mvcc::View;
 use slotcask_mvcc::auth::{Access, AuthError};
 use slotcask_mvcc::wire::{
-    AuthChange, AuthRoleAddRequest, AuthRoleGetResponse, AuthRoleGrantPermissionRequest,
-    AuthRoleRequest, AuthRoleRevokePermissionRequest, AuthRolesResponse, AuthStatusResponse,
-    AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGrantRoleRequest,
-    AuthUserListResponse, AuthUserRequest, AuthUserRevokeRoleRequest, AuthenticateRequest,
-    AuthenticateResponse, Command, Empty, HeaderResponse, NewPassword, Permission, ResponseHeader,
+    AuthChange, AuthRoleGetResponse, AuthRoleGrantPermissionRequest, AuthRoleRequest,
+    AuthRolesResponse, AuthStatusResponse, AuthUserAddRequest, AuthUserChangePasswordRequest,
+    AuthUserListResponse, AuthUserRequest, AuthenticateRequest, AuthenticateResponse, Command,
+    Empty, HeaderResponse, NewPassword, Permission, ResponseHeader,
 };
 use tonic::Status;
 
 type Changed = Result<HeaderResponse, Status>;
 
-async fn change(call: Call, change: AuthChange) -> Changed {
+pub async fn change(call: Call, change: AuthChange) -> Changed {
     let revision = call.change_auth(change).await?;
     Ok(HeaderResponse { header: call.header(revision) })
 }
@@ -33,14 +32,6 @@ async fn read<T: Send + 'static>(
     // The rows may include changes that are not durable yet. The barrier waits until they are.
     call.run(Command::Barrier(Empty {})).await?;
     Ok((header, found))
-}
-
-pub async fn enable(call: Call, request: Empty) -> Changed {
-    change(call, AuthChange::Enable(request)).await
-}
-
-pub async fn disable(call: Call, request: Empty) -> Changed {
-    change(call, AuthChange::Disable(request)).await
 }
 
 pub async fn status(call: Call, _: Empty) -> Result<AuthStatusResponse, Status> {
@@ -103,18 +94,6 @@ pub async fn change_password(call: Call, request: AuthUserChangePasswordRequest)
     change(call, AuthChange::ChangePassword(new)).await
 }
 
-pub async fn delete_user(call: Call, request: AuthUserRequest) -> Changed {
-    change(call, AuthChange::DeleteUser(request)).await
-}
-
-pub async fn grant_role(call: Call, request: AuthUserGrantRoleRequest) -> Changed {
-    change(call, AuthChange::GrantRole(request)).await
-}
-
-pub async fn revoke_role(call: Call, request: AuthUserRevokeRoleRequest) -> Changed {
-    change(call, AuthChange::RevokeRole(request)).await
-}
-
 pub async fn user(call: Call, request: AuthUserRequest) -> Result<AuthRolesResponse, Status> {
     let (header, user) = read(&call, move |view, access| {
         access.see_user(&request.name)?;
@@ -129,14 +108,6 @@ pub async fn users(call: Call, _: Empty) -> Result<AuthUserListResponse, Status>
     list.await.map(|(header, users)| AuthUserListResponse { header, users })
 }
 
-pub async fn add_role(call: Call, request: AuthRoleAddRequest) -> Changed {
-    change(call, AuthChange::AddRole(request)).await
-}
-
-pub async fn delete_role(call: Call, request: AuthRoleRequest) -> Changed {
-    change(call, AuthChange::DeleteRole(request)).await
-}
-
 pub async fn grant_permission(call: Call, request: AuthRoleGrantPermissionRequest) -> Changed {
     let known = [Permission::READ, Permission::WRITE, Permission::READ_WRITE];
     if request.perm.as_ref().is_some_and(|perm| !known.contains(&perm.perm_type)) {
@@ -144,10 +115,6 @@ pub async fn grant_permission(call: Call, request: AuthRoleGrantPermissionReques
         return Err(Status::invalid_argument(why));
     }
     change(call, AuthChange::GrantPermission(request)).await
-}
-
-pub async fn revoke_permission(call: Call, request: AuthRoleRevokePermissionRequest) -> Changed {
-    change(call, AuthChange::RevokePermission(request)).await
 }
 
 pub async fn role(call: Call, request: AuthRoleRequest) -> Result<AuthRoleGetResponse, Status> {

@@ -11,6 +11,7 @@ mod watch;
 
 use crate::grpc::Encoded;
 use crate::method::{Method, bidirectional, stream, unary};
+use slotcask_mvcc::wire::AuthChange;
 use std::sync::LazyLock;
 
 /// All methods, each with its path in gRPC, and its routes in the gateway below `/v3/`. The most frequent are first.
@@ -56,20 +57,20 @@ pub(crate) static METHODS: LazyLock<Vec<Method>> = LazyLock::new(|| vec![
     unary("/v3electionpb.Election/Resign", &["election/resign"], election::resign),
 
     unary("/etcdserverpb.Auth/Authenticate", &["auth/authenticate"], auth::authenticate),
-    unary("/etcdserverpb.Auth/AuthEnable", &["auth/enable"], auth::enable),
-    unary("/etcdserverpb.Auth/AuthDisable", &["auth/disable"], auth::disable),
+    unary("/etcdserverpb.Auth/AuthEnable", &["auth/enable"], |call, it| auth::change(call, AuthChange::Enable(it))),
+    unary("/etcdserverpb.Auth/AuthDisable", &["auth/disable"], |call, it| auth::change(call, AuthChange::Disable(it))),
     unary("/etcdserverpb.Auth/AuthStatus", &["auth/status"], auth::status),
     unary("/etcdserverpb.Auth/UserAdd", &["auth/user/add"], auth::add_user),
     unary("/etcdserverpb.Auth/UserGet", &["auth/user/get"], auth::user),
     unary("/etcdserverpb.Auth/UserList", &["auth/user/list"], auth::users),
-    unary("/etcdserverpb.Auth/UserDelete", &["auth/user/delete"], auth::delete_user),
+    unary("/etcdserverpb.Auth/UserDelete", &["auth/user/delete"], |call, it| auth::change(call, AuthChange::DeleteUser(it))),
     unary("/etcdserverpb.Auth/UserChangePassword", &["auth/user/changepw"], auth::change_password),
-    unary("/etcdserverpb.Auth/UserGrantRole", &["auth/user/grant"], auth::grant_role),
-    unary("/etcdserverpb.Auth/UserRevokeRole", &["auth/user/revoke"], auth::revoke_role),
-    unary("/etcdserverpb.Auth/RoleAdd", &["auth/role/add"], auth::add_role),
+    unary("/etcdserverpb.Auth/UserGrantRole", &["auth/user/grant"], |call, it| auth::change(call, AuthChange::GrantRole(it))),
+    unary("/etcdserverpb.Auth/UserRevokeRole", &["auth/user/revoke"], |call, it| auth::change(call, AuthChange::RevokeRole(it))),
+    unary("/etcdserverpb.Auth/RoleAdd", &["auth/role/add"], |call, it| auth::change(call, AuthChange::AddRole(it))),
     unary("/etcdserverpb.Auth/RoleGet", &["auth/role/get"], auth::role),
     unary("/etcdserverpb.Auth/RoleList", &["auth/role/list"], auth::roles),
-    unary("/etcdserverpb.Auth/RoleDelete", &["auth/role/delete"], auth::delete_role),
+    unary("/etcdserverpb.Auth/RoleDelete", &["auth/role/delete"], |call, it| auth::change(call, AuthChange::DeleteRole(it))),
     unary("/etcdserverpb.Auth/RoleGrantPermission", &["auth/role/grant"], auth::grant_permission),
-    unary("/etcdserverpb.Auth/RoleRevokePermission", &["auth/role/revoke"], auth::revoke_permission),
+    unary("/etcdserverpb.Auth/RoleRevokePermission", &["auth/role/revoke"], |call, it| auth::change(call, AuthChange::RevokePermission(it))),
 ]);
