@@ -126,23 +126,10 @@ impl Extension for EtcdExtension {
         set: &mut WriteSet,
         room: usize,
     ) -> Vec<Bytes> {
-        self.run_batch(leader, &Uncommitted::default(), requests, set, room)
+        self.run_ahead(leader, &Uncommitted::default(), requests, set, room)
     }
 
     fn run_ahead(
-        &self,
-        leader: (&Store, u64),
-        uncommitted: &Uncommitted,
-        requests: &[Bytes],
-        set: &mut WriteSet,
-        room: usize,
-    ) -> Vec<Bytes> {
-        self.run_batch(leader, uncommitted, requests, set, room)
-    }
-}
-
-impl EtcdExtension {
-    fn run_batch(
         &self,
         (store, term): (&Store, u64),
         uncommitted: &Uncommitted,
