@@ -127,6 +127,11 @@ impl Failure {
         }
     }
 
+    /// As [`Failure::stream`], for the file or directory at `path`.
+    pub fn at(path: &Path, error: &std::io::Error) -> Self {
+        Self::stream(&path.display().to_string(), error)
+    }
+
     /// Creates a failure for standard output.
     pub fn stdout(error: &std::io::Error) -> Self {
         let mut failure = Self::stream("standard output", error);

@@ -3,6 +3,7 @@
 use crate::errors::{Exit, Failure};
 use crate::status::{LOSS, NO_BACKUPS, OTHER_NAME, OUTSIDE_BACKUPS};
 use crate::tls::{TlsArgs, Wire};
+use serde::de::DeserializeOwned;
 use slotcask_import::{Connection, Error, Share, Side, is_outage};
 use slotcask_net::socket::notice_loss;
 use slotcask_net::tls::advice;
@@ -128,6 +129,12 @@ pub fn ask_again<T>(
         }
         result => result,
     }
+}
+
+/// Parses a server's answer in JSON. `what` names it in the error.
+pub fn parse<T: DeserializeOwned>(what: &str, answer: &str) -> Result<T, Failure> {
+    let help = "use the same version of slotcask";
+    serde_json::from_str(answer).map_err(|error| Failure::usage(format!("{what}: {error}"), help))
 }
 
 /// Asks for the hash slots of a server's group. `None` if it has none, or does not answer: the command's own requests

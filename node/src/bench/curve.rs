@@ -145,8 +145,7 @@ impl Curve<'_> {
             }
         }
         store.close()?;
-        std::fs::remove_dir_all(path)
-            .map_err(|error| Failure::stream(&path.display().to_string(), &error))
+        std::fs::remove_dir_all(path).map_err(|error| Failure::at(path, &error))
     }
 
     fn add(

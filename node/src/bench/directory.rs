@@ -17,7 +17,7 @@ impl Directory {
     /// # Errors
     /// If `parent` is a store, or cannot be written.
     pub fn make(parent: &Path) -> Result<Self, Failure> {
-        let failed = |error: &std::io::Error| Failure::stream(&parent.display().to_string(), error);
+        let failed = |error: &std::io::Error| Failure::at(parent, error);
         if parent.join(SUPERBLOCK).is_file() {
             return Err(Failure::usage(
                 format!("{} is a store", parent.display()),

@@ -218,12 +218,7 @@ fn check(asked: &Asked, output: &mut Output) -> Result<Exit, Failure> {
 
 /// Parses the JSON of a member.
 pub fn parse(answer: &str) -> Result<Value, Failure> {
-    serde_json::from_str(answer).map_err(|error| {
-        Failure::usage(
-            format!("the answer of the member: {error}"),
-            "use the same version of slotcask",
-        )
-    })
+    crate::remote::parse("the answer of the member", answer)
 }
 
 /// Sends a request that may take hours. Gives up when the member answers no other request either.

@@ -230,7 +230,7 @@ pub fn write_new<T>(
     path: &Path,
     fill: impl FnOnce(&File) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let failed = |error: &Error| Failure::stream(&path.display().to_string(), error);
+    let failed = |error: &Error| Failure::at(path, error);
     // Refuse an existing file before reading any row.
     if path.symlink_metadata().is_ok() {
         return Err(failed(&ErrorKind::AlreadyExists.into()));

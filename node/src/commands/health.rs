@@ -88,9 +88,7 @@ pub fn ask(address: &str, secret: &SecretArgs, forgets: bool) -> Result<Report, 
             }),
         text => text,
     }?;
-    serde_json::from_str(&text).map_err(|error| {
-        Failure::usage(format!("the server's report: {error}"), "use the same version of slotcask")
-    })
+    crate::remote::parse("the server's report", &text)
 }
 
 /// Warns of each protection that only one of two groups has.

@@ -156,14 +156,12 @@ fn verify(backup: &Path, output: &Output) -> Result<(), Failure> {
 
 /// Relative paths and sizes of all files below `root`.
 fn files_of(root: &Path) -> Result<Vec<(PathBuf, u64)>, Failure> {
-    let failed =
-        |path: &Path, error: &std::io::Error| Failure::stream(&path.display().to_string(), error);
     let (mut files, mut dirs) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(dir) = dirs.pop() {
         let path = root.join(&dir);
-        for entry in std::fs::read_dir(&path).map_err(|error| failed(&path, &error))? {
-            let entry = entry.map_err(|error| failed(&path, &error))?;
-            let metadata = entry.metadata().map_err(|error| failed(&entry.path(), &error))?;
+        for entry in std::fs::read_dir(&path).map_err(|error| Failure::at(&path, &error))? {
+            let entry = entry.map_err(|error| Failure::at(&path, &error))?;
+            let metadata = entry.metadata().map_err(|error| Failure::at(&entry.path(), &error))?;
             let name = entry.file_name();
             let is_other = |name: &str| {
                 OTHERS.contains(&name) || name.starts_with(ASIDE) || is_work_name(name)
@@ -180,15 +178,13 @@ fn files_of(root: &Path) -> Result<Vec<(PathBuf, u64)>, Failure> {
 
 fn copy(from: &Path, to: &Path, files: &[(PathBuf, u64)], bar: &Bytes) -> Result<(), Failure> {
     let (mut done, mut dirs, disk) = (0, vec![to.to_owned()], environment().disk);
-    let failed =
-        |path: &Path, error: &std::io::Error| Failure::stream(&path.display().to_string(), error);
     for (name, size) in files {
         let target = to.join(name);
         if let Some(dir) = target.parent() {
             create_dirs(&*disk, dir)?;
             dirs.push(dir.to_owned());
         }
-        copy_file(&from.join(name), &target).map_err(|error| failed(&target, &error))?;
+        copy_file(&from.join(name), &target).map_err(|error| Failure::at(&target, &error))?;
         done += size;
         bar.set(done);
     }
@@ -216,7 +212,7 @@ fn copy_file(from: &Path, to: &Path) -> std::io::Result<()> {
 
 fn sync(path: &Path) -> Result<(), Failure> {
     let synced = File::open(path).and_then(|file| file.sync_all());
-    synced.map_err(|error| Failure::stream(&path.display().to_string(), &error))
+    synced.map_err(|error| Failure::at(path, &error))
 }
 
 /// Opens the copy as a separate store.

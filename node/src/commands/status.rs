@@ -71,9 +71,7 @@ pub fn of_place(place: &Place, secret: &SecretArgs, output: &Output) -> Result<S
 /// If the server does not answer, or has another version.
 pub fn of_server(remote: &mut Remote) -> Result<Status, Failure> {
     let text = remote.ask(&[b"SLOTCASK", b"STATUS"])?;
-    serde_json::from_str(&text).map_err(|error| {
-        Failure::usage(format!("the server's status: {error}"), "use the same version of slotcask")
-    })
+    crate::remote::parse("the server's status", &text)
 }
 
 /// For a locked directory, adds the advice to use the address of its server.

@@ -76,13 +76,9 @@ pub fn run(args: &WatchArgs, output: &mut Output) -> Result<Exit, Failure> {
         warn_of_groups(address, &args.secret);
         return print(args, output, &interrupt, next);
     }
-    let store = match opening::for_streaming(&args.at, output.wait()) {
-        Err(failure) if failure.exit == Exit::Busy => {
-            let help = "watch it through the port of the server that has it open: slotcask watch HOST:PORT TABLE";
-            return Err(Failure { help: help.to_owned(), ..failure });
-        }
-        store => store?,
-    };
+    let help =
+        "watch it through the port of the server that has it open: slotcask watch HOST:PORT TABLE";
+    let store = opening::for_streaming(&args.at, output.wait()).map_err(|it| it.if_busy(help))?;
     let mut watch =
         AnyTable::open(&store, &args.table)?.watch().prefix(prefix).previous(args.previous);
     match args.from.as_deref() {

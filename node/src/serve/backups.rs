@@ -131,7 +131,7 @@ impl Backups {
             let result = match remote {
                 Some(options) => store.backup_to(&options, &progress).map_err(Failure::from),
                 None => std::fs::create_dir_all(path.parent().unwrap_or(&path))
-                    .map_err(|error| Failure::stream(&path.display().to_string(), &error))
+                    .map_err(|error| Failure::at(&path, &error))
                     .and_then(|()| backup::make(&store, &path, &progress)),
             };
             match &result {

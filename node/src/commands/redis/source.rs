@@ -103,7 +103,7 @@ fn socket_of(path: &str) -> Result<String, Failure> {
 
 /// Opens a dump. A pipe is copied to a temporary file, because the import reads it twice.
 fn file(path: &Path) -> Result<File, Failure> {
-    let failed = |error: std::io::Error| Failure::stream(&path.display().to_string(), &error);
+    let failed = |error: std::io::Error| Failure::at(path, &error);
     let mut pipe: Box<dyn Read> = match (path != Path::new("-")).then(|| File::open(path)) {
         Some(file) if path.is_file() => return file.map_err(failed),
         Some(pipe) => Box::new(pipe.map_err(failed)?),
