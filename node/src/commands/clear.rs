@@ -1,11 +1,13 @@
 //! `clear`: removes all rows of a table.
 
+use crate::counts::RowCount;
 use crate::errors::{Exit, Failure};
 use crate::marks;
 use crate::opening::{self, AnyTable, TableArgs};
 use crate::output::Output;
 use crate::text::shown;
 use serde_json::json;
+use slotcask::Store;
 use slotcask_redis::offline::Family;
 
 const EXAMPLES: &str = "\
@@ -30,14 +32,7 @@ pub struct ClearArgs {
 
 /// With `--yes`, removes the rows. Otherwise only counts them.
 pub fn run(args: &ClearArgs, output: &mut Output) -> Result<Exit, Failure> {
-    let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
-    marks::check_change(&store, &args.at.table)?;
-    let rows = AnyTable::open(&store, &args.at.table)?.row_count();
-    if args.yes {
-        store.clear_table(&args.at.table)?;
-        Family::of(&store, &args.at.table)?.map_or(Ok(()), |it| it.sweep(&args.at.table))?;
-    }
-    store.close()?;
+    let rows = remove(&args.at, args.yes, output, Store::clear_table)?;
     let table = shown(&args.at.table);
     let text = if args.yes {
         format!("removed {rows} from table {table}")
@@ -48,4 +43,22 @@ pub fn run(args: &ClearArgs, output: &mut Output) -> Result<Exit, Failure> {
     let object = json!({ "table": args.at.table, "rows": rows.rows, "rows_estimated": rows.is_estimate, "done": is_done });
     output.result(&object, &text)?;
     Ok(if is_done { Exit::Done } else { Exit::No })
+}
+
+/// Counts the rows of a table. With `yes`, also calls `removal`, and sweeps the parts of the table's collections.
+pub fn remove(
+    at: &TableArgs,
+    yes: bool,
+    output: &Output,
+    removal: fn(&Store, &str) -> slotcask::Result<()>,
+) -> Result<RowCount, Failure> {
+    let store = opening::for_change(&at.dir, yes, output.wait())?;
+    marks::check_change(&store, &at.table)?;
+    let rows = AnyTable::open(&store, &at.table)?.row_count();
+    if yes {
+        removal(&store, &at.table)?;
+        Family::of(&store, &at.table)?.map_or(Ok(()), |it| it.sweep(&at.table))?;
+    }
+    store.close()?;
+    Ok(rows)
 }

@@ -65,11 +65,7 @@ fn run_range(args: &DelArgs, output: &mut Output) -> Result<Exit, Failure> {
         Some(prefix) => Selection::Prefix(bytes(prefix, output, "prefix")?),
         None => Selection::Range(args.range.bounds(output)?),
     };
-    let store = if args.yes {
-        opening::for_writing(&args.at.dir, output.wait())?
-    } else {
-        opening::for_reading(&args.at.dir, output.wait())?
-    };
+    let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
     let table = AnyTable::open(&store, &args.at.table)?;
     let rows = if args.yes { table.delete_selected(&keys)? } else { table.count(&keys)? };
     store.close()?;

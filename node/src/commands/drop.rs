@@ -1,12 +1,12 @@
 //! `drop`: removes a table.
 
+use super::clear::remove;
 use crate::errors::{Exit, Failure};
-use crate::marks;
-use crate::opening::{self, AnyTable, TableArgs};
+use crate::opening::TableArgs;
 use crate::output::Output;
 use crate::text::shown;
 use serde_json::json;
-use slotcask_redis::offline::Family;
+use slotcask::Store;
 
 const EXAMPLES: &str = "\
 Removes the table with all its rows, and frees the space. This is durable when the command ends. Without --yes, the \
@@ -29,14 +29,7 @@ pub struct DropArgs {
 
 /// With `--yes`, removes the table. Otherwise only counts its rows.
 pub fn run(args: &DropArgs, output: &mut Output) -> Result<Exit, Failure> {
-    let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
-    marks::check_change(&store, &args.at.table)?;
-    let rows = AnyTable::open(&store, &args.at.table)?.row_count();
-    if args.yes {
-        store.drop_table(&args.at.table)?;
-        Family::of(&store, &args.at.table)?.map_or(Ok(()), |it| it.sweep(&args.at.table))?;
-    }
-    store.close()?;
+    let rows = remove(&args.at, args.yes, output, Store::drop_table)?;
     let what = format!("table {} with {rows}", shown(&args.at.table));
     let text = if args.yes {
         format!("dropped {what}")
