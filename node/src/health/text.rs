@@ -1,8 +1,9 @@
 //! Formats a report for people.
 
-use super::report::{Group, GroupState, Report, Role, Server, Verdict, Vitals};
+use super::report::{Group, GroupState, Report, Role, Server, Vitals};
 use crate::status::seconds;
 use crate::text::{count, display_size, printable};
+use serde::Serialize;
 
 /// A column of a table. It is left out if no row has a value.
 type Column<T> = (&'static str, fn(&T) -> Option<String>);
@@ -11,7 +12,7 @@ const GROUP_COLUMNS: [Column<Group>; 6] = [
     ("GROUP", |it| Some(it.id.clone())),
     ("STATE", |it| match it.leaderless {
         true => Some("no leader".to_owned()),
-        false => Some(serde_json::json!(it.state).as_str()?.to_owned()),
+        false => name(it.state),
     }),
     ("LEADER", |it| {
         let has_leader = !it.leaderless && it.state != GroupState::Unreachable;
@@ -27,7 +28,7 @@ const GROUP_COLUMNS: [Column<Group>; 6] = [
 
 const COLUMNS: [Column<Server>; 11] = [
     ("SERVER", |it| Some(it.address.clone())),
-    ("ROLE", |it| Some(role(it.role).to_owned())),
+    ("ROLE", |it| name(it.role)),
     ("LAG", lag),
     ("DISK FREE", |it| it.vitals.as_ref()?.disk_free_bytes.map(display_size)),
     ("MEMORY", |it| it.vitals.as_ref()?.memory_bytes.map(display_size)),
@@ -41,7 +42,7 @@ const COLUMNS: [Column<Server>; 11] = [
 
 /// Returns the verdict, the problems and the table. The texts come from servers, so each line is escaped.
 pub fn lines(report: &Report) -> Vec<String> {
-    let mut lines = vec![verdict(report.verdict).to_owned()];
+    let mut lines = Vec::from_iter(name(report.verdict));
     for problem in &report.problems {
         let server = problem.server.as_ref().map_or(String::new(), |it| format!("{it}: "));
         lines.extend([
@@ -90,24 +91,9 @@ fn summary(asked: &Server, vitals: &Vitals) -> String {
     text + if vitals.etcd { ", with etcd's API" } else { "" }
 }
 
-const fn verdict(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::Healthy => "healthy",
-        Verdict::Degraded => "degraded",
-        Verdict::Failing => "failing",
-    }
-}
-
-const fn role(role: Role) -> &'static str {
-    match role {
-        Role::Starting => "starting",
-        Role::Single => "single",
-        Role::Leader => "leader",
-        Role::Follower => "follower",
-        Role::Learner => "learner",
-        Role::Waiting => "waiting",
-        Role::Unreachable => "unreachable",
-    }
+/// The name that a verdict, role or state has in the JSON report.
+fn name(variant: impl Serialize) -> Option<String> {
+    serde_json::json!(variant).as_str().map(str::to_owned)
 }
 
 fn lag(server: &Server) -> Option<String> {
