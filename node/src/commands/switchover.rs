@@ -162,7 +162,7 @@ impl SwitchoverArgs {
         // The report may still list a follower as connected that has left in the last second.
         let is_lost = |address: &String| {
             address.parse::<SocketAddr>().is_ok()
-                && old.followers.iter().all(|it| name(it) != *address)
+                && old.followers.iter().all(|it| it.name() != *address)
         };
         servers.filter(|it| !it.asked).map(|it| it.address).filter(is_lost).collect()
     }
@@ -481,7 +481,7 @@ fn finish(
     for follower in others.unwrap_or_default().iter().filter(is_other) {
         let follows = follower.clients.zip(listens);
         let follows = follows.is_some_and(|(at, listens)| args.follow(&at.to_string(), listens));
-        if follows { &mut moved } else { &mut left }.push(name(follower));
+        if follows { &mut moved } else { &mut left }.push(follower.name());
         missed.extend(follower.clients.filter(|_| !follows).map(|it| it.to_string()));
     }
     if !missed.is_empty() {
@@ -512,11 +512,6 @@ fn finish(
     );
     output.result(&object, &lines.join("\n"))?;
     Ok(Exit::Done)
-}
-
-/// Names a follower as `health` does.
-fn name(follower: &Replica) -> String {
-    follower.clients.or(follower.address).map_or_else(|| follower.id.clone(), |it| it.to_string())
 }
 
 /// Host at which followers reach a server whose replication address is `listens` and whose client address is `clients`.

@@ -200,7 +200,5 @@ impl Startup<'_> {
 }
 
 fn lack(follower: &Replica) -> String {
-    let address = follower.clients.or(follower.address);
-    let name = address.map_or_else(|| follower.id.clone(), |address| address.to_string());
-    format!("the follower {name} lacks {}", count(follower.lag_records, "record"))
+    format!("the follower {} lacks {}", follower.name(), count(follower.lag_records, "record"))
 }

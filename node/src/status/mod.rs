@@ -276,6 +276,11 @@ pub struct Replica {
 }
 
 impl Replica {
+    /// Its address for clients, or else the address that it connects from, or else its id.
+    pub fn name(&self) -> String {
+        self.clients.or(self.address).map_or_else(|| self.id.clone(), |it| it.to_string())
+    }
+
     /// A connected follower acknowledges at least once a second, unless a large frame takes longer.
     pub fn is_silent(&self) -> bool {
         self.heard_seconds > 15.0 && !self.copying

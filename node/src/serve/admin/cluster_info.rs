@@ -29,10 +29,7 @@ pub fn address_of(member: &MemberStatus, label: &str) -> Option<(String, u16)> {
 
 /// A member's address for clients.
 pub fn clients_of(member: &MemberStatus) -> Option<String> {
-    address_of(member, CLIENTS).map(|(host, port)| match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    })
+    address_of(member, CLIENTS).map(|(host, port)| groups::join(&host, port))
 }
 
 fn applied(status: &ClusterStatus) -> u64 {

@@ -24,6 +24,11 @@ pub fn split(address: &str) -> Option<(String, u16)> {
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }
 
+/// Joins a host and a port. An IPv6 address gets brackets.
+pub fn join(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 /// Answers [`Host::nodes`](slotcask_redis::Host::nodes).
 pub fn nodes(serving: &Serving) -> (Vec<Node>, usize) {
     if let Some(status) = serving.member.as_ref().and_then(|member| member.status()) {

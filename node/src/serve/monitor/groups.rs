@@ -1,6 +1,7 @@
 //! The facts of all groups, from the state of the asked server's group.
 
 use crate::health::report::{Group, GroupMember, GroupState};
+use crate::serve::admin::groups::join;
 use slotcask_groups::{self as groups, Node, Standing, State};
 
 /// Lists `own` first. A single group that serves needs no list.
@@ -10,10 +11,7 @@ pub fn facts(state: &State, own: &groups::Group, has_leader: bool) -> Vec<Group>
     }
     let member = |node: &Node| GroupMember {
         address: node.address.clone(),
-        clients: (node.port != 0).then(|| match node.host.contains(':') {
-            true => format!("[{}]:{}", node.host, node.port),
-            false => format!("{}:{}", node.host, node.port),
-        }),
+        clients: (node.port != 0).then(|| join(&node.host, node.port)),
         up: node.is_up,
     };
     let group = |group: &groups::Group| {

@@ -1,6 +1,7 @@
 //! The cluster in the terms of Redis Sentinel: a master, its replicas, and the other sentinels.
 
 use crate::serve::admin::cluster_info::{CLIENTS, SENTINEL, address_of};
+use crate::serve::admin::groups;
 use slotcask_raft::cluster::{ClusterStatus, MemberStatus};
 
 /// Silence in milliseconds after which a member is reported as down.
@@ -47,10 +48,7 @@ impl Instance {
 
     /// The address as one word.
     pub fn address(&self) -> String {
-        match self.host.contains(':') {
-            true => format!("[{}]:{}", self.host, self.port),
-            false => format!("{}:{}", self.host, self.port),
-        }
+        groups::join(&self.host, self.port)
     }
 
     pub fn run_id(&self) -> String {
