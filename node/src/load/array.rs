@@ -17,9 +17,10 @@ pub enum Next {
     End,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Place {
     /// Before the opening bracket.
+    #[default]
     Start,
     /// After the opening bracket.
     Opened,
@@ -32,7 +33,7 @@ enum Place {
 }
 
 /// Splits an array at its commas. The JSON parser validates the elements later.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Array {
     place: Place,
     element: Vec<u8>,
@@ -49,17 +50,8 @@ pub struct Array {
 
 impl Array {
     /// Creates a parser for the beginning of an input.
-    pub const fn new() -> Self {
-        Self {
-            place: Place::Start,
-            element: Vec::new(),
-            depth: 0,
-            in_string: false,
-            after_backslash: false,
-            line_ends: 0,
-            line: 1,
-            count: 0,
-        }
+    pub fn new() -> Self {
+        Self { line: 1, ..Self::default() }
     }
 
     /// True if a file begins like an array.

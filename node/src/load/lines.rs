@@ -41,7 +41,7 @@ impl LineEnds {
 
 /// A source of lines.
 pub struct Lines {
-    input: Input,
+    pub input: Input,
     ends: LineEnds,
     number: u64,
     line: Vec<u8>,
@@ -123,16 +123,6 @@ impl Lines {
     /// Number of the last line, from 1.
     pub const fn number(&self) -> u64 {
         self.number
-    }
-
-    /// The input.
-    pub const fn input(&self) -> &Input {
-        &self.input
-    }
-
-    /// Mutable access to the input, for changes before the first read.
-    pub const fn input_mut(&mut self) -> &mut Input {
-        &mut self.input
     }
 }
 

@@ -28,7 +28,7 @@ pub enum Next {
 
 /// A source of records.
 pub struct Records {
-    input: Input,
+    pub input: Input,
     delimiter: u8,
     parser: Reader,
     quotes: Quotes,
@@ -145,16 +145,6 @@ impl Records {
     /// Line in which the last record begins, from 1.
     pub const fn number(&self) -> u64 {
         self.number
-    }
-
-    /// The input.
-    pub const fn input(&self) -> &Input {
-        &self.input
-    }
-
-    /// Mutable access to the input, for changes before the first read.
-    pub const fn input_mut(&mut self) -> &mut Input {
-        &mut self.input
     }
 }
 

@@ -216,13 +216,8 @@ impl Source {
             Parts::Lines(lines) if std::mem::take(&mut self.layout.header) => {
                 let delimiter = self.parser.delimiter;
                 let header: Vec<&[u8]> = lines.line().split(|byte| *byte == delimiter).collect();
-                find(&self.layout, &header, &mut self.parser)?;
-                self.columns.name(
-                    lines.number(),
-                    &header,
-                    self.parser.key_from.column(),
-                    is_key_guessed,
-                );
+                let key = find(&self.layout, &header, &mut self.parser)?;
+                self.columns.name(lines.number(), &header, key, is_key_guessed);
                 Ok(None)
             }
             Parts::Lines(lines) if lines.line() == STORED_NOTICE && has_columns => {
@@ -278,13 +273,8 @@ impl Source {
             }
             Parts::Records(records) if std::mem::take(&mut self.layout.header) => {
                 let header: Vec<&[u8]> = records.record().fields().collect();
-                find(&self.layout, &header, &mut self.parser)?;
-                self.columns.name(
-                    records.number(),
-                    &header,
-                    self.parser.key_from.column(),
-                    is_key_guessed,
-                );
+                let key = find(&self.layout, &header, &mut self.parser)?;
+                self.columns.name(records.number(), &header, key, is_key_guessed);
                 Ok(None)
             }
             Parts::Records(records) => {
@@ -315,7 +305,7 @@ impl Source {
         }
         let next = match (&mut self.parts, &mut self.array) {
             (Parts::Lines(lines), Some(array)) => {
-                array.next(lines.input_mut(), limit).map(|next| match next {
+                array.next(&mut lines.input, limit).map(|next| match next {
                     array::Next::Element => Ok(true),
                     array::Next::End => Ok(false),
                     array::Next::Broken(reason) => Err(reason.to_owned()),
@@ -399,21 +389,26 @@ impl Source {
     /// The input.
     pub const fn input(&self) -> &Input {
         match &self.parts {
-            Parts::Lines(lines) => lines.input(),
-            Parts::Records(records) => records.input(),
+            Parts::Lines(lines) => &lines.input,
+            Parts::Records(records) => &records.input,
         }
     }
 
     const fn input_mut(&mut self) -> &mut Input {
         match &mut self.parts {
-            Parts::Lines(lines) => lines.input_mut(),
-            Parts::Records(records) => records.input_mut(),
+            Parts::Lines(lines) => &mut lines.input,
+            Parts::Records(records) => &mut records.input,
         }
     }
 }
 
 /// Finds the columns for key and value in the header, by the names from options or by the names `key` and `value`.
-fn find(layout: &Layout, header: &[&[u8]], parser: &mut RowParser) -> Result<(), String> {
+/// Returns the key's column.
+fn find(
+    layout: &Layout,
+    header: &[&[u8]],
+    parser: &mut RowParser,
+) -> Result<Option<usize>, String> {
     if let [fence] = header
         && fence.starts_with(b"```")
     {
@@ -427,7 +422,7 @@ fn find(layout: &Layout, header: &[&[u8]], parser: &mut RowParser) -> Result<(),
     {
         parser.key_from = KeyFrom::Column(column);
     }
-    layout.names.find(header, parser)
+    layout.names.find(header, parser).map(|()| parser.key_from.column())
 }
 
 /// Detects semicolons, tabs or bars as the delimiter of CSV. Refuses a file that probably uses a different delimiter
