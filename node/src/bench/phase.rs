@@ -3,7 +3,7 @@
 use crate::errors::Failure;
 use crate::signals::Interrupt;
 use hdrhistogram::Histogram;
-use std::sync::Mutex;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -70,7 +70,7 @@ pub fn measure<State>(
         loop {
             if let Err(failure) = operation(&mut state) {
                 stop.store(true, Ordering::Relaxed);
-                lock(&failed).get_or_insert(failure);
+                failed.lock().get_or_insert(failure);
                 break;
             }
             let now = Instant::now();
@@ -83,7 +83,7 @@ pub fn measure<State>(
                 break;
             }
         }
-        lock(&total).add(mine).expect("both histograms have the same bounds");
+        total.lock().add(mine).expect("both histograms have the same bounds");
     };
     std::thread::scope(|scope| {
         for thread in 0..plan.threads as u64 {
@@ -92,10 +92,10 @@ pub fn measure<State>(
         }
     });
     let elapsed = start.elapsed();
-    if let Some(failure) = lock(&failed).take() {
+    if let Some(failure) = failed.into_inner() {
         return Err(failure);
     }
-    let latencies = lock(&total).clone();
+    let latencies = total.into_inner();
     Ok(Phase {
         name: plan.name,
         threads: plan.threads,
@@ -104,9 +104,4 @@ pub fn measure<State>(
         operations: latencies.len(),
         latencies,
     })
-}
-
-/// Locks a mutex of counters. Ignores poisoning, because the panic was reported and counters cannot be inconsistent.
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

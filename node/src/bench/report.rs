@@ -44,7 +44,8 @@ impl Phase {
         })
     }
 
-    fn line(&self) -> String {
+    /// A line of the table.
+    pub fn line(&self) -> String {
         let start = format!(
             "{:<24} {:>7} {:<9} {:>12}",
             self.name,
@@ -103,9 +104,4 @@ pub fn head(args: &BenchArgs, shards: u32) -> String {
         "p99.9",
         "max"
     )
-}
-
-/// A line of the table.
-pub fn line(phase: &Phase) -> String {
-    phase.line()
 }

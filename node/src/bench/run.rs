@@ -116,11 +116,11 @@ impl Bench<'_> {
     fn store_phases(&mut self, store: &Store, output: &mut Output) -> Result<(), Failure> {
         let filled = self.fill(store)?;
         self.done(filled, output)?;
-        let buffered = self.puts("put", 1, Durability::Buffered)?;
+        let buffered = self.puts(1, Durability::Buffered)?;
         self.done(buffered, output)?;
         for threads in SYNC_THREADS {
             store.sync()?;
-            let synced = self.puts("put", threads, Durability::Sync)?;
+            let synced = self.puts(threads, Durability::Sync)?;
             self.done(synced, output)?;
         }
         let gets = self.gets()?;
@@ -133,7 +133,7 @@ impl Bench<'_> {
             return Ok(());
         }
         if !output.is_json() {
-            output.line(&report::line(&phase))?;
+            output.line(&phase.line())?;
             output.finish()?;
         }
         self.phases.push(phase);
@@ -175,14 +175,9 @@ impl Bench<'_> {
     }
 
     /// Overwrites random keys.
-    fn puts(
-        &self,
-        name: &'static str,
-        threads: usize,
-        durability: Durability,
-    ) -> Result<Phase, Failure> {
+    fn puts(&self, threads: usize, durability: Durability) -> Result<Phase, Failure> {
         let is_sync = matches!(durability, Durability::Sync);
-        let plan = self.plan(name, threads, if is_sync { "durable" } else { "buffered" });
+        let plan = self.plan("put", threads, if is_sync { "durable" } else { "buffered" });
         let options = WriteOptions::new().durability(durability);
         measure(
             plan,
