@@ -97,7 +97,7 @@ impl Doubts {
 }
 
 /// The state of a server that leads.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct List {
     /// By the number of the table.
     tables: Vec<Links>,
@@ -124,16 +124,9 @@ impl List {
     fn new() -> Self {
         Self {
             tables: (0..DATABASES).map(|_| Links::new(0)).collect(),
-            cleared: Vec::new(),
-            values: BTreeMap::new(),
-            suspects: BTreeSet::new(),
-            unweighed: Default::default(),
-            garbage: 0,
             // All changes count until the bookmark is read.
             doubts: Some(Doubts { is_due: true, ..Doubts::default() }),
-            weighs: false,
-            has_new_receipts: false,
-            has_old_receipts: None,
+            ..Self::default()
         }
     }
 
