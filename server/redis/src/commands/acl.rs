@@ -58,7 +58,7 @@ pub fn acl(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         return change(context, |_| load(users, arguments.get(2)));
     }
     context.session.asked.has_caught_up = false;
-    let Some(word) = subcommands::find(context, "ACL", SUBCOMMANDS, arguments)? else {
+    let Some(word) = subcommands::find(context.replies, "ACL", SUBCOMMANDS, arguments)? else {
         return Ok(());
     };
     server.refresh_users();

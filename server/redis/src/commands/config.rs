@@ -37,7 +37,7 @@ const PERCENTILES_MAX: usize = 100;
 
 /// `CONFIG GET pattern ... | SET name value ... | RESETSTAT | REWRITE | HELP`.
 pub fn config(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    match subcommands::find(context, "CONFIG", SUBCOMMANDS, arguments)? {
+    match subcommands::find(context.replies, "CONFIG", SUBCOMMANDS, arguments)? {
         Some("GET") => get(context, arguments),
         Some("SET") if sets_password(arguments) => acl::set_password(context, arguments.get(3)),
         Some("SET") => set(context, arguments),

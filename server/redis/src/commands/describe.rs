@@ -53,7 +53,7 @@ impl Command {
 pub fn answer(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
     let word = match arguments.len() {
         1 => Some("INFO"),
-        _ => subcommands::find_with(replies, "COMMAND", COMMAND, arguments)?,
+        _ => subcommands::find(replies, "COMMAND", COMMAND, arguments)?,
     };
     let is_all = arguments.len() < 3;
     let named = arguments.from(2).map(table::find);

@@ -23,7 +23,7 @@ const CHART: (usize, u64) = (20, 60);
 
 /// `LATENCY` and one of its subcommands.
 pub fn latency(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let word = subcommands::find(context, "LATENCY", SUBCOMMANDS, arguments)?;
+    let word = subcommands::find(context.replies, "LATENCY", SUBCOMMANDS, arguments)?;
     let (spikes, replies) = (&context.server.counters.spikes, &mut *context.replies);
     let is_named = |name: &str| arguments.len() == 2 || arguments.from(2).any(|it| is(it, name));
     let mut named = spikes.all();

@@ -41,7 +41,7 @@ pub const OBJECT: &[Subcommand] = subcommands! {
 
 /// `OBJECT ENCODING | FREQ | IDLETIME | REFCOUNT key`, `OBJECT HELP`.
 pub fn object(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let Some(word) = subcommands::find(context, "OBJECT", OBJECT, arguments)? else {
+    let Some(word) = subcommands::find(context.replies, "OBJECT", OBJECT, arguments)? else {
         return Ok(());
     };
     // All strings that are not embedded have the same answers.
@@ -130,7 +130,7 @@ pub const MEMORY: &[Subcommand] = subcommands! {
 
 /// `MEMORY USAGE key [SAMPLES count]`, `MEMORY STATS`, `MEMORY HELP`.
 pub fn memory(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    match subcommands::find(context, "MEMORY", MEMORY, arguments)? {
+    match subcommands::find(context.replies, "MEMORY", MEMORY, arguments)? {
         Some("STATS") => return info::memory_stats(context),
         Some(_) => {}
         None => return Ok(()),

@@ -27,7 +27,7 @@ pub const PUBSUB: &[Subcommand] = subcommands! {
 
 /// `PUBSUB` and one of its subcommands.
 pub fn pubsub(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let Some(word) = subcommands::find(context, "PUBSUB", PUBSUB, arguments)? else {
+    let Some(word) = subcommands::find(context.replies, "PUBSUB", PUBSUB, arguments)? else {
         return Ok(());
     };
     let (channels, replies) = (&context.server.clients.channels, &mut *context.replies);

@@ -246,7 +246,7 @@ pub const SCRIPT: &[Subcommand] = subcommands! {
 
 /// `SCRIPT` and one of its subcommands.
 pub fn script(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let Some(word) = subcommands::find(context, "SCRIPT", SCRIPT, arguments)? else {
+    let Some(word) = subcommands::find(context.replies, "SCRIPT", SCRIPT, arguments)? else {
         return Ok(());
     };
     let (scripts, replies) = (&context.server.clients.scripts, &mut *context.replies);

@@ -71,7 +71,7 @@ pub const FUNCTION: &[Subcommand] = subcommands! {
 
 /// `FUNCTION FLUSH [ASYNC | SYNC]` and `FUNCTION LIST`: tools send them before they copy data.
 pub fn function(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let Some(word) = subcommands::find(context, "FUNCTION", FUNCTION, arguments)? else {
+    let Some(word) = subcommands::find(context.replies, "FUNCTION", FUNCTION, arguments)? else {
         return Ok(());
     };
     if word == "LIST" {
@@ -102,7 +102,7 @@ const MODULE: &[Subcommand] = subcommands! {
 
 /// `MODULE LIST`: clients send it to detect JSON and search.
 fn module(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    if subcommands::find(context, "MODULE", MODULE, arguments)?.is_some() {
+    if subcommands::find(context.replies, "MODULE", MODULE, arguments)?.is_some() {
         context.replies.array(0);
     }
     Ok(())

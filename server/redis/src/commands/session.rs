@@ -222,7 +222,7 @@ pub const CLIENT: &[Subcommand] = subcommands! {
 
 /// `CLIENT` and one of its subcommands.
 pub fn client(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let word = subcommands::find(context, "CLIENT", CLIENT, arguments)?;
+    let word = subcommands::find(context.replies, "CLIENT", CLIENT, arguments)?;
     let (client, clients) = (context.client, &context.server.clients);
     match word {
         Some("ID") => context.replies.count(client.id),

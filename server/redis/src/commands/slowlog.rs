@@ -17,7 +17,7 @@ const SHOWN: usize = 10;
 
 /// `SLOWLOG GET [count] | LEN | RESET | HELP`.
 pub fn slowlog(context: &mut Context<'_>, arguments: Arguments<'_>) -> Result<(), CommandError> {
-    let word = subcommands::find(context, "SLOWLOG", SUBCOMMANDS, arguments)?;
+    let word = subcommands::find(context.replies, "SLOWLOG", SUBCOMMANDS, arguments)?;
     let (slow_log, replies) = (&context.server.clients.slow_log, &mut *context.replies);
     match word {
         Some("LEN") => replies.count(slow_log.len() as u64),

@@ -1,8 +1,8 @@
 //! Subcommands: names, numbers of arguments, and `HELP`.
 
+use crate::commands::CommandError;
 use crate::commands::command::takes;
 use crate::commands::options::{is, text};
-use crate::commands::{CommandError, Context};
 use slotcask_resp::{Arguments, Replies};
 
 /// An entry in a command's table of subcommands.
@@ -47,16 +47,6 @@ pub fn too_many(command: &str, arguments: Arguments<'_>) -> CommandError {
 
 /// Returns the name of the requested subcommand. Answers `HELP` itself, and then returns `None`.
 pub fn find(
-    context: &mut Context<'_>,
-    command: &'static str,
-    subcommands: &[Subcommand],
-    arguments: Arguments<'_>,
-) -> Result<Option<&'static str>, CommandError> {
-    find_with(context.replies, command, subcommands, arguments)
-}
-
-/// As [`find`], for commands that need no store.
-pub fn find_with(
     replies: &mut Replies,
     command: &'static str,
     subcommands: &[Subcommand],

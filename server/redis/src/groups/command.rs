@@ -88,7 +88,7 @@ pub fn run(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         let word = word.to_ascii_uppercase();
         return Err(CommandError::Text(format!("ERR CLUSTER {word} is not supported. {advice}")));
     }
-    let Some(word) = subcommands::find(context, "CLUSTER", SUBCOMMANDS, arguments)? else {
+    let Some(word) = subcommands::find(context.replies, "CLUSTER", SUBCOMMANDS, arguments)? else {
         return Ok(());
     };
     let (server, mut state) = (context.server, context.view.ownership()?);

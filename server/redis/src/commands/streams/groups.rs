@@ -127,7 +127,7 @@ fn options(arguments: Arguments<'_>, creates: bool) -> Result<(bool, Option<u64>
 
 /// `XGROUP CREATE | SETID | DESTROY | CREATECONSUMER | DELCONSUMER key group ...`.
 pub fn xgroup(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let Some(name) = subcommands::find(context, "XGROUP", SUBCOMMANDS, arguments)? else {
+    let Some(name) = subcommands::find(context.replies, "XGROUP", SUBCOMMANDS, arguments)? else {
         return Ok(());
     };
     // The subcommands that free memory must work when there is none.

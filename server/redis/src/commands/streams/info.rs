@@ -21,7 +21,7 @@ const LISTED: usize = 10;
 
 /// `XINFO STREAM | GROUPS | CONSUMERS key ...`.
 pub fn xinfo(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let Some(name) = subcommands::find(context, "XINFO", SUBCOMMANDS, arguments)? else {
+    let Some(name) = subcommands::find(context.replies, "XINFO", SUBCOMMANDS, arguments)? else {
         return Ok(());
     };
     let Some(stream) = context.read::<Stream>(arguments.get(2))? else {
