@@ -472,9 +472,9 @@ async fn ask(
         Error::Stopped => Error::NotLeader { leader: None },
         error => error,
     });
+    let count = if head.kind == Kind::Each { ends.len() } else { 1 };
     match answer {
         Ok(Ok(Answer { is_held: true, .. })) => {
-            let count = if head.kind == Kind::Each { ends.len() } else { 1 };
             replied.bytes = format!("-{}\r\n", CommandError::Held).repeat(count).into_bytes();
         }
         Ok(Ok(mut answer)) => {
@@ -509,7 +509,6 @@ async fn ask(
         }
         Err(error @ (Error::NotLeader { .. } | Error::DiskLow | Error::LogFull)) => {
             // An empty transaction has no commands, and one answer.
-            let count = if head.kind == Kind::Each { ends.len() } else { 1 };
             // Clients look for another member only when their connection closes.
             replied.is_lost = matches!(error, Error::NotLeader { .. });
             let error = match error {
@@ -525,7 +524,6 @@ async fn ask(
             replied.waiting = Some(Waiting::default());
         }
         Ok(Err(_)) | Err(_) => {
-            let count = if head.kind == Kind::Each { ends.len() } else { 1 };
             replied.bytes = UNKNOWN.repeat(count).into_bytes();
         }
     }

@@ -46,6 +46,20 @@ pub struct Attempt {
 }
 
 impl Attempt {
+    /// An attempt that has not run, and needs no receipt.
+    pub const fn new(class: Class, ticket: Option<Ticket>, is_again: bool) -> Self {
+        Self {
+            class,
+            ticket,
+            is_again,
+            is_dry: false,
+            receipt: None,
+            has_receipt: false,
+            plentiful: Vec::new(),
+            waiting: None,
+        }
+    }
+
     /// The attempt that a member asks for; `None` if the command cannot block.
     pub fn asked(
         asking: Asking,
@@ -54,16 +68,7 @@ impl Attempt {
     ) -> Option<Box<Self>> {
         let class = class_of(super::find(arguments.get(0))?, arguments)?;
         let Asking { is_again, is_dry, receipt, .. } = asking;
-        Some(Box::new(Self {
-            class,
-            ticket,
-            is_again,
-            is_dry,
-            receipt,
-            has_receipt: false,
-            plentiful: Vec::new(),
-            waiting: None,
-        }))
+        Some(Box::new(Self { is_dry, receipt, ..Self::new(class, ticket, is_again) }))
     }
 }
 

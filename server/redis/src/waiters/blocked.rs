@@ -185,16 +185,8 @@ impl Blocked {
         if self.is_waiting() && !self.is_dry {
             self.waiters.change(|queues| queues.begin(self.ticket));
         }
-        let attempt = Attempt {
-            class: self.interest.class.clone(),
-            ticket: self.is_waiting().then_some(self.ticket),
-            is_again: self.is_waiting(),
-            is_dry: false,
-            receipt: None,
-            has_receipt: false,
-            plentiful: Vec::new(),
-            waiting: None,
-        };
+        let ticket = self.is_waiting().then_some(self.ticket);
+        let attempt = Attempt::new(self.interest.class.clone(), ticket, self.is_waiting());
         (Box::new(attempt), self.again.clone())
     }
 
