@@ -62,12 +62,9 @@ pub fn redis(lua: &Lua, resp3: &Arc<AtomicBool>) -> mlua::Result<Table> {
 
 /// `redis.log(level, text, ..)`.
 fn log(lua: &Lua, words: Variadic<Value>) -> mlua::Result<()> {
-    let [level, words @ ..] = &words[..] else {
+    let Some((level, words @ [_, ..])) = words.split_first() else {
         return Err(Fault::reply("ERR redis.log() requires two arguments or more."));
     };
-    if words.is_empty() {
-        return Err(Fault::reply("ERR redis.log() requires two arguments or more."));
-    }
     let Some(level) = lua.coerce_number(level.clone())? else {
         return Err(Fault::reply("ERR First argument must be a number (log level)."));
     };

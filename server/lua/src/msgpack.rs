@@ -58,21 +58,13 @@ fn write(
             let _ = encode::write_str_len(bytes, text.len() as u32);
             bytes.as_mut_vec().extend_from_slice(&text);
         }
-        Value::Boolean(value) => {
-            let _ = encode::write_bool(bytes, *value);
-        }
-        Value::Integer(number) => {
-            let _ = encode::write_sint(bytes, *number);
-        }
-        Value::Number(number) if *number == 0.0 => {
-            let _ = encode::write_sint(bytes, 0);
-        }
+        Value::Boolean(value) => _ = encode::write_bool(bytes, *value),
+        Value::Integer(number) => _ = encode::write_sint(bytes, *number),
+        Value::Number(number) if *number == 0.0 => _ = encode::write_sint(bytes, 0),
         Value::Number(number) if f64::from(*number as f32) == *number => {
-            let _ = encode::write_f32(bytes, *number as f32);
+            _ = encode::write_f32(bytes, *number as f32)
         }
-        Value::Number(number) => {
-            let _ = encode::write_f64(bytes, *number);
-        }
+        Value::Number(number) => _ = encode::write_f64(bytes, *number),
         Value::Table(table) if depth < ENCODE_DEPTH_MAX => {
             check_time(lua)?;
             let (len, is_array) = measure(table)?;
@@ -93,9 +85,7 @@ fn write(
                 })?;
             }
         }
-        _ => {
-            let _ = encode::write_nil(bytes);
-        }
+        _ => _ = encode::write_nil(bytes),
     }
     Ok(())
 }

@@ -35,8 +35,8 @@ impl Encoder<'_> {
         }
         match value {
             Value::String(text) => self.string(&text.as_bytes())?,
-            Value::Integer(number) => self.number(*number as f64, "number")?,
-            Value::Number(number) => self.number(*number, "number")?,
+            Value::Integer(number) => self.number(*number as f64)?,
+            Value::Number(number) => self.number(*number)?,
             Value::Boolean(true) => self.text.extend_from_slice(b"true"),
             Value::Boolean(false) => self.text.extend_from_slice(b"false"),
             Value::Table(table) => self.table(table, depth + 1)?,
@@ -84,7 +84,7 @@ impl Encoder<'_> {
                 (Value::String(text), _) => self.string(&text.as_bytes())?,
                 (_, Some(number)) => {
                     self.text.push(b'"');
-                    self.number(number, "number")?;
+                    self.number(number)?;
                     self.text.push(b'"');
                 }
                 _ => return Err(self.refuse(&key, "table key must be a number or string")),
@@ -127,11 +127,11 @@ impl Encoder<'_> {
         Ok(Some(max as usize))
     }
 
-    fn number(&mut self, number: f64, kind: &str) -> mlua::Result<()> {
+    fn number(&mut self, number: f64) -> mlua::Result<()> {
         match (number.is_finite(), self.settings.encode_invalid) {
             (true, _) => {}
             (false, 0) => {
-                let text = format!("Cannot serialise {kind}: must not be NaN or Inf");
+                let text = "Cannot serialise number: must not be NaN or Inf";
                 return Err(Fault::here(self.lua, text));
             }
             (false, 1) if number.is_nan() => {
