@@ -1,5 +1,6 @@
 //! Handles signals, so that they do not end the process during its work.
 
+use crate::errors::{Exit, Failure};
 use rustix::event::{PollFd, PollFlags, poll};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::{flag, low_level::pipe};
@@ -45,6 +46,11 @@ impl Interrupt {
             }
         }
         Self { requested, wake: pair.map(|(end, _)| Arc::new(end)) }
+    }
+
+    /// Fails with [`Exit::Interrupted`] and these texts once a signal has arrived.
+    pub fn check(&self, what: &str, help: &str) -> Result<(), Failure> {
+        if self.is_requested() { Err(Failure::new(Exit::Interrupted, what, help)) } else { Ok(()) }
     }
 
     /// True after a signal.

@@ -44,13 +44,7 @@ pub fn run(args: &BenchArgs, output: &mut Output) -> Result<Exit, Failure> {
     if output.is_json() {
         output.json(&report::object(args, shards, &phases, &curve))?;
     }
-    if interrupt.is_requested() {
-        return Err(Failure::new(
-            Exit::Interrupted,
-            "interrupted",
-            "the figures above are incomplete",
-        ));
-    }
+    interrupt.check("interrupted", "the figures above are incomplete")?;
     Ok(Exit::Done)
 }
 

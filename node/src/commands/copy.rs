@@ -104,13 +104,7 @@ fn copy_rows(
     let buffered = WriteOptions::new().durability(Durability::Buffered);
     let (mut batch, mut bytes, mut rows) = (Vec::new(), 0, 0);
     for row in from.rows() {
-        if interrupt.is_requested() {
-            return Err(Failure::new(
-                Exit::Interrupted,
-                "interrupted; nothing was copied",
-                "run the same copy again",
-            ));
-        }
+        interrupt.check("interrupted; nothing was copied", "run the same copy again")?;
         let StoredRow { key, value, expiry } = heads.row(row?)?;
         if let Expiry::At { deadline_ms, left } = expiry {
             // The clocks of the stores may differ, so the remaining time is copied.

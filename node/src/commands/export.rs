@@ -191,12 +191,8 @@ fn write_rows<W: Write>(
 ) -> Result<(Written, W), Failure> {
     let mut rows = RowWriter::begin(out, format).map_err(|error| failed(&error))?;
     for row in table {
-        if interrupt.is_some_and(Interrupt::is_requested) {
-            return Err(Failure::new(
-                Exit::Interrupted,
-                "interrupted; no file was written",
-                "run the same export again",
-            ));
+        if let Some(interrupt) = interrupt {
+            interrupt.check("interrupted; no file was written", "run the same export again")?;
         }
         rows.row(&row?).map_err(|error| failed(&error))?;
     }
