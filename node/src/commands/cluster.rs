@@ -53,15 +53,9 @@ pub struct ClusterArgs {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Show the leader and the members
-    Status {
-        #[command(flatten)]
-        asked: Asked,
-    },
+    Status(Asked),
     /// Compare the rows of all members by their digests; clients may keep writing. Exit code 1 unless all are equal
-    Check {
-        #[command(flatten)]
-        asked: Asked,
-    },
+    Check(Asked),
     /// Add a member, and wait until it has caught up. It must already be running with an empty directory
     Add {
         #[command(flatten)]
@@ -128,12 +122,12 @@ fn copy_failure(error: slotcask_raft::Error, dir: &std::path::Path) -> Failure {
 /// Runs the command.
 pub fn run(args: &ClusterArgs, output: &mut Output) -> Result<Exit, Failure> {
     let (asked, kind, member) = match &args.action {
-        Action::Status { asked } => {
+        Action::Status(asked) => {
             let status = status(&asked.address, &asked.secret)?;
             output.result(&status, &describe(&status))?;
             return Ok(Exit::Done);
         }
-        Action::Check { asked } => return check(asked, output),
+        Action::Check(asked) => return check(asked, output),
         Action::Import { asked, from } => {
             let (rows, warnings) = import(asked, from, output)?;
             let object = json!({ "rows": rows, "warnings": warnings });
