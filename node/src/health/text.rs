@@ -2,8 +2,7 @@
 
 use super::report::{Group, GroupState, Report, Role, Server, Vitals};
 use crate::status::seconds;
-use crate::text::{count, display_size, printable};
-use serde::Serialize;
+use crate::text::{count, display_size, name_of, printable};
 
 /// A column of a table. It is left out if no row has a value.
 type Column<T> = (&'static str, fn(&T) -> Option<String>);
@@ -12,7 +11,7 @@ const GROUP_COLUMNS: [Column<Group>; 6] = [
     ("GROUP", |it| Some(it.id.clone())),
     ("STATE", |it| match it.leaderless {
         true => Some("no leader".to_owned()),
-        false => name(it.state),
+        false => name_of(it.state),
     }),
     ("LEADER", |it| {
         let has_leader = !it.leaderless && it.state != GroupState::Unreachable;
@@ -28,7 +27,7 @@ const GROUP_COLUMNS: [Column<Group>; 6] = [
 
 const COLUMNS: [Column<Server>; 11] = [
     ("SERVER", |it| Some(it.address.clone())),
-    ("ROLE", |it| name(it.role)),
+    ("ROLE", |it| name_of(it.role)),
     ("LAG", lag),
     ("DISK FREE", |it| it.vitals.as_ref()?.disk_free_bytes.map(display_size)),
     ("MEMORY", |it| it.vitals.as_ref()?.memory_bytes.map(display_size)),
@@ -42,7 +41,7 @@ const COLUMNS: [Column<Server>; 11] = [
 
 /// Returns the verdict, the problems and the table. The texts come from servers, so each line is escaped.
 pub fn lines(report: &Report) -> Vec<String> {
-    let mut lines = Vec::from_iter(name(report.verdict));
+    let mut lines = Vec::from_iter(name_of(report.verdict));
     for problem in &report.problems {
         let server = problem.server.as_ref().map_or(String::new(), |it| format!("{it}: "));
         lines.extend([
@@ -89,11 +88,6 @@ fn summary(asked: &Server, vitals: &Vitals) -> String {
             &format!(", {}, {}", count(vitals.keys, "Redis key"), count(vitals.clients, "client"));
     }
     text + if vitals.etcd { ", with etcd's API" } else { "" }
-}
-
-/// The name that a verdict, role or state has in the JSON report.
-fn name(variant: impl Serialize) -> Option<String> {
-    serde_json::json!(variant).as_str().map(str::to_owned)
 }
 
 fn lag(server: &Server) -> Option<String> {

@@ -1,7 +1,7 @@
 //! Formats a status for people.
 
 use super::{Backup, Link, Progress, Replica, Role, Shard, State, Status};
-use crate::text::{count, display_size, printable};
+use crate::text::{count, display_size, name_of, printable};
 
 /// Advice for a follower on a full disk.
 const FULL_FOLLOWER: &str = "make room: beside its rows, each shard needs at least 100 MiB for its log and for merges. If the leader's store has shrunk since, stop this server, remove its directory and start it again";
@@ -54,7 +54,8 @@ fn headline(status: &Status) -> String {
             "a copy that follows no leader, epoch {epoch}: give it one (--leader-addr), or promote it with --accept-loss"
         ),
         (Role::Follower, state) => {
-            let state = if status.disk_full { "the disk is full" } else { name(state) };
+            let name = name_of(state).unwrap_or_default();
+            let state = if status.disk_full { "the disk is full" } else { &name };
             let leader = status.leader.as_deref().unwrap_or("a leader");
             format!("follower of {leader}: {state}, epoch {epoch}")
         }
@@ -67,18 +68,6 @@ fn headline(status: &Status) -> String {
                 }
             }
         }
-    }
-}
-
-const fn name(state: State) -> &'static str {
-    match state {
-        State::Closed => "closed",
-        State::Leading => "leading",
-        State::Copying => "copying",
-        State::Following => "following",
-        State::Connecting => "connecting",
-        State::Failed => "failed",
-        State::Stopped => "stopped",
     }
 }
 

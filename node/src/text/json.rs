@@ -1,6 +1,7 @@
 //! Keys and values in JSON.
 
 use super::Style;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 
@@ -21,6 +22,11 @@ pub fn to_json(value: &Value) -> String {
         }
     }
     out
+}
+
+/// The name that a variant without fields has in JSON, such as a verdict, role or state.
+pub fn name_of(variant: impl Serialize) -> Option<String> {
+    json!(variant).as_str().map(str::to_owned)
 }
 
 /// Adds stored bytes to an object as text, or as hex digits on request. For bytes that are not UTF-8, `name` is null,
