@@ -17,34 +17,31 @@ impl role::Role {
     /// # Errors
     /// Errors of the store.
     pub fn status(&self) -> Result<Status, Error> {
-        match self {
+        let mut status = match self {
             Self::Leads { store, leader, former, trouble } => {
                 let mut status = of_store(store, State::Leading)?;
-                status.replicate = leader.as_ref().map(|leader| leader.address().to_string());
-                status.followers = self.replicas();
                 status.copy = leader.as_ref().and_then(|leader| sent(leader));
                 status.former_leader.clone_from(former);
                 status.last_error.clone_from(&trouble.lock());
-                Ok(status)
+                status
             }
-            Self::Rests { store, leader, trouble } => {
+            Self::Rests { store, trouble, .. } => {
                 let mut status = of_store(store, State::Stopped)?;
-                status.replicate = leader.as_ref().map(|leader| leader.address().to_string());
-                status.followers = self.replicas();
                 status.last_error.clone_from(trouble);
                 status.loss = Some(PromotionLoss::NoLeader.to_string());
-                Ok(status)
+                status
             }
-            Self::Follows { follower, leader, left, trouble, .. } => {
+            Self::Follows { follower, left, trouble, .. } => {
                 let mut status = of_follower(follower)?;
-                status.replicate = leader.as_ref().map(|leader| leader.address().to_string());
-                status.followers = self.replicas();
                 status.last_error = trouble.clone().or(status.last_error);
                 status.has_led = left.is_some();
                 status.former_followers.clone_from(left);
-                Ok(status)
+                status
             }
-        }
+        };
+        status.replicate = self.leader().map(|leader| leader.address().to_string());
+        status.followers = self.replicas();
+        Ok(status)
     }
 
     /// Returns the reason why the server can neither lead nor keep up with its leader, if there is one.

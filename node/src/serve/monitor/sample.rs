@@ -122,15 +122,13 @@ impl Sampler {
             // A follower that returns has its id, or after a new copy at least its address.
             known.retain(|_, id| *id != replica.id);
             if known.len() < KNOWN_MAX {
-                known.extend(clients.clone().map(|address| (address, replica.id.clone())));
+                known.extend(clients.map(|address| (address, replica.id.clone())));
             }
             let records =
                 ends.iter().zip(&replica.durable).map(|(end, has)| end.saturating_sub(*has));
             let seconds = self.sequences.age(now, &replica.durable).as_secs_f64();
             Server {
-                address: clients
-                    .or_else(|| Some(replica.address?.to_string()))
-                    .unwrap_or_else(|| replica.id.clone()),
+                address: replica.name(),
                 role: if replica.is_silent() {
                     report::Role::Unreachable
                 } else {
