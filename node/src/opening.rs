@@ -2,11 +2,11 @@
 
 use crate::counts::RowCount;
 use crate::errors::Failure;
-use crate::shape::large_options;
+use crate::shape::{cask_options, large_options, pinned_shard};
 use slotcask::watch::Watch;
 use slotcask::{
-    CaskOptions, CaskTable, Compression, Error, Expiry, LargeRange, LargeTable, Options,
-    OrderedTable, Placement, Range, Store, Table, TableInfo, TableKind, TableOptions, WriteOptions,
+    CaskTable, Error, Expiry, LargeRange, LargeTable, Options, OrderedTable, Range, Store, Table,
+    TableInfo, TableKind, TableOptions, WriteOptions,
 };
 use slotcask_io::Env;
 use slotcask_raft::cluster::is_store_of_member;
@@ -225,10 +225,7 @@ impl AnyTable {
     /// Errors of the store.
     pub fn create_like(&self, store: &Store, name: &str) -> Result<Self, Error> {
         let info = self.info();
-        let pinned = match info.placement {
-            Placement::Pinned(shard) => Some(shard),
-            Placement::Hashed => None,
-        };
+        let pinned = pinned_shard(&info);
         if let Self::Large(_) = self {
             let options = large_options(pinned, info.compression.is_some());
             return store.create_large(name, &options).map(Self::Large);
@@ -243,16 +240,10 @@ impl AnyTable {
             }
             return store.create_table(name, options).map(Self::Fixed);
         }
-        let mut options = CaskOptions::new()
+        let mut options = cask_options(pinned, info.compression.is_some())
             .key_len_max(info.key_len)
             .value_len_max(info.value_len)
             .ordered(info.ordered);
-        if let Some(shard) = pinned {
-            options = options.pinned(shard);
-        }
-        if info.compression.is_some() {
-            options = options.compression(Compression::Lz4);
-        }
         if let Self::Cask(table) = self {
             let limits = table.limits();
             if let Some(rows) = limits.rows_max {

@@ -20,6 +20,20 @@ pub fn large_options(pinned: Option<u8>, is_lz4: bool) -> LargeOptions {
     if is_lz4 { options.compression(Compression::Lz4) } else { options }
 }
 
+/// As [`large_options`], for a cask table.
+pub fn cask_options(pinned: Option<u8>, is_lz4: bool) -> CaskOptions {
+    let options = pinned.into_iter().fold(CaskOptions::new(), CaskOptions::pinned);
+    if is_lz4 { options.compression(Compression::Lz4) } else { options }
+}
+
+/// The shard of a pinned table.
+pub const fn pinned_shard(table: &TableInfo) -> Option<u8> {
+    match table.placement {
+        Placement::Pinned(shard) => Some(shard),
+        Placement::Hashed => None,
+    }
+}
+
 /// Kind, lengths and options of a new table.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct ShapeArgs {
@@ -179,17 +193,13 @@ impl ShapeArgs {
     /// A usage error.
     pub fn check_there(&self, table: &TableInfo, shard_count: u32) -> Result<(), Failure> {
         let is_lz4 = table.compression.as_deref() == Some("lz4");
-        let pinned = match table.placement {
-            Placement::Pinned(shard) => Some(shard),
-            Placement::Hashed => None,
-        };
         // Fall back to shard 0, as the store does when it creates a table.
         let wanted =
             self.pinned.map(|shard| if u32::from(shard) < shard_count { shard } else { 0 });
         let differs = [
             ("--ordered", self.ordered && !table.ordered),
             ("--expiry", self.expiry && !table.deadlines),
-            ("--pinned", wanted.is_some() && wanted != pinned),
+            ("--pinned", wanted.is_some() && wanted != pinned_shard(table)),
             (
                 "--slot-count-max",
                 self.slot_count_max.is_some_and(|count| count != table.slot_count_max),
@@ -220,15 +230,10 @@ impl ShapeArgs {
             return store.create_large(name, &self.large_options()).map(|_| true);
         }
         if self.is_cask() {
-            let mut options = CaskOptions::new().ordered(self.ordered);
+            let is_lz4 = self.compression == Some(Packing::Lz4);
+            let mut options = cask_options(self.pinned, is_lz4).ordered(self.ordered);
             if let Some((key, value)) = self.lengths() {
                 options = options.key_len_max(key).value_len_max(value);
-            }
-            if let Some(shard) = self.pinned {
-                options = options.pinned(shard);
-            }
-            if self.compression == Some(Packing::Lz4) {
-                options = options.compression(Compression::Lz4);
             }
             return store.create_cask(name, &options).map(|_| true);
         }

@@ -3,6 +3,7 @@
 use crate::errors::{Exit, Failure};
 use crate::opening::{self, AnyTable, Lengths};
 use crate::output::Output;
+use crate::shape::pinned_shard;
 use crate::text::{count, display_size, shown};
 use serde_json::{Value, json};
 use slotcask::{
@@ -82,15 +83,11 @@ fn tables(store: &Store) -> Result<Vec<Described>, Failure> {
 }
 
 fn table_object(Described { info: table, limits, files }: &Described) -> Value {
-    let shard = match table.placement {
-        Placement::Pinned(shard) => Some(shard),
-        Placement::Hashed => None,
-    };
     json!({
         "id": table.id,
         "name": table.name,
         "kind": table.kind.name(),
-        "pinned": shard,
+        "pinned": pinned_shard(table),
         "key_len": table.key_len,
         "value_len": table.value_len,
         "key_len_max": limits.key,
