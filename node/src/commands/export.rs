@@ -191,12 +191,8 @@ fn write_rows<W: Write>(
 ) -> Result<(Written, W), Failure> {
     let mut rows = RowWriter::begin(out, format).map_err(|error| failed(&error))?;
     for row in table {
-        if interrupt.is_some_and(Interrupt::is_requested) {
-            return Err(Failure::new(
-                Exit::Interrupted,
-                "interrupted; no file was written",
-                "run the same export again",
-            ));
+        if let Some(interrupt) = interrupt {
+            interrupt.check("interrupted; no file was written", "run the same export again")?;
         }
         rows.row(&row?).map_err(|error| failed(&error))?;
     }
@@ -230,7 +226,7 @@ pub fn write_new<T>(
     path: &Path,
     fill: impl FnOnce(&File) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let failed = |error: &Error| Failure::stream(&path.display().to_string(), error);
+    let failed = |error: &Error| Failure::at(path, error);
     // Refuse an existing file before reading any row.
     if path.symlink_metadata().is_ok() {
         return Err(failed(&ErrorKind::AlreadyExists.into()));

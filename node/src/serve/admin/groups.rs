@@ -24,6 +24,11 @@ pub fn split(address: &str) -> Option<(String, u16)> {
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }
 
+/// Joins a host and a port. An IPv6 address gets brackets.
+pub fn join(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 /// Answers [`Host::nodes`](slotcask_redis::Host::nodes).
 pub fn nodes(serving: &Serving) -> (Vec<Node>, usize) {
     if let Some(status) = serving.member.as_ref().and_then(|member| member.status()) {
@@ -93,10 +98,8 @@ fn of_members(status: &ClusterStatus) -> (Vec<Node>, usize) {
 pub fn recover(cluster: Arc<Cluster>, arguments: Arguments<'_>) -> Deferred {
     let recovery = parse(arguments);
     Box::pin(async move {
-        let mut replies = Replies::new(usize::MAX);
         let Some(recovery) = recovery else {
-            replies.error("ERR syntax error");
-            return replies.buffer().to_vec();
+            return Replies::encode(|it| it.error("ERR syntax error"));
         };
         match recovery.run(cluster).await {
             Ok((plan, is_done)) => {
@@ -106,11 +109,10 @@ pub fn recover(cluster: Arc<Cluster>, arguments: Arguments<'_>) -> Deferred {
                 });
                 let findings = Vec::from_iter(plan.findings.iter().map(describe));
                 let all = json!({ "recovered": is_done, "groups": Vec::from_iter(groups), "findings": findings });
-                replies.bulk(all.to_string().as_bytes());
+                Replies::encode(|it| it.bulk(all.to_string().as_bytes()))
             }
-            Err(error) => replies.error(&format!("ERR {error}")),
+            Err(error) => Replies::encode(|it| it.error(&format!("ERR {error}"))),
         }
-        replies.buffer().to_vec()
     })
 }
 

@@ -3,7 +3,7 @@
 use crate::commands::command::{Categories, Command, Flags, Route, Special, columns, counted};
 use crate::commands::options::is;
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, Pattern, table};
+use crate::commands::{CommandError, Context, Done, Pattern, refusal, refuse, table};
 use crate::connection::loading;
 use crate::rules::names::{self, CATEGORIES, Entry, category};
 use slotcask_resp::{Arguments, Replies};
@@ -53,7 +53,7 @@ impl Command {
 pub fn answer(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
     let word = match arguments.len() {
         1 => Some("INFO"),
-        _ => subcommands::find_with(replies, "COMMAND", COMMAND, arguments)?,
+        _ => subcommands::find(replies, "COMMAND", COMMAND, arguments)?,
     };
     let is_all = arguments.len() < 3;
     let named = arguments.from(2).map(table::find);
@@ -87,8 +87,7 @@ pub fn answer(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
         }
         Some("GETKEYS") => {
             let (_, keys) = keys_in(arguments.skip(2))?;
-            replies.array(keys.len());
-            keys.iter().for_each(|key| replies.bulk(key));
+            replies.bulks(keys.iter());
         }
         Some(_) if is_all => document(table::COMMANDS.clone(), replies),
         Some(_) => document(named.flatten().collect(), replies),
@@ -105,8 +104,7 @@ pub fn command(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 fn names(replies: &mut Replies, is_wanted: impl Fn(&Entry) -> bool) {
     let wanted: Vec<_> =
         names::entries().iter().filter(|entry| entry.is_served && is_wanted(entry)).collect();
-    replies.array(wanted.len());
-    wanted.iter().for_each(|entry| replies.bulk(entry.name.as_bytes()));
+    replies.bulks(wanted.iter().map(|entry| &entry.name));
 }
 
 fn list(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
@@ -130,11 +128,11 @@ fn list(replies: &mut Replies, arguments: Arguments<'_>) -> Done {
 
 /// Returns the command and the keys of a call.
 fn keys_in<'a>(words: Arguments<'a>) -> Result<(&'static Command, Vec<&'a [u8]>), CommandError> {
-    let invalid = |what: &str| CommandError::Text(format!("ERR Invalid {what}"));
+    let invalid = |what: &str| refusal(format!("Invalid {what}"));
     let command = table::find(words.get(0)).ok_or_else(|| invalid("command specified"))?;
     let is_script = command.special == Special::Eval;
     if !is_script && command.keys.0 == 0 && command.more_keys.is_none() {
-        return Err(CommandError::text("ERR The command has no key arguments"));
+        return refuse("The command has no key arguments");
     }
     if !command.takes(words.len()) {
         return Err(invalid("number of arguments specified for command"));
@@ -177,8 +175,7 @@ fn document(commands: Vec<&Command>, replies: &mut Replies) {
         replies.bulk(command.name.as_bytes());
         replies.map(2);
         for (name, value) in [("summary", command.summary), ("group", command.group)] {
-            replies.bulk(name.as_bytes());
-            replies.bulk(value.as_bytes());
+            replies.field(name).bulk(value.as_bytes());
         }
     }
 }

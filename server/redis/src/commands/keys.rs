@@ -56,10 +56,7 @@ const SHARD_SHIFT: u32 = 45;
 pub fn del(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let mut count = 0;
     for key in arguments.from(1) {
-        if context.view.delete(key)? {
-            context.view.notify(b'g', "del", key);
-            count += 1;
-        }
+        count += u64::from(context.view.discard(key)?);
     }
     context.replies.count(count);
     Ok(())
@@ -121,8 +118,7 @@ pub fn keys(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if size > max {
         return Err(CommandError::AnswerTooLong { max });
     }
-    context.replies.array(found.len());
-    found.iter().for_each(|key| context.replies.bulk(key));
+    context.replies.bulks(found.iter());
     Ok(())
 }
 
@@ -178,8 +174,7 @@ pub fn scan(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     }
     context.replies.array(2);
     context.replies.bulk(next.to_string().as_bytes());
-    context.replies.array(found.len());
-    found.iter().for_each(|key| context.replies.bulk(key));
+    context.replies.bulks(found.iter());
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, table};
+use crate::commands::{Context, Done, refuse, table};
 use crate::stats::spikes::{Event, History, Spikes, now_s};
 use slotcask_resp::{Arguments, Replies};
 use std::fmt::Write;
@@ -23,7 +23,7 @@ const CHART: (usize, u64) = (20, 60);
 
 /// `LATENCY` and one of its subcommands.
 pub fn latency(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let word = subcommands::find(context, "LATENCY", SUBCOMMANDS, arguments)?;
+    let word = subcommands::find(context.replies, "LATENCY", SUBCOMMANDS, arguments)?;
     let (spikes, replies) = (&context.server.counters.spikes, &mut *context.replies);
     let is_named = |name: &str| arguments.len() == 2 || arguments.from(2).any(|it| is(it, name));
     let mut named = spikes.all();
@@ -52,9 +52,7 @@ pub fn latency(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
         Some("GRAPH") => {
             let Some((event, history)) = named.first() else {
                 let name = text(arguments.get(2));
-                return Err(CommandError::Text(format!(
-                    "ERR No samples available for event '{name}'"
-                )));
+                return refuse(&format!("No samples available for event '{name}'"));
             };
             replies.text(&chart(*event, history));
         }
@@ -70,13 +68,10 @@ fn histograms(is_named: impl Fn(&str) -> bool, replies: &mut Replies) {
     let called: Vec<_> = all.filter(|(name, read)| read.calls() > 0 && is_named(name)).collect();
     replies.map(called.len());
     for (name, read) in called {
-        replies.bulk(name.as_bytes());
-        replies.map(2);
-        replies.bulk(b"calls");
-        replies.count(read.calls());
-        replies.bulk(b"histogram_usec");
+        replies.field(name).map(2);
+        replies.field("calls").count(read.calls());
         let buckets = read.by_powers_of_two();
-        replies.map(buckets.len());
+        replies.field("histogram_usec").map(buckets.len());
         buckets.into_iter().flat_map(<[u64; 2]>::from).for_each(|it| replies.count(it));
     }
 }

@@ -1,10 +1,10 @@
 //! Commands for lists.
 
 use crate::commands::command::{Command, commands, counted};
-use crate::commands::elements::{add, expect_work, positions, symmetric};
+use crate::commands::elements::{add, expect_work, length, positions, symmetric};
 use crate::commands::options::{at_least, integer, is, positive};
 use crate::commands::waiting::{self, Pop, Wait};
-use crate::commands::{CommandError, Context, Done};
+use crate::commands::{CommandError, Context, Done, refusal, refuse};
 use crate::keyspace::receipt::Source;
 use slotcask_collections::{End, List};
 use slotcask_resp::Arguments;
@@ -27,7 +27,7 @@ pub static COMMANDS: &[Command] = commands! { LIST:
     "blmove" 6 PUT_BLOCKS TWO/MOVES lmove, "Waits for an item, and moves it to another list";
     "rpoplpush" 3 PUT TWO/MOVES lmove, "Moves the last item of a list to the head of another";
     "brpoplpush" 4 PUT_BLOCKS TWO/MOVES lmove, "Waits for the last item of a list, and moves it to the head of another";
-    "llen" 2 READ ONE/ASKS llen, "Returns the length of a list";
+    "llen" 2 READ ONE/ASKS length[List::len], "Returns the length of a list";
     "lindex" 3 READ_PART ONE lindex, "Returns the list item at an index";
     "lrange" 4 READ_PART ONE lrange, "Returns the list items between two indexes";
     "lpos" -3 READ_PART ONE lpos, "Returns the indexes of items that equal the argument";
@@ -174,13 +174,6 @@ fn lmove(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     context.view.save(from, source, POPS[from_end as usize])
 }
 
-/// `LLEN key`.
-fn llen(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let len = context.read_or_empty::<List>(arguments.get(1))?.len();
-    context.replies.count(len as u64);
-    Ok(())
-}
-
 /// Converts an index to a position in a list of `len` items. A negative index counts from the tail.
 fn position(index: i64, len: usize) -> Option<usize> {
     let index = if index < 0 { index + len as i64 } else { index };
@@ -240,9 +233,9 @@ fn lpos(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             _ => return Err(CommandError::Syntax),
         }
         if rank == 0 {
-            return Err(CommandError::text(
-                "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
-            ));
+            return refuse(
+                "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
+            );
         }
     }
     let list = context.read_or_empty::<List>(arguments.get(1))?;
@@ -282,10 +275,9 @@ fn ltrim(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
 /// `LSET key index item`.
 fn lset(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     let key = arguments.get(1);
-    let mut list =
-        context.view.open::<List>(key)?.ok_or_else(|| CommandError::text("ERR no such key"))?;
+    let mut list = context.view.open::<List>(key)?.ok_or_else(|| refusal("no such key"))?;
     let at = position(integer(arguments.get(2))?, list.len());
-    list.set(at.ok_or_else(|| CommandError::text("ERR index out of range"))?, arguments.get(3))?;
+    list.set(at.ok_or_else(|| refusal("index out of range"))?, arguments.get(3))?;
     context.replies.ok();
     context.view.save(key, list, "lset")
 }

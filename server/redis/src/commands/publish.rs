@@ -27,7 +27,7 @@ pub const PUBSUB: &[Subcommand] = subcommands! {
 
 /// `PUBSUB` and one of its subcommands.
 pub fn pubsub(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let Some(word) = subcommands::find(context, "PUBSUB", PUBSUB, arguments)? else {
+    let Some(word) = subcommands::find(context.replies, "PUBSUB", PUBSUB, arguments)? else {
         return Ok(());
     };
     let (channels, replies) = (&context.server.clients.channels, &mut *context.replies);
@@ -41,8 +41,7 @@ pub fn pubsub(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
             }
             let pattern = arguments.from(2).next().map(Pattern::new);
             let names = channels.list(kind, pattern.as_ref());
-            replies.array(names.len());
-            names.iter().for_each(|name| replies.bulk(name));
+            replies.bulks(names.iter());
         }
         _ => {
             replies.array(2 * arguments.from(2).len());

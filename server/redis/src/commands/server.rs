@@ -5,8 +5,8 @@ use crate::commands::command::{Categories, Special, commands};
 use crate::commands::options::{is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
 use crate::commands::{
-    Command, CommandError, Context, Done, config, databases, describe, info, keys, latency,
-    monitor, object, slowlog, table,
+    Command, Context, Done, config, databases, describe, info, keys, latency, monitor, object,
+    refuse, slowlog, table,
 };
 use crate::host::Admin;
 use crate::lanes::Lane;
@@ -71,14 +71,14 @@ pub const FUNCTION: &[Subcommand] = subcommands! {
 
 /// `FUNCTION FLUSH [ASYNC | SYNC]` and `FUNCTION LIST`: tools send them before they copy data.
 pub fn function(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let Some(word) = subcommands::find(context, "FUNCTION", FUNCTION, arguments)? else {
+    let Some(word) = subcommands::find(context.replies, "FUNCTION", FUNCTION, arguments)? else {
         return Ok(());
     };
     if word == "LIST" {
         let mut words = arguments.from(2);
         while let Some(word) = words.next() {
             if !(is(word, "WITHCODE") || is(word, "LIBRARYNAME") && words.next().is_some()) {
-                return Err(CommandError::Text(format!("ERR Unknown argument {}", text(word))));
+                return refuse(&format!("Unknown argument {}", text(word)));
             }
         }
         context.replies.array(0);
@@ -87,7 +87,7 @@ pub fn function(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     match arguments.len() {
         2 => {}
         3 if is(arguments.get(2), "ASYNC") || is(arguments.get(2), "SYNC") => {}
-        3 => return Err(CommandError::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
+        3 => return refuse("FUNCTION FLUSH only supports SYNC|ASYNC option"),
         _ => {
             return Err(subcommands::too_many("FUNCTION", arguments));
         }
@@ -102,7 +102,7 @@ const MODULE: &[Subcommand] = subcommands! {
 
 /// `MODULE LIST`: clients send it to detect JSON and search.
 fn module(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    if subcommands::find(context, "MODULE", MODULE, arguments)?.is_some() {
+    if subcommands::find(context.replies, "MODULE", MODULE, arguments)?.is_some() {
         context.replies.array(0);
     }
     Ok(())
@@ -124,9 +124,7 @@ pub fn time(context: &mut Context<'_>, _: Arguments<'_>) -> Done {
 /// Writes the answer to `TIME`.
 pub fn write_time(replies: &mut Replies) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    replies.array(2);
-    replies.bulk(now.as_secs().to_string().as_bytes());
-    replies.bulk(now.subsec_micros().to_string().as_bytes());
+    replies.bulks([now.as_secs().to_string(), now.subsec_micros().to_string()].iter());
 }
 
 /// Passes an administrative command to the host.

@@ -7,7 +7,9 @@ use crate::commands::kill::{client_type, has_type, kill};
 use crate::commands::modes::{self, Muted};
 use crate::commands::options::{integer, is, text};
 use crate::commands::subcommands::{self, Subcommand, subcommands};
-use crate::commands::{CommandError, Context, Done, Session, databases, gate, tracking};
+use crate::commands::{
+    CommandError, Context, Done, Session, databases, gate, refusal, refuse, tracking,
+};
 use crate::connection::clients::Clients;
 use crate::groups;
 use slotcask_resp::{Arguments, REDIS_VERSION, Replies};
@@ -49,9 +51,7 @@ pub static CLUSTER: &[Command] = commands! { CLUSTER:
 pub fn ping(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
     if context.session.feed.is_some() && !context.replies.resp3 && arguments.len() <= 2 {
         // Answer in the shape of a message, because RESP2 subscribers expect only messages.
-        context.replies.array(2);
-        context.replies.bulk(b"pong");
-        context.replies.bulk(arguments.get(1));
+        context.replies.bulks([b"pong", arguments.get(1)].iter());
         return Ok(());
     }
     match arguments.len() {
@@ -134,9 +134,7 @@ pub fn selects_resp3(arguments: Arguments<'_>, resp3: bool) -> Result<bool, Comm
         None => Ok(resp3),
         Some(Ok(version @ (2 | 3))) => Ok(version == 3),
         Some(Ok(_)) => Err(CommandError::text("NOPROTO unsupported protocol version")),
-        Some(Err(_)) => {
-            Err(CommandError::text("ERR Protocol version is not an integer or out of range"))
-        }
+        Some(Err(_)) => refuse("Protocol version is not an integer or out of range"),
     }
 }
 
@@ -159,10 +157,7 @@ pub fn greet(
             name = Some(client_name(arguments.get(at + 1))?);
             at += 2;
         } else {
-            return Err(CommandError::Text(format!(
-                "ERR Syntax error in HELLO option '{}'",
-                text(word)
-            )));
+            return refuse(&format!("Syntax error in HELLO option '{}'", text(word)));
         }
     }
     if let Some(credentials) = credentials {
@@ -183,30 +178,23 @@ pub fn greet(
     client.resp3.store(resp3, Ordering::Relaxed);
     replies.map(7);
     for (name, value) in [("server", &*clients.server_name), ("version", REDIS_VERSION)] {
-        replies.bulk(name.as_bytes());
-        replies.bulk(value.as_bytes());
+        replies.field(name).bulk(value.as_bytes());
     }
-    replies.bulk(b"proto");
-    replies.integer(if replies.resp3 { 3 } else { 2 });
-    replies.bulk(b"id");
-    replies.count(client.id);
+    replies.field("proto").integer(if resp3 { 3 } else { 2 });
+    replies.field("id").count(client.id);
     for (name, value) in
         [("mode", clients.mode()), ("role", if is_master { "master" } else { "replica" })]
     {
-        replies.bulk(name.as_bytes());
-        replies.bulk(value.as_bytes());
+        replies.field(name).bulk(value.as_bytes());
     }
-    replies.bulk(b"modules");
-    replies.array(0);
+    replies.field("modules").array(0);
     Ok(())
 }
 
 /// Checks the name of a connection. It must be printable and have no spaces.
 pub fn client_name(name: &[u8]) -> Result<String, CommandError> {
     if name.iter().any(|byte| !(b'!'..=b'~').contains(byte)) {
-        return Err(CommandError::text(
-            "ERR Client names cannot contain spaces, newlines or special characters.",
-        ));
+        return refuse("Client names cannot contain spaces, newlines or special characters.");
     }
     Ok(text(name))
 }
@@ -234,7 +222,7 @@ pub const CLIENT: &[Subcommand] = subcommands! {
 
 /// `CLIENT` and one of its subcommands.
 pub fn client(context: &mut Context<'_>, arguments: Arguments<'_>) -> Done {
-    let word = subcommands::find(context, "CLIENT", CLIENT, arguments)?;
+    let word = subcommands::find(context.replies, "CLIENT", CLIENT, arguments)?;
     let (client, clients) = (context.client, &context.server.clients);
     match word {
         Some("ID") => context.replies.count(client.id),
@@ -298,7 +286,7 @@ fn select_clients(
         4.. if is(word, "ID") => {
             let ids = arguments.from(3).map(|id| integer(id).map(i64::cast_unsigned));
             let ids = ids.collect::<Result<Vec<u64>, _>>();
-            let ids = ids.map_err(|_| CommandError::text("ERR Invalid client ID"))?;
+            let ids = ids.map_err(|_| refusal("Invalid client ID"))?;
             clients.retain(|client| ids.contains(&client.id));
         }
         _ => return Err(CommandError::Syntax),
