@@ -1,6 +1,6 @@
 //! An operator changes the key of an archive, prunes it, and restores a recent time of an idle store.
 
-use crate::archives::{options, refusal, text, uploaded};
+use crate::archives::{options, refusal, uploaded};
 use crate::common::{Place, Server, json, run, slotcask};
 use slotcask::archive::Time;
 use std::io::{BufRead, BufReader};
@@ -10,7 +10,7 @@ use std::time::SystemTime;
 #[test]
 fn pruning_frees_an_old_key() {
     let (place, old, new) = (Place::new(), "5e".repeat(32), "7a".repeat(32));
-    let (url, both) = (text(&place, "archive"), place.file("both", &format!("{new}\n{old}")));
+    let (url, both) = (place.at("archive"), place.file("both", &format!("{new}\n{old}")));
     let (old, new) = (place.file("old", &old), place.file("new", &new));
     let start =
         |key| Server::start(&place.db(), &[&options(&url)[..], &["--key-file", key]].concat());
@@ -36,13 +36,13 @@ fn pruning_frees_an_old_key() {
     assert!(keys(&both, 0).contains("key 2: unused"));
     uploaded(&server);
     run(&["archive", "verify", &url, "--key-file", &new], 0);
-    assert_eq!(json(&["restore", &url, &text(&place, "last"), "--key-file", &new], 0)["rows"], 1);
+    assert_eq!(json(&["restore", &url, &place.at("last"), "--key-file", &new], 0)["rows"], 1);
 }
 
 #[test]
 fn a_recent_time_waits_for_the_chunk_that_proves_it() {
     let place = Place::new();
-    let (url, new) = (text(&place, "archive"), text(&place, "new"));
+    let (url, new) = (place.at("archive"), place.at("new"));
     let mut server = Server::start(&place.db(), &options(&url));
     uploaded(&server);
     server.signal("TERM");
@@ -72,9 +72,9 @@ fn a_refused_time_comes_with_a_command_that_works() {
     for (name, at) in
         [("Ann's db", &["--at", "10 seconds ago"][..]), ("db", &["--at=2001-01-01T00:00Z"])]
     {
-        let mut restore = slotcask(&["restore", &url, &text(&place, name)]);
+        let mut restore = slotcask(&["restore", &url, &place.at(name)]);
         let message = refusal(restore.args(at).args(["--key-file", &key]), 2);
         refusal(Command::new("sh").args(["-c", message.rsplit('`').nth(1).unwrap()]), 0);
-        run(&["check", &text(&place, name), "--key-file", &key], 0);
+        run(&["check", &place.at(name), "--key-file", &key], 0);
     }
 }

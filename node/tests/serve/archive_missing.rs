@@ -1,7 +1,7 @@
 //! A bare mount point looks like an empty archive. A server says so, and `--archive-required` refuses it.
 
 use crate::addresses::free_address;
-use crate::archives::{options, refusal, status, text, uploaded};
+use crate::archives::{options, refusal, status, uploaded};
 use crate::clusters::Trio;
 use crate::common::{FOUND_AT_ONCE, Place, Server, run, serve, wait_for};
 use std::fs::{File, create_dir, read_to_string, remove_dir, rename};
@@ -19,7 +19,7 @@ fn await_problem(server: &Server, code: &str) {
 
 /// Archives the store `db`, and leaves a bare mount point in place of its archive. Returns the URL.
 fn unmounted(place: &Place) -> String {
-    let url = text(place, "archive");
+    let url = place.at("archive");
     // The first archive of an existing store is no fault.
     run(&["create", &place.db()], 0);
     let server = Server::start(&place.db(), &options(&url));
@@ -36,7 +36,7 @@ fn a_new_archive_in_place_of_an_old_one_shows_in_the_log_and_in_health() {
         [("db", &[][..], "no archive yet"), ("new", &[RESTORE], "nothing to restore")]
     {
         let place = Place::new();
-        let (url, db, log) = (unmounted(&place), text(&place, db), place.path("log"));
+        let (url, db, log) = (unmounted(&place), place.at(db), place.path("log"));
         let server = Server::of(serve(&db, &with(&url, more)).stderr(File::create(&log).unwrap()));
         uploaded(&server);
         await_problem(&server, "archive_new");
@@ -66,12 +66,12 @@ fn a_cluster_that_begins_empty_says_so() {
 #[test]
 fn a_required_archive_lets_no_server_or_cluster_begin_empty() {
     let trio = Trio::unstarted();
-    let (url, secret) = (unmounted(&trio.place), text(&trio.place, "secret"));
+    let (url, secret) = (unmounted(&trio.place), trio.place.at("secret"));
     assert!(refusal(&mut serve(&trio.place.db(), &[REQUIRED]), 2).contains("--archive URL"));
     for (at, more) in [&[REQUIRED][..], &[REQUIRED, RESTORE]].into_iter().enumerate() {
         let mut founder = serve(&trio.db(at), &with(&url, more));
         founder.args(["--cluster", &free_address().to_string(), "--cluster-secret-file", &secret]);
-        let mut single = serve(&text(&trio.place, "new"), &with(&url, more));
+        let mut single = serve(&trio.place.at("new"), &with(&url, more));
         for command in [founder.args(FOUND_AT_ONCE), &mut single] {
             assert!(refusal(command, 2).contains("start once without --archive-required"));
         }
@@ -101,7 +101,7 @@ fn a_store_waits_for_its_required_archive_and_its_stop_fails_meanwhile() {
 #[test]
 fn the_stop_of_a_member_fails_only_if_its_required_archive_lacks_writes() {
     let place = Place::new();
-    let (url, member) = (text(&place, "archive"), free_address().to_string());
+    let (url, member) = (place.at("archive"), free_address().to_string());
     let secret = place.file("secret", "a secret that members share");
     let cluster =
         [&["--cluster", &member, "--cluster-secret-file", &secret][..], &FOUND_AT_ONCE].concat();

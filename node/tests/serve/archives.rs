@@ -11,10 +11,6 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::time::SystemTime;
 
-pub fn text(place: &Place, name: &str) -> String {
-    place.path(name).to_str().unwrap().to_owned()
-}
-
 pub fn options(url: &str) -> [&str; 4] {
     ["--archive", url, "--archive-interval", "20ms"]
 }
@@ -51,7 +47,7 @@ fn before(url: &str, options: &[&str]) -> (Value, String) {
 #[test]
 fn keys_return_after_flushall_and_the_restored_store_takes_over() {
     let place = Place::new();
-    let (url, new) = (text(&place, "archive"), text(&place, "new"));
+    let (url, new) = (place.at("archive"), place.at("new"));
     let mut server =
         Server::start(&place.db(), &[&options(&url)[..], &["--metrics", "127.0.0.1:0"]].concat());
     let (pages, mut client) = (pages_of(&mut server), server.client());
@@ -95,8 +91,8 @@ fn keys_return_after_flushall_and_the_restored_store_takes_over() {
     assert_eq!(server.client().ask("SET name Bob"), "OK");
     server.signal("TERM");
     assert!(server.ended().success());
-    run(&["restore", &url, &text(&place, "last")], 0);
-    assert_eq!(run(&["get", &text(&place, "last"), "keys", "name"], 0).trim(), "Bob");
+    run(&["restore", &url, &place.at("last")], 0);
+    assert_eq!(run(&["get", &place.at("last"), "keys", "name"], 0).trim(), "Bob");
     assert_eq!(json(&["archive", "list", &url], 0)["spans"].as_array().unwrap().len(), 2);
     run(&["archive", "verify", &url], 0);
 
@@ -113,14 +109,12 @@ fn keys_return_after_flushall_and_the_restored_store_takes_over() {
 #[test]
 fn a_promoted_follower_continues_the_archive() {
     let place = Place::new();
-    let (url, key) = (text(&place, "archive"), place.file("key", &"5e".repeat(32)));
+    let (url, key) = (place.at("archive"), place.file("key", &"5e".repeat(32)));
     let options = [&options(&url)[..], &["--archive-key-file", &key]].concat();
     let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &options);
     uploaded(&leader);
-    let follower = Server::start(
-        &text(&place, "copy"),
-        &[&options[..], &["--leader-addr", &replicate]].concat(),
-    );
+    let follower =
+        Server::start(&place.at("copy"), &[&options[..], &["--leader-addr", &replicate]].concat());
     await_answer(follower.address, "GET tick", "'1'");
     uploaded(&leader);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
@@ -131,7 +125,7 @@ fn a_promoted_follower_continues_the_archive() {
     await_answer(follower.address, "SET b 2", "OK");
     uploaded(&follower);
 
-    let new = text(&place, "new");
+    let new = place.at("new");
     assert!(refusal(&mut slotcask(&["restore", &url, &new]), 2).contains("--archive-key-file"));
     let listing = json(&["archive", "list", &url, "--archive-key-file", &key], 0);
     assert_eq!(listing["lines"][1]["continues"], listing["lines"][0]["line"], "{listing}");
@@ -144,7 +138,7 @@ fn a_promoted_follower_continues_the_archive() {
 #[test]
 fn the_next_leader_of_a_cluster_continues_the_archive() {
     let mut trio = Trio::unstarted();
-    let (url, new) = (text(&trio.place, "archive"), text(&trio.place, "new"));
+    let (url, new) = (trio.place.at("archive"), trio.place.at("new"));
     trio.options = options(&url).map(str::to_owned).into();
     trio.start_all();
     let old = trio.leader(0);
@@ -171,12 +165,12 @@ fn the_next_leader_of_a_cluster_continues_the_archive() {
 #[test]
 fn bad_input_is_refused_with_advice() {
     let place = Place::new();
-    let (db, new, backup) = (place.db(), text(&place, "new"), text(&place, "backup"));
+    let (db, new, backup) = (place.db(), place.at("new"), place.at("backup"));
     let url = format!("file://{backup}");
     run(&["create", &db, "--table", "t", "--kind", "cask"], 0);
     run(&["put", &db, "t", "k", "v"], 0);
     run(&["backup", &db, &url], 0);
-    let (inside, whole) = (format!("{db}/archive"), text(&place, ""));
+    let (inside, whole) = (format!("{db}/archive"), place.at(""));
     std::os::unix::fs::symlink(&backup, place.path("link")).unwrap();
     for (arguments, words) in [
         (&["backup", &db, &url][..], "is not empty"),
@@ -187,7 +181,7 @@ fn bad_input_is_refused_with_advice() {
         (&["restore", "gs://user:password@bucket/db", &new], "gs://.. is no URL of an archive"),
         (&["restore", "s3://user:password@bucket/db", &new], "not of the form s3://bucket/prefix"),
         (&["restore", &url, &format!("{backup}/new")], "lies inside the archive"),
-        (&["restore", &url, &text(&place, "link/new")], "lies inside the archive"),
+        (&["restore", &url, &place.at("link/new")], "lies inside the archive"),
         (&["restore", &url, &format!("{new}/../backup/new")], "lies inside the archive"),
         (&["archive", "list", "s3:/bucket/db"], "two slashes"),
         (&["archive", "list", &format!("{db}/store")], "is a file"),
@@ -212,7 +206,7 @@ fn bad_input_is_refused_with_advice() {
     let line = json(&["archive", "list", &url], 0)["lines"][0]["line"].as_str().unwrap().to_owned();
     std::fs::write(format!("{backup}/base/{line}/00000001/00000000"), "another file").unwrap();
     assert!(
-        refusal(&mut slotcask(&["restore", &url, &text(&place, "next")]), 3)
+        refusal(&mut slotcask(&["restore", &url, &place.at("next")]), 3)
             .contains("is damaged or foreign")
     );
     assert!(run(&["archive", "verify", &url], 1).contains("00000001/00000000 is damaged"));
@@ -221,7 +215,7 @@ fn bad_input_is_refused_with_advice() {
 #[test]
 fn nothing_is_written_below_a_lost_mount() {
     let place = Place::new();
-    let (url, away) = (text(&place, "archive"), place.path("away"));
+    let (url, away) = (place.at("archive"), place.path("away"));
     let server = Server::start(&place.db(), &options(&url));
     uploaded(&server);
     std::fs::rename(&url, &away).unwrap();
@@ -230,7 +224,7 @@ fn nothing_is_written_below_a_lost_mount() {
     std::fs::rename(&away, &url).unwrap();
     uploaded(&server);
     run(&["archive", "verify", &url], 0);
-    assert_eq!(json(&["restore", &url, &text(&place, "new")], 0)["rows"], 2);
+    assert_eq!(json(&["restore", &url, &place.at("new")], 0)["rows"], 2);
 }
 
 #[test]
@@ -239,7 +233,7 @@ fn a_new_server_keeps_no_log_that_the_archive_has() {
     let db = place.db();
     let small = slotcask::Options::new().shards(1).segment_size(1 << 20).log_size(8 << 20);
     small.open(&db).unwrap().close().unwrap();
-    let server = Server::start(&db, &options(&text(&place, "archive")));
+    let server = Server::start(&db, &options(&place.at("archive")));
     let (mut client, set) = (server.client(), format!("SET k {}", "x".repeat(50_000)));
     for _ in 0..16 {
         (0..80).for_each(|_| assert_eq!(client.ask(&set), "OK"));
@@ -309,7 +303,7 @@ fn an_object_beyond_the_memory_is_an_error() {
     line.set_len(600 << 20).unwrap();
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -d 200000 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_slotcask")]);
-    let output = limited.args(["archive", "verify", &text(&place, "")]).output().unwrap();
+    let output = limited.args(["archive", "verify", &place.at("")]).output().unwrap();
     let message = String::from_utf8(output.stderr).unwrap();
     assert!(message.contains("not enough memory for an object"), "{message}");
 }
@@ -322,7 +316,7 @@ fn archives_of_format_1_restore() {
     for (name, options) in [("store", &["--archive-key-file", &key][..]), ("cluster", &[])] {
         let (url, new) = (
             format!("{}/tests/serve/archive_v1/{name}", env!("CARGO_MANIFEST_DIR")),
-            text(&place, name),
+            place.at(name),
         );
         run(&[&["restore", &url, &new], options].concat(), 0);
         let server = Server::start(&new, &[]);

@@ -1,7 +1,7 @@
 //! Backups during writes. Each can be opened and verified, and contains only whole batches. `SLOTCASK_TEST_BACKUPS`
 //! sets their number; before each, the test writes for a second.
 
-use crate::common::{Server, json, run, times};
+use crate::common::{Place, Server, json, run, times};
 use slotcask::{Options, Store, TableOptions, WriteOptions};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -76,36 +76,35 @@ fn counters_of_a_batch_are_equal_in_every_backup() {
 
 #[test]
 fn a_served_store_is_backed_up_by_name_and_restored() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let server = Server::start(&path("db"), &["--backups", &path("backups")]);
+    let place = Place::new();
+    let server = Server::start(&place.at("db"), &["--backups", &place.at("backups")]);
     let address = server.address.to_string();
     let mut client = server.client();
     for number in 0..500 {
         assert_eq!(client.ask(&format!("SET k{number} {number}")), "OK");
     }
     let made = json(&["backup", &address, "monday"], 0);
-    let to = dir.path().join("backups/monday");
+    let to = place.path("backups/monday");
     assert_eq!(made["to"], to.to_str().unwrap());
     assert!(made["bytes"].as_u64().unwrap() > 500, "{made}");
     assert_eq!(client.ask("SET k0 later"), "OK");
     // Refuse a name that exists, and a path outside the backup directory.
     let error = json(&["backup", &address, "monday"], 6);
     assert!(error["error"]["what"].as_str().unwrap().contains("exists already"), "{error}");
-    for outside in ["../elsewhere", &path("elsewhere")] {
+    for outside in ["../elsewhere", &place.at("elsewhere")] {
         let error = json(&["backup", &address, outside], 6);
         assert!(error["error"]["what"].as_str().unwrap().contains("not below"), "{error}");
     }
-    assert!(!dir.path().join("elsewhere").exists());
+    assert!(!place.path("elsewhere").exists());
 
-    let restored = path("restored");
+    let restored = place.at("restored");
     let said = run(&["restore", to.to_str().unwrap(), &restored], 0);
     assert!(said.contains("500 rows") && said.contains("slotcask serve "), "{said}");
     assert_eq!(run(&["get", &restored, "keys", "k0"], 0), "0\n");
     // The backup is unchanged and can be restored again. A restore never overwrites a store.
     run(&["restore", to.to_str().unwrap(), &restored], 2);
-    run(&["restore", to.to_str().unwrap(), &path("again")], 0);
-    let copy = Server::start(&path("again"), &[]);
+    run(&["restore", to.to_str().unwrap(), &place.at("again")], 0);
+    let copy = Server::start(&place.at("again"), &[]);
     assert_eq!(copy.client().ask("GET k499"), "'499'");
     let error = json(&["backup", &copy.address.to_string(), "monday"], 6);
     assert!(error["error"]["what"].as_str().unwrap().contains("--backups"), "{error}");
@@ -113,9 +112,8 @@ fn a_served_store_is_backed_up_by_name_and_restored() {
 
 #[test]
 fn a_backup_that_is_damaged_or_unfinished_is_not_restored() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (db, backup, to) = (path("db"), path("backup"), path("to"));
+    let place = Place::new();
+    let (db, backup, to) = (place.at("db"), place.at("backup"), place.at("to"));
     run(
         &["create", &db, "--shards", "1", "--log-size", "16M", "--table", "t", "--kind", "cask"],
         0,
@@ -134,7 +132,7 @@ fn a_backup_that_is_damaged_or_unfinished_is_not_restored() {
     }
     let error = json(&["restore", &backup, &to], 3);
     assert!(error["error"]["what"].as_str().unwrap().contains("the backup is damaged"), "{error}");
-    assert!(!Path::new(&to).exists() && !Path::new(&path("to.unfinished")).exists());
+    assert!(!Path::new(&to).exists() && !Path::new(&place.at("to.unfinished")).exists());
 }
 
 fn files(dir: &Path) -> Vec<std::path::PathBuf> {

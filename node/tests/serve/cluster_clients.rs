@@ -190,7 +190,7 @@ fn after_a_new_leader_watches_go_on_and_exec_answers_nil() {
 #[test]
 fn a_backup_names_its_entry_and_its_restored_cluster_has_a_new_id() {
     let mut trio = Trio::unstarted();
-    let path = |name: &str| trio.place.path(name).to_str().unwrap().to_owned();
+    let path = |name: &str| trio.place.at(name);
     let (backups, backup, restored) = (path("backups"), path("backups/one"), path("db-3"));
     // The cluster begins with a store.
     run(&["create", &trio.db(1), "--table", "keys", "--kind", "cask"], 0);

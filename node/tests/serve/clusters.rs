@@ -86,7 +86,7 @@ impl Trio {
     }
 
     pub fn db(&self, at: usize) -> String {
-        self.place.path(&format!("db-{at}")).to_str().unwrap().to_owned()
+        self.place.at(&format!("db-{at}"))
     }
 
     pub fn start(&self, at: usize, listen: &str) -> Server {
@@ -339,7 +339,7 @@ fn a_member_that_has_lost_the_majority_says_so() {
 #[test]
 fn a_store_becomes_a_first_member_and_a_member_a_store() {
     let trio = Trio::unstarted();
-    let path = |name: &str| trio.place.path(name).to_str().unwrap().to_owned();
+    let path = |name: &str| trio.place.at(name);
     let [old, plain, first, second, third] = ["old", "plain", "db-0", "db-1", "db-2"].map(path);
     run(&["create", &old, "--table", "keys", "--kind", "cask"], 0);
     run(&["put", &old, "keys", "kept", "yes"], 0);

@@ -261,7 +261,12 @@ impl Place {
     }
 
     pub fn db(&self) -> String {
-        self.path("db").to_str().expect("temporary paths are UTF-8").to_owned()
+        self.at("db")
+    }
+
+    /// As `path`, in the form of an argument.
+    pub fn at(&self, name: &str) -> String {
+        self.path(name).to_str().expect("temporary paths are UTF-8").to_owned()
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -270,20 +275,18 @@ impl Place {
 
     /// Writes a file and returns its path.
     pub fn file(&self, name: &str, text: &str) -> String {
-        let path = self.path(name);
-        std::fs::write(&path, text).expect("the file can be written");
-        path.to_str().expect("temporary paths are UTF-8").to_owned()
+        std::fs::write(self.path(name), text).expect("the file can be written");
+        self.at(name)
     }
 }
 
-/// Starts a leader and a follower in the subdirectories `first` and `second` of `dir`. Both have the key `a` and accept
+/// Starts a leader and a follower in the subdirectories `first` and `second` of `place`. Both have the key `a` and accept
 /// followers. Also returns the leader's replication address.
-pub fn leader_and_follower(dir: &std::path::Path) -> (Server, Server, String) {
-    let path = |name: &str| dir.join(name).to_str().expect("temporary paths are UTF-8").to_owned();
-    let (leader, replicate) = crate::replicated::lead(&path("first"), "127.0.0.1:0", &[]);
+pub fn leader_and_follower(place: &Place) -> (Server, Server, String) {
+    let (leader, replicate) = crate::replicated::lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let options = ["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
-    let follower = Server::start(&path("second"), &options);
+    let follower = Server::start(&place.at("second"), &options);
     crate::replicated::await_answer(follower.address, "GET a", "'1'");
     (leader, follower, replicate)
 }

@@ -1,6 +1,6 @@
 //! `redis copy` brings chosen keys of a restored store back to a running server or cluster.
 
-use crate::archives::{options, refusal, text, uploaded};
+use crate::archives::{options, refusal, uploaded};
 use crate::clusters::Trio;
 use crate::common::{Place, Server, encode, json, run, slotcask};
 use crate::migration::{DESCRIBE, FILL, PATIENT, eval};
@@ -12,7 +12,7 @@ use std::time::Duration;
 #[test]
 fn chosen_keys_return_to_a_server() {
     let place = Place::new();
-    let (url, restored) = (text(&place, "archive"), text(&place, "restored"));
+    let (url, restored) = (place.at("archive"), place.at("restored"));
     let server = Server::start(&place.db(), &[&options(&url)[..], &PATIENT].concat());
     let (to, mut client) = (server.address.to_string(), server.client());
     eval(server.address, FILL);
@@ -83,7 +83,7 @@ fn a_refusal_names_a_rule_that_suffices() {
     }
     old.signal("TERM");
     assert!(old.ended().success());
-    let server = Server::start(&text(&place, "new"), &PATIENT);
+    let server = Server::start(&place.at("new"), &PATIENT);
     let (to, mut client) = (server.address.to_string(), server.client());
     // `Client::ask` turns each tilde into a space.
     let set_user = |rule: &str| {
@@ -171,7 +171,7 @@ impl Progress for Rival<'_> {
 #[test]
 fn neither_a_late_writer_nor_a_broken_copy_loses_a_value() {
     let place = Place::new();
-    let (server, dump) = (Server::start(&place.db(), &PATIENT), text(&place, "dump.rdb"));
+    let (server, dump) = (Server::start(&place.db(), &PATIENT), place.at("dump.rdb"));
     let mut client = server.client();
     eval(server.address, "for i = 1, 5000 do redis.call('rpush', 'long', 'item' .. i) end");
     assert_eq!(client.ask("SET short old"), "OK");
@@ -207,7 +207,7 @@ fn neither_a_late_writer_nor_a_broken_copy_loses_a_value() {
 
 /// Exports the keys of a server, and copies them back over a new value of `short`.
 fn copy_back(place: &Place, server: &Server, edit: fn(&[u8]) -> Edit) -> Result<Copied, Error> {
-    let (dump, mut options) = (text(place, "dump.rdb"), CopyOptions::default());
+    let (dump, mut options) = (place.at("dump.rdb"), CopyOptions::default());
     run(&["redis", "export", &server.address.to_string(), &dump], 0);
     options.replaces = true;
     let wire = Breaking(TcpStream::connect(server.address).unwrap(), usize::MAX, edit);

@@ -68,8 +68,7 @@ fn they_cost_nothing_but_themselves() {
 #[test]
 fn backups_and_copies_fail_only_while_the_damaged_record_is_live() {
     let place = Place::new();
-    let path = |name: &str| place.path(name).to_str().unwrap().to_owned();
-    let options = ["--value-cache", "0", "--backups", &path("backups")];
+    let options = ["--value-cache", "0", "--backups", &place.at("backups")];
     let (server, replicate) = lead(&place.db(), "127.0.0.1:0", &options);
     let (mut client, address) = (server.client(), server.address.to_string());
     for number in 10..30 {
@@ -83,7 +82,7 @@ fn backups_and_copies_fail_only_while_the_damaged_record_is_live() {
     let error = json(&["backup", &address, "refused"], 3);
     assert!(error["error"]["what"].as_str().unwrap().contains("\"key17\""), "{error}");
     assert!(run(&["status", &address], 0).contains("1 damaged record found"));
-    let follower = follow(&path("copy"), &replicate);
+    let follower = follow(&place.at("copy"), &replicate);
     wait_for("the follower to name the damage", || {
         let status = json(&["status", &follower.address.to_string()], 0);
         status["last_error"].as_str()?.contains("key17").then_some(())
@@ -91,7 +90,7 @@ fn backups_and_copies_fail_only_while_the_damaged_record_is_live() {
 
     assert_eq!(client.ask("DEL key17"), ":1");
     run(&["backup", &address, "mended"], 0);
-    let restored = Server::start(&path("backups/mended"), &[]);
+    let restored = Server::start(&place.at("backups/mended"), &[]);
     for copy in [&follower, &restored] {
         await_answer(copy.address, "DBSIZE", ":19");
         let mut client = copy.client();

@@ -110,8 +110,8 @@ fn a_new_key_is_announced_before_its_other_events() {
 
 #[test]
 fn a_follower_has_the_events_of_a_leader_without_subscribers() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, _) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place);
     run_script(&leader, &[&follower]);
 }
 

@@ -4,7 +4,6 @@
 use crate::addresses::free_address;
 use crate::common::{Client, Place, Server, encode, json, run, serve, slotcask};
 use crate::large_tables::refused;
-use crate::migration::path;
 use slotcask_rdb::{Item, Kind, PayloadWriter, Version};
 use std::collections::BTreeSet;
 
@@ -91,21 +90,18 @@ fn a_single_server_keeps_the_dates_of_its_clients() {
     ["XADD s 1-1 a b", "XGROUP CREATE s g 0", &claim]
         .into_iter()
         .for_each(|it| drop(client.ask(it)));
-    run(&["redis", "export", &server.address.to_string(), &path(&place, "live")], 0);
+    run(&["redis", "export", &server.address.to_string(), &place.at("live")], 0);
     stop(server);
     let shown = json(&["ttl", &place.db(), "keys", "k", "--at", &date_ms.to_string()], 0);
     assert_eq!(shown["deadline_ms"], date_ms);
-    run(&["redis", "export", &place.db(), &path(&place, "closed")], 0);
+    run(&["redis", "export", &place.db(), &place.at("closed")], 0);
     // The dates survive a restart, and the way through a dump to a store without a lead and back.
     for (dump, dir) in
         [(None, "db"), (Some("live"), "a"), (Some("closed"), "b"), (Some("live"), "db")]
     {
-        let server = Server::start(&path(&place, dir), &[]);
+        let server = Server::start(&place.at(dir), &[]);
         if let Some(dump) = dump {
-            json(
-                &["redis", "import", &path(&place, dump), &server.address.to_string(), "--flush"],
-                0,
-            );
+            json(&["redis", "import", &place.at(dump), &server.address.to_string(), "--flush"], 0);
         }
         [false, true].into_iter().for_each(|it| assert_dated(&mut server.client(), it, date_ms));
         // The entry was delivered 20 minutes ago.
@@ -124,7 +120,7 @@ fn a_follower_takes_the_time_of_its_leader_and_keeps_it_when_it_leads() {
     let leader = Server::start(&place.db(), &["--replicate", &replicate]);
     let other = free_address().to_string();
     let options = ["--leader-addr", &replicate, "--replicate", &other];
-    let follower = Server::start(&path(&place, "follower"), &options);
+    let follower = Server::start(&place.at("follower"), &options);
     crate::replicated::await_answer(follower.address, "GET k", "'v'");
     let date_ms = now_ms() + 600_000;
     assert_eq!(leader.client().ask(&format!("SET k dated PXAT {date_ms}")), "OK");
@@ -154,7 +150,7 @@ fn follow_and_lead_after_a_fast_clock(has_lost_write: bool) {
     assert_eq!(leader.client().ask("SET k v"), "OK");
     let other = free_address().to_string();
     let options = ["--leader-addr", &replicate, "--replicate", &other];
-    let successor = Server::start(&path(&place, "follower"), &options);
+    let successor = Server::start(&place.at("follower"), &options);
     crate::replicated::await_answer(successor.address, "GET k", "'v'");
     stop(leader);
     assert_eq!(successor.client().ask("REPLICAOF NO ONE"), "OK");
@@ -195,7 +191,7 @@ fn a_store_that_is_ahead_founds_a_cluster_only_if_nothing_would_expire_late() {
         let server = Server::start(&place.db(), &[]);
         assert!(!server.client().ask(line).starts_with('-'));
         stop(server);
-        let (db, to) = (place.db(), path(&place, "member"));
+        let (db, to) = (place.db(), place.at("member"));
         let (address, secret) =
             (free_address().to_string(), place.file("secret", "a secret that members share"));
         let member = ["--cluster", &address, "--cluster-secret-file", &secret];
@@ -215,7 +211,7 @@ fn a_store_that_is_ahead_founds_a_cluster_only_if_nothing_would_expire_late() {
 #[test]
 fn a_restored_store_that_is_ahead_founds_a_cluster_which_keeps_no_lead() {
     let place = ahead_with("2");
-    let (backup, member) = (path(&place, "backup"), path(&place, "member"));
+    let (backup, member) = (place.at("backup"), place.at("member"));
     run(&["backup", &place.db(), &backup], 0);
     let founded =
         slotcask(&["cluster", "reset", &backup, &member, "127.0.0.1:1"]).output().unwrap();
@@ -231,7 +227,7 @@ fn a_restored_store_that_is_ahead_founds_a_cluster_which_keeps_no_lead() {
 fn only_the_expiry_times_of_a_former_cluster_may_come_late_in_a_new_one() {
     let place = ahead();
     let [backup, member, left, again] =
-        ["backup", "member", "left", "again"].map(|it| path(&place, it));
+        ["backup", "member", "left", "again"].map(|it| place.at(it));
     run(&["ttl", &place.db(), "keys", "k", "--set", "600s"], 0);
     run(&["backup", &place.db(), &backup], 0);
     refused(slotcask(&["cluster", "reset", &backup, &member, "127.0.0.1:1"]), "3600 s late");

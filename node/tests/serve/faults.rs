@@ -1,7 +1,7 @@
 //! Faults between leader and follower. The status names the cause, retries are delayed, and other nodes are not
 //! affected.
 
-use crate::common::{Server, json, run, serve, slotcask, wait_for};
+use crate::common::{Place, Server, json, run, serve, slotcask, wait_for};
 use crate::replicated::{await_answer, follow, lead};
 use std::process::Command;
 
@@ -17,11 +17,10 @@ fn complaint(server: &Server, part: &str) -> serde_json::Value {
 
 #[test]
 fn a_leader_that_cannot_be_found_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     // A label of a host name has at most 63 characters, so the resolver refuses this one without a query.
     let unresolvable = format!("{}.invalid:7070", "a".repeat(64));
-    let follower = follow(&path("copy"), &unresolvable);
+    let follower = follow(&place.at("copy"), &unresolvable);
     let status = complaint(&follower, "cannot be reached");
     assert!(status["last_error"].as_str().unwrap().contains(&unresolvable), "{status}");
     let tries = status["shards"][0]["reconnects"].as_u64().unwrap();
@@ -31,11 +30,10 @@ fn a_leader_that_cannot_be_found_is_named() {
 
 #[test]
 fn a_port_in_use_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (_leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (_leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     for option in ["--replicate", "--metrics"] {
-        let output = serve(&path("second"), &[option, &replicate]).output().unwrap();
+        let output = serve(&place.at("second"), &[option, &replicate]).output().unwrap();
         let error = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(5), "{error}");
         assert!(error.contains(&replicate) && error.contains("another port"), "{error}");
@@ -44,16 +42,15 @@ fn a_port_in_use_is_named() {
 
 #[test]
 fn a_copy_of_another_store_is_refused_and_stays_as_it_is() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let good = follow(&path("good"), &replicate);
+    let good = follow(&place.at("good"), &replicate);
     await_answer(good.address, "GET a", "'1'");
-    let other = Server::start(&path("other"), &[]);
+    let other = Server::start(&place.at("other"), &[]);
     assert_eq!(other.client().ask("SET a other"), "OK");
     drop(other);
-    let other = follow(&path("other"), &replicate);
+    let other = follow(&place.at("other"), &replicate);
     let status = complaint(&other, "another one");
     assert_eq!(status["state"], "failed", "{status}");
     assert_eq!(other.client().ask("GET a"), "'other'");
@@ -63,26 +60,25 @@ fn a_copy_of_another_store_is_refused_and_stays_as_it_is() {
 
 #[test]
 fn a_wrong_secret_is_named_on_both_sides_and_never_shown() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     let (right, wrong) = ("the right secret, long enough", "a wrong secret, long enough");
     for (name, secret) in [("right", right), ("wrong", wrong)] {
-        std::fs::write(path(name), secret).unwrap();
+        std::fs::write(place.at(name), secret).unwrap();
     }
-    let secret = ["--secret-file", &path("right")];
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &secret);
-    let options = ["--leader-addr", &replicate, "--secret-file", &path("wrong")];
-    let follower = Server::start(&path("copy"), &options);
+    let secret = ["--secret-file", &place.at("right")];
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &secret);
+    let options = ["--leader-addr", &replicate, "--secret-file", &place.at("wrong")];
+    let follower = Server::start(&place.at("copy"), &options);
     let address = follower.address.to_string();
     let status = wait_for("the refusal", || {
-        let status = json(&["status", &address, "--secret-file", &path("wrong")], 0);
+        let status = json(&["status", &address, "--secret-file", &place.at("wrong")], 0);
         (!status["last_error"].is_null()).then_some(status)
     });
     let error = status["last_error"].as_str().unwrap();
     assert!(error.contains("secret") && !error.contains(wrong), "{status}");
     // A follower with the correct secret can connect.
-    let options = ["--leader-addr", &replicate, "--secret-file", &path("right")];
-    let good = Server::start(&path("good"), &options);
+    let options = ["--leader-addr", &replicate, "--secret-file", &place.at("right")];
+    let good = Server::start(&place.at("good"), &options);
     wait_for("a follower with the right secret", || {
         let address = good.address.to_string();
         let status = json(&["status", &address, secret[0], secret[1]], 0);
@@ -94,9 +90,8 @@ fn a_wrong_secret_is_named_on_both_sides_and_never_shown() {
 /// A limit on the file size of the follower has the same effect as a full disk.
 #[test]
 fn a_follower_without_room_says_so_and_goes_on_when_there_is_some() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (first, second) = (path("first"), path("second"));
+    let place = Place::new();
+    let (first, second) = (place.at("first"), place.at("second"));
     run(
         &[
             "create",
@@ -125,7 +120,7 @@ fn a_follower_without_room_says_so_and_goes_on_when_there_is_some() {
     assert_eq!(status["state"], "copying", "{status}");
     // The leader and its other clients are not affected.
     assert_eq!(leader.client().ask("SET a 2"), "OK");
-    let good = follow(&path("good"), &replicate);
+    let good = follow(&place.at("good"), &replicate);
     await_answer(good.address, "GET a", "'2'");
     drop(full);
     let again = follow(&second, &replicate);

@@ -120,7 +120,7 @@ fn fields_expire_in_a_cluster_and_after_the_loss_of_its_leader() {
 #[test]
 fn a_follower_without_its_leader_hides_expired_fields() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let mut client = leader.client();
     fill(&mut client, "some", "PX 1500", 200);
     fill(&mut client, "all", "PX 1500", 200);
@@ -212,7 +212,7 @@ fn only_an_expiring_field_sets_the_feature_and_a_reshard_keeps_its_timer() {
     let server = Server::start(&place.db(), &[]);
     (0..9).for_each(|at| fill(&mut server.client(), &at.to_string(), "PX 700", 1));
     stop(server);
-    let copy = place.path("copy").to_str().unwrap().to_owned();
+    let copy = place.at("copy");
     run(&["reshard", &place.db(), &copy, "--shards", "4"], 0);
     assert!(has_feature(&copy));
     let server = Server::start(&copy, &[]);
@@ -224,12 +224,12 @@ fn only_an_expiring_field_sets_the_feature_and_a_reshard_keeps_its_timer() {
 #[test]
 fn exports_and_copies_keep_the_times_and_need_a_newer_version_only_for_them() {
     let place = Place::new();
-    let path = |name: &str| place.path(name).to_str().unwrap().to_owned();
-    let (source, target) = (Server::start(&place.db(), &[]), Server::start(&path("target"), &[]));
+    let (source, target) =
+        (Server::start(&place.db(), &[]), Server::start(&place.at("target"), &[]));
     let (from, to) = (source.address.to_string(), target.address.to_string());
     let export = |name: &str, version| {
-        run(&["redis", "export", &from, &path(name), "--rdb-version", version], 0);
-        assert!(std::fs::read(path(name)).unwrap().starts_with(name.as_bytes()), "{name}");
+        run(&["redis", "export", &from, &place.at(name), "--rdb-version", version], 0);
+        assert!(std::fs::read(place.at(name)).unwrap().starts_with(name.as_bytes()), "{name}");
     };
     play(&mut source.client(), "HSETEX h EX 9999 FIELDS 1 a 1 => :1 \n HSET h a 2 => :0");
     export("REDIS0011", "11");
@@ -238,11 +238,11 @@ fn exports_and_copies_keep_the_times_and_need_a_newer_version_only_for_them() {
         "HPEXPIRETIME h FIELDS 2 a 199 => [:-1 :4000000000001] \n HLEN h => :201 \n DEL h => :1";
     for (name, version) in [("REDIS0012", "11"), ("VALKEY080", "80")] {
         export(name, version);
-        run(&["redis", "import", &path(name), &to], 0);
+        run(&["redis", "import", &place.at(name), &to], 0);
         play(&mut target.client(), copied);
     }
     assert!(source.client().ask("SLOTCASK.EXPORT 10").contains("version 12"));
-    run(&["redis", "export", &from, &path("old"), "--rdb-version", "10"], 2);
+    run(&["redis", "export", &from, &place.at("old"), "--rdb-version", "10"], 2);
     stop(source);
     run(&["redis", "copy", &place.db(), &to, "--match", "*"], 0);
     play(&mut target.client(), copied);

@@ -74,7 +74,7 @@ fn only_an_answer_is_healthy() {
 #[test]
 fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
     let place = Place::new();
-    let (leader, follower, replicate) = leader_and_follower(&place.path(""));
+    let (leader, follower, replicate) = leader_and_follower(&place);
     let lose = |follower: Server| {
         let is_listed = || {
             await_verdict(&leader, "healthy")["servers"][1]["address"]
@@ -111,7 +111,7 @@ fn a_restarted_leader_misses_its_follower() {
 #[test]
 fn a_new_leader_misses_the_follower_that_its_predecessor_has_lost() {
     let place = Place::new();
-    let (old, new, replicate) = leader_and_follower(&place.path(""));
+    let (old, new, replicate) = leader_and_follower(&place);
     let follow = |listen: &str, leader: &str| {
         Server::start(&place.db(), &["--listen", listen, "--leader-addr", leader])
     };

@@ -1,7 +1,7 @@
 //! An import lists, skips and chooses keys, reads append-only files, and shares its target with other imports.
 
 use crate::common::{Client, Place, Server, encode, json, slotcask, wait_for};
-use crate::migration::{complaint, dump_with, following_with, path};
+use crate::migration::{complaint, dump_with, following_with};
 use crate::replies::Redis;
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ fn a_dry_run_lists_all_that_an_import_can_skip() {
     ];
     let file = dump_with(&place, "dump", &parts.concat());
     assert_eq!(server.client().ask("SET old 1"), "OK");
-    for to in [&to, &path(&place, "new")] {
+    for to in [&to, &place.at("new")] {
         let dry = json(&words(&file, to, "--dry-run --flush"), 1);
         assert_eq!(["keys", "unsupported", "functions"].map(|it| dry[it].clone()), [2, 4, 1]);
         assert_eq!(dry["sample"][0]["key"], "j\x1b\n");
@@ -80,7 +80,7 @@ fn a_log_decides_which_keys_have_expired() {
     .concat();
     let write = |name, parts: &[&[u8]]| std::fs::write(place.path(name), parts.concat()).unwrap();
     let import = |from, code| {
-        let text = complaint(&words(&path(&place, from), &to, "--flush"), code);
+        let text = complaint(&words(&place.at(from), &to, "--flush"), code);
         assert_eq!(
             ask(server.client(), "MGET k gone late,TTL k,PEXPIRETIME late"),
             "['2' nil '2'] :-1 :4000000000000"
@@ -100,7 +100,7 @@ fn a_log_decides_which_keys_have_expired() {
         write("single.aof", &[start, &first, &log("SELECT 0"), &last]);
         import("single.aof", 0);
     }
-    assert!(complaint(&words(&path(&place, ""), &to, "--merge"), 2).contains("redis copy"));
+    assert!(complaint(&words(&place.at(""), &to, "--merge"), 2).contains("redis copy"));
     write("two", &[&last, b"\0", &last]);
     assert!(
         import("", 3).contains(&format!("two is damaged or truncated after byte {}", last.len()))
@@ -116,7 +116,7 @@ fn a_log_decides_which_keys_have_expired() {
 #[test]
 fn a_write_across_the_selection_is_exact_or_refused() {
     let (place, server, to) = target();
-    let file = path(&place, "log");
+    let file = place.at("log");
     let write = |lines: &str| {
         std::fs::write(
             &file,
@@ -170,11 +170,11 @@ fn fields_keep_or_lose_their_times() {
     let writes = log(
         "HPEXPIREAT h 4000000000000 FIELDS 1 a GT,HSETEX h KEEPTTL FIELDS 1 a 3,HSETEX h PXAT 9 FIELDS 1 c 4,RENAME h i",
     );
-    let file = path(&place, "log");
+    let file = place.at("log");
     std::fs::write(&file, [base, writes].concat()).unwrap();
     let drops = "--flush --drop-field-expiry";
     for options in ["--flush", drops] {
-        assert_eq!(json(&words(&path(&place, "dump"), &to, options), 0)["keys"], 0);
+        assert_eq!(json(&words(&place.at("dump"), &to, options), 0)["keys"], 0);
     }
     json(&words(&file, &to, "--flush"), 0);
     assert!(complaint(&words(&file, &to, drops), 2).contains("expired fields would return"));
@@ -191,7 +191,7 @@ fn fields_keep_or_lose_their_times() {
 #[test]
 fn a_conditional_write_replaces_a_refused_key() {
     let (place, server, to) = target();
-    let file = path(&place, "log");
+    let file = place.at("log");
     for (line, expected) in [
         ("SET k b XX", "'bc'"),
         ("SET k XX xx GET PXAT 4000000000000", "'XXc'"),
@@ -214,7 +214,7 @@ fn a_conditional_write_replaces_a_refused_key() {
 fn a_dry_run_lists_a_write_whose_elements_exceed_a_row_together() {
     let place = Place::new();
     let (server, _follower) = crate::several_shards::beside_older_follower(&place.db());
-    let (file, to, half) = (path(&place, "log"), server.address.to_string(), "v".repeat(40_000));
+    let (file, to, half) = (place.at("log"), server.address.to_string(), "v".repeat(40_000));
     let lines = format!(
         "RPUSH l a{half} b{half},XADD x 1 a {half} b {half},ZADD z 1 a{half} 2 b{half},SADD s {half}"
     );
@@ -234,7 +234,7 @@ fn an_inexact_replay_and_a_newer_dump_get_warnings() {
     let dump = std::fs::File::open(place.file("dump.rdb", "REDIS")).unwrap();
     dump.set_modified(dump.metadata().unwrap().modified().unwrap() + Duration::from_secs(3))
         .unwrap();
-    let text = complaint(&words(&path(&place, ""), &to, "--flush"), 0);
+    let text = complaint(&words(&place.at(""), &to, "--flush"), 0);
     for warning in ["dump.rdb is newer", "equal weights", "with ACKED", "equal distances"] {
         assert!(text.contains(warning), "{warning}: {text}");
     }
@@ -265,7 +265,7 @@ fn a_followed_replica_without_its_primary_gets_a_warning() {
 #[test]
 fn a_log_is_never_merged_and_ignores_its_neighbours() {
     let (place, _server, to) = target();
-    let [file, other] = ["a.aof", "b.aof"].map(|it| path(&place, it));
+    let [file, other] = ["a.aof", "b.aof"].map(|it| place.at(it));
     for name in [&file, &other] {
         std::fs::write(name, log("FLUSHALL,SET k 1")).unwrap();
     }

@@ -2,7 +2,7 @@
 
 use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, encode, json, serve, slotcask, wait_for};
-use crate::migration::{complaint, dump_with, following_with, path};
+use crate::migration::{complaint, dump_with, following_with};
 use crate::replicated::await_answer;
 use crate::replies::Redis;
 use std::time::{Duration, Instant};
@@ -151,7 +151,7 @@ fn a_dry_run_fails_if_the_source_cannot_be_followed() {
 fn a_strict_import_fails_at_a_warning() {
     let place = Place::new();
     let server = Server::start(&place.db(), &[]);
-    let (file, to) = (path(&place, "log"), server.address.to_string());
+    let (file, to) = (place.at("log"), server.address.to_string());
     assert_eq!(server.client().ask("SET old 1"), "OK");
     let sort = "SORT l BY w* ALPHA STORE s";
     let inexact = encode(&Vec::from_iter(sort.split(' ').map(str::as_bytes)));
@@ -174,7 +174,7 @@ fn a_strict_import_fails_at_a_warning() {
 #[test]
 fn a_dash_is_a_stream_or_is_refused_and_an_address_is_no_directory() {
     let place = Place::new();
-    let server = Server::start(&path(&place, "served"), &[]);
+    let server = Server::start(&place.at("served"), &[]);
     let (here, at) = (place.path("here"), server.address.to_string());
     std::fs::create_dir(&here).unwrap();
     let output = |line: &str, code| {

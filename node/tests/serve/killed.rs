@@ -1,7 +1,9 @@
 //! Leader and follower are killed repeatedly under load. No acknowledged write is lost, and the follower catches up
 //! each time. For a long run, use `SLOTCASK_TEST_KILLS=10` and `SLOTCASK_TEST_ROWS=1000000`.
 
-use crate::common::{Client, PATIENCE, Server, encode, json, run, slotcask, times, wait_for};
+use crate::common::{
+    Client, PATIENCE, Place, Server, encode, json, run, slotcask, times, wait_for,
+};
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -71,9 +73,8 @@ fn caught_up(address: SocketAddr) {
 
 #[test]
 fn either_is_killed_under_load() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (first, second) = (path("first"), path("second"));
+    let place = Place::new();
+    let (first, second) = (place.at("first"), place.at("second"));
     let start = ["--replicate", "127.0.0.1:0"];
     let mut leader = Server::start(&first, &start);
     let address = leader.address;
@@ -127,15 +128,14 @@ fn either_is_killed_under_load() {
 
 #[test]
 fn a_follower_gets_a_store_that_was_loaded() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     let count = times("SLOTCASK_TEST_ROWS", 20_000);
     let mut rows = String::new();
     (0..count).for_each(|row| writeln!(rows, "key-{row}\tvalue of {row}").unwrap());
-    std::fs::write(path("rows.tsv"), rows).unwrap();
-    run(&["load", &path("first"), "keys", &path("rows.tsv"), "--kind", "cask"], 0);
-    let (leader, replicate) = crate::replicated::lead(&path("first"), "127.0.0.1:0", &[]);
-    let follower = crate::replicated::follow(&path("second"), &replicate);
+    std::fs::write(place.at("rows.tsv"), rows).unwrap();
+    run(&["load", &place.at("first"), "keys", &place.at("rows.tsv"), "--kind", "cask"], 0);
+    let (leader, replicate) = crate::replicated::lead(&place.at("first"), "127.0.0.1:0", &[]);
+    let follower = crate::replicated::follow(&place.at("second"), &replicate);
     let size = format!(":{count}");
     crate::replicated::await_answer(follower.address, "DBSIZE", &size);
     assert_eq!(leader.client().ask("DBSIZE"), size);

@@ -272,7 +272,7 @@ fn eviction_keeps_its_share_of_more_keys_than_one_look_covers() {
 #[test]
 fn a_read_of_one_key_never_sees_the_middle_of_a_script() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let script = "EVAL for~i=1,200~do~redis.call('set','a',i)~end~redis.call('set','a',1) 0";
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -314,7 +314,7 @@ fn a_leader_runs_a_build_only_for_the_first_request() {
 #[test]
 fn a_follower_has_the_values_and_the_sweeps() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let mut client = leader.client();
     client.ask("SELECT 3");
     fill(&mut client, 2000);

@@ -152,7 +152,7 @@ fn a_connection_stays_when_the_store_has_been_opened() {
 #[test]
 fn a_connection_stays_when_a_follower_gets_its_copy() {
     let place = Place::new();
-    let copy = place.path("copy").to_str().unwrap().to_owned();
+    let copy = place.at("copy");
     let follower = Server::start(&copy, &["--leader-addr", "127.0.0.1:1"]);
     let mut client = follower.client();
     assert!(client.ask("GET a").starts_with("-LOADING "));

@@ -68,10 +68,6 @@ fn filled(place: &Place) -> Option<Redis> {
     Some(redis)
 }
 
-pub fn path(place: &Place, name: &str) -> String {
-    place.path(name).to_str().unwrap().to_owned()
-}
-
 /// Runs the binary, asserts its exit code, and returns standard error.
 #[track_caller]
 pub fn complaint(arguments: &[&str], code: i32) -> String {
@@ -111,7 +107,7 @@ fn a_dump_goes_into_a_directory_and_back_to_redis() {
     let Some(redis) = filled(&place) else { return };
     let expected = eval(redis.address, DESCRIBE);
     assert_eq!(Client::to(redis.address).ask("SAVE"), "OK");
-    let imported = json(&["redis", "import", &path(&place, "redis/dump.rdb"), &place.db()], 0);
+    let imported = json(&["redis", "import", &place.at("redis/dump.rdb"), &place.db()], 0);
     assert_eq!(imported["keys"], 17);
     std::fs::create_dir(other.path("redis")).unwrap();
     let dump = path(&other, "redis/dump.rdb");
@@ -149,7 +145,7 @@ fn a_server_without_psync_goes_through_a_cluster_and_its_export() {
     ];
     assert!(complaint(&[&import[..], &["--follow"]].concat(), 2).contains("refused PSYNC"));
     assert!(complaint(&import, 0).contains("one by one"));
-    let (dump, server) = (path(&place, "out.rdb"), Server::start(&place.db(), &PATIENT));
+    let (dump, server) = (place.at("out.rdb"), Server::start(&place.db(), &PATIENT));
     run(&["redis", "export", &member, &dump], 0);
     run(&["redis", "import", &dump, &server.address.to_string()], 0);
     assert_eq!(eval(server.address, DESCRIBE), eval(redis.address, DESCRIBE));
@@ -231,8 +227,8 @@ fn payloads_go_in_both_directions() {
 #[test]
 fn bad_dumps_and_wrong_targets_change_nothing() {
     let place = Place::new();
-    let (leader, follower, _) = crate::common::leader_and_follower(&place.path(""));
-    let (to, file) = (leader.address.to_string(), path(&place, "dump.rdb"));
+    let (leader, follower, _) = crate::common::leader_and_follower(&place);
+    let (to, file) = (leader.address.to_string(), place.at("dump.rdb"));
     let write = |keys: &[u8]| {
         std::fs::write(&file, [b"REDIS0011\x00\x01b\x01v", keys, b"\xff", &[0; 8]].concat())
             .unwrap();
@@ -309,8 +305,7 @@ fn an_export_warns_of_entries_that_crash_newer_servers() {
     let fill = "for _, len in ipairs{123, 16377, 16378, 16379, 2097145, 2097146, 2097147} do \
         redis.call('xadd', 's' .. len, '7-1', 'f', string.rep('x', len)) end";
     eval(server.address, fill);
-    let text =
-        complaint(&["redis", "export", &server.address.to_string(), &path(&place, "out")], 0);
+    let text = complaint(&["redis", "export", &server.address.to_string(), &place.at("out")], 0);
     assert_eq!(text.matches("crash on").count(), 2, "{text}");
     for len in [16_378, 2_097_146] {
         assert!(text.contains(&format!("s{len}\" of database 0: its entry 7-1")), "{text}");
@@ -333,10 +328,10 @@ fn dump_of(code: u8, head: &[u8], lens: &[usize]) -> Vec<u8> {
 fn a_value_that_the_target_would_refuse_flushes_nothing() {
     const MIB: usize = 1 << 20;
     let place = Place::new();
-    let file = path(&place, "dump.rdb");
-    let (four, _follower) = crate::several_shards::beside_older_follower(&path(&place, "four"));
+    let file = place.at("dump.rdb");
+    let (four, _follower) = crate::several_shards::beside_older_follower(&place.at("four"));
     let one = Server::start(&place.db(), &[]);
-    let strict = Server::start(&path(&place, "strict"), &["--request-max", "1MiB"]);
+    let strict = Server::start(&place.at("strict"), &["--request-max", "1MiB"]);
     let import = |server: &Server, dump: Vec<u8>, code: i32| {
         for line in ["FLUSHALL", "SET old 1"] {
             assert_eq!(server.client().ask(line), "OK");
@@ -361,10 +356,10 @@ fn a_value_that_the_target_would_refuse_flushes_nothing() {
 #[test]
 fn the_directory_of_a_running_server_gets_advice_to_name_its_address() {
     let place = Place::new();
-    let (_server, file) = (Server::start(&place.db(), &[]), path(&place, "dump.rdb"));
+    let (_server, file) = (Server::start(&place.db(), &[]), place.at("dump.rdb"));
     std::fs::write(&file, dump_of(0, &[], &[2])).unwrap();
     for [verb, from, to] in
-        [["import", &file, &place.db()], ["export", &place.db(), &path(&place, "out")]]
+        [["import", &file, &place.db()], ["export", &place.db(), &place.at("out")]]
     {
         let text = complaint(&["redis", verb, from, to, "--wait", "0"], 5);
         assert!(text.contains("name its address"), "{text}");
@@ -374,9 +369,9 @@ fn the_directory_of_a_running_server_gets_advice_to_name_its_address() {
 #[test]
 fn the_directory_of_a_member_gets_advice_to_name_an_address() {
     let trio = Trio::new();
-    let (db, file) = (trio.db(0), path(&trio.place, "dump.rdb"));
+    let (db, file) = (trio.db(0), trio.place.at("dump.rdb"));
     std::fs::write(&file, dump_of(0, &[], &[2])).unwrap();
-    for [verb, from, to] in [["import", &file, &db], ["export", &db, &path(&trio.place, "out")]] {
+    for [verb, from, to] in [["import", &file, &db], ["export", &db, &trio.place.at("out")]] {
         let text = complaint(&["redis", verb, from, to], 2);
         assert!(text.contains("name a member's address"), "{text}");
     }
@@ -385,7 +380,7 @@ fn the_directory_of_a_member_gets_advice_to_name_an_address() {
 /// Writes a dump of Redis 8.10 without a checksum, and returns its path.
 pub fn dump_with(place: &Place, name: &str, content: &[u8]) -> String {
     std::fs::write(place.path(name), [b"REDIS0015", content, b"\xff", &[0; 8]].concat()).unwrap();
-    path(place, name)
+    place.at(name)
 }
 
 /// The bytes follow the source of Redis, and come from no server.
@@ -430,7 +425,7 @@ fn an_import_names_the_writes_that_it_lacks() {
     let (mut client, server) = (Client::to(redis.address), Server::start(&other.db(), &[]));
     let import = |from: &str, code| {
         complaint(
-            &["redis", "import", &path(&place, from), &server.address.to_string(), "--flush"],
+            &["redis", "import", &place.at(from), &server.address.to_string(), "--flush"],
             code,
         )
     };
@@ -458,16 +453,16 @@ fn an_import_names_the_writes_that_it_lacks() {
 #[test]
 fn unix_sockets_serve_as_source_and_target() {
     let places = [Place::new(), Place::new()];
-    let [from, to] = places.each_ref().map(|place| path(place, "socket"));
+    let [from, to] = places.each_ref().map(|place| place.at("socket"));
     let servers =
         places.each_ref().map(|it| Server::start(&it.db(), &["--unixsocket", &path(it, "socket")]));
     assert_eq!(servers[0].client().ask("SET a 1"), "OK");
     assert_eq!(json(&["redis", "import", &from, &to], 0)["keys"], 1);
-    assert_eq!(json(&["redis", "export", &to, &path(&places[1], "dump")], 0)["keys"], 1);
+    assert_eq!(json(&["redis", "export", &to, &places[1].at("dump")], 0)["keys"], 1);
     let import = |from: &str| json(&["redis", "import", from, &to, "--flush"], 0);
     let warnings = &import(&format!("unix://{from}"))["warnings"];
     assert!(warnings[0].as_str().unwrap().contains("one by one") && warnings[1].is_null());
-    let dump = path(&places[1], "dump");
+    let dump = places[1].at("dump");
     std::fs::File::open(&dump).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     places[1].file("appendonly.aof", "*");
     assert!(import(&dump)["warnings"][0].as_str().unwrap().contains("is newer"));

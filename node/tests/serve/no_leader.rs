@@ -1,16 +1,15 @@
 //! One server has a copy but no leader, and the other follows that copy. Neither accepts writes, and both report why.
 
-use crate::common::{Server, json, run, wait_for};
+use crate::common::{Place, Server, json, run, wait_for};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
 
 #[test]
 fn servers_that_wait_for_each_other_are_not_ready_and_can_be_mended() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (mut leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (mut leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let mut follower = follow(&path("second"), &replicate);
+    let mut follower = follow(&place.at("second"), &replicate);
     await_answer(follower.address, "GET a", "'1'");
     for server in [&mut leader, &mut follower] {
         server.signal("TERM");
@@ -18,11 +17,11 @@ fn servers_that_wait_for_each_other_are_not_ready_and_can_be_mended() {
     }
 
     let open = ["--replicate", "127.0.0.1:0", "--metrics", "127.0.0.1:0"];
-    let mut copy = Server::start(&path("second"), &open);
+    let mut copy = Server::start(&place.at("second"), &open);
     let address = copy.address.to_string();
     let listens = json(&["status", &address], 0)["replicate"].as_str().unwrap().to_owned();
     let options = [&["--leader-addr", &listens][..], &open].concat();
-    let mut former = Server::start(&path("first"), &options);
+    let mut former = Server::start(&place.at("first"), &options);
     for (server, reason) in
         [(&mut copy, "without a leader"), (&mut former, "has no leader, or has not reached it")]
     {

@@ -80,12 +80,11 @@ fn the_pages_are_ready_before_the_server_announces_itself() {
 #[test]
 fn every_sample_has_a_type_and_a_help_text() {
     let place = Place::new();
-    let path = |name: &str| place.path(name).to_str().unwrap().to_owned();
-    let pages = ["--metrics", "127.0.0.1:0", "--backups", &path("backups")];
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[]);
+    let pages = ["--metrics", "127.0.0.1:0", "--backups", &place.at("backups")];
+    let (leader, replicate) = lead(&place.at("leader"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let mut follower =
-        Server::start(&path("copy"), &[&pages[..], &["--leader-addr", &replicate]].concat());
+        Server::start(&place.at("copy"), &[&pages[..], &["--leader-addr", &replicate]].concat());
     let address = pages_of(&mut follower);
     await_answer(follower.address, "GET a", "'1'");
     let metrics = get(&address, "/metrics");
@@ -112,11 +111,10 @@ fn every_sample_has_a_type_and_a_help_text() {
 #[test]
 fn counters_go_on_after_a_promotion() {
     let place = Place::new();
-    let path = |name: &str| place.path(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[]);
+    let (leader, replicate) = lead(&place.at("leader"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let options = ["--metrics", "127.0.0.1:0", "--leader-addr", &replicate];
-    let mut follower = Server::start(&path("copy"), &options);
+    let mut follower = Server::start(&place.at("copy"), &options);
     let address = pages_of(&mut follower);
     await_answer(follower.address, "GET a", "'1'");
     let mut client = follower.client();

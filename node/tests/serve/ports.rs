@@ -1,15 +1,14 @@
 //! A server has three ports. A connection to the wrong one gets an error that identifies the port.
 
-use crate::common::{Server, json, leader_and_follower, wait_for};
+use crate::common::{Place, Server, json, leader_and_follower, wait_for};
 use crate::replicated::{await_answer, lead};
 use std::io::BufRead;
 
 #[test]
 fn a_port_that_was_not_meant_says_what_it_is_for() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("db"), "127.0.0.1:0", &[]);
-    let mut watched = Server::start(&path("watched"), &["--metrics", "127.0.0.1:0"]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("db"), "127.0.0.1:0", &[]);
+    let mut watched = Server::start(&place.at("watched"), &["--metrics", "127.0.0.1:0"]);
     let mut line = String::new();
     watched.output.read_line(&mut line).unwrap();
     let metrics = line.trim().strip_prefix("metrics on http://").unwrap();
@@ -17,7 +16,7 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
 
     let clients = leader.address.to_string();
     for (address, option) in [(clients.as_str(), "--listen"), (metrics, "--metrics")] {
-        let follower = Server::start(&path(option), &["--leader-addr", address]);
+        let follower = Server::start(&place.at(option), &["--leader-addr", address]);
         let error = wait_for("the follower to say why it has no leader", || {
             let status = json(&["status", &follower.address.to_string()], 0);
             status["last_error"].as_str().map(str::to_owned)
@@ -27,7 +26,7 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
         }
     }
     // As in Redis, the `REPLICAOF` command itself succeeds.
-    let turned = Server::start(&path("turned"), &[]);
+    let turned = Server::start(&place.at("turned"), &[]);
     let (host, port) = metrics.rsplit_once(':').unwrap();
     await_answer(turned.address, &format!("REPLICAOF {host} {port}"), "OK");
     wait_for("the cause to be named", || {
@@ -44,12 +43,11 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
 
 #[test]
 fn a_follower_says_where_its_own_followers_connect() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let options = ["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
-    let mut follower = Server::start(&path("second"), &options);
+    let mut follower = Server::start(&place.at("second"), &options);
     let mut line = String::new();
     follower.output.read_line(&mut line).unwrap();
     let address = line.trim().strip_prefix("followers connect to ").expect("the second line");
@@ -60,12 +58,11 @@ fn a_follower_says_where_its_own_followers_connect() {
 /// `ROLE` and `INFO` report the client port, so Redis tools pass that port to `REPLICAOF`.
 #[test]
 fn replicaof_takes_the_port_for_clients() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, follower, replicate) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, replicate) = leader_and_follower(&place);
     let replicaof = |server: &Server| format!("REPLICAOF 127.0.0.1 {}", server.address.port());
     assert!(follower.client().ask(&replicaof(&leader)).starts_with("OK Already connected"));
-    let alone = Server::start(&path("alone"), &[]);
+    let alone = Server::start(&place.at("alone"), &[]);
     let refused = follower.client().ask(&replicaof(&alone));
     assert!(refused.starts_with("-ERR ") && refused.contains("--replicate"), "{refused}");
     let refused = leader.client().ask(&replicaof(&follower));
@@ -73,7 +70,7 @@ fn replicaof_takes_the_port_for_clients() {
     assert_eq!(json(&["status", &follower.address.to_string()], 0)["leader"], *replicate);
 
     // Test both without and with an existing copy.
-    let third = Server::start(&path("third"), &["--leader-addr", &alone.address.to_string()]);
+    let third = Server::start(&place.at("third"), &["--leader-addr", &alone.address.to_string()]);
     for (number, to) in [&follower, &leader].into_iter().enumerate() {
         assert_eq!(third.client().ask(&replicaof(to)), "OK");
         assert_eq!(leader.client().ask(&format!("SET b {number}")), "OK");

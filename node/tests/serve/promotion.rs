@@ -1,7 +1,7 @@
 //! A leader fails, and its follower is promoted. The former leader returns as a follower, and keeps the records that
 //! only it had in a separate store.
 
-use crate::common::{Server, json, leader_and_follower, run, wait_for};
+use crate::common::{Place, Server, json, leader_and_follower, run, wait_for};
 use crate::replicated::{await_answer, follow, lead};
 use crate::unknown_lag::Relay;
 use std::path::{Path, PathBuf};
@@ -17,9 +17,8 @@ fn aside(dir: &str) -> Vec<PathBuf> {
 
 #[test]
 fn a_former_leader_heals_and_keeps_its_own_writes() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (first, second) = (path("first"), path("second"));
+    let place = Place::new();
+    let (first, second) = (place.at("first"), place.at("second"));
     let (leader, replicate) = lead(&first, "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET shared 1"), "OK");
@@ -80,15 +79,14 @@ fn own_writes_are_in(kept: &Path) {
 
 #[test]
 fn a_served_follower_is_promoted_through_its_port() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, follower, replicate) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, replicate) = leader_and_follower(&place);
     let address = follower.address.to_string();
     run(&["promote", &leader.address.to_string()], 2);
     // A leader that was killed may have acknowledged writes that it had not sent.
     drop(leader);
     run(&["promote", &address], 1);
-    let (mut leader, _) = lead(&path("first"), &replicate, &[]);
+    let (mut leader, _) = lead(&place.at("first"), &replicate, &[]);
     await_no_loss(&address);
     leader.signal("TERM");
     assert_eq!(leader.ended().code(), Some(0));
@@ -97,7 +95,7 @@ fn a_served_follower_is_promoted_through_its_port() {
     let replicate = promoted["replicate"].as_str().expect("others can follow it").to_owned();
     assert_eq!(follower.client().ask("SET a 2"), "OK");
     // The former leader returns as a follower of the new one.
-    let old = follow(&path("first"), &replicate);
+    let old = follow(&place.at("first"), &replicate);
     await_answer(old.address, "GET a", "'2'");
     wait_for("the leader to see it", || {
         let status = json(&["status", &address], 0);
@@ -114,14 +112,13 @@ fn await_no_loss(address: &str) {
 /// The follower's connections end as if the leader had closed them, but the leader keeps accepting writes.
 #[test]
 fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let backups = path("backups");
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let backups = place.at("backups");
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let relay = Relay::to(&replicate);
     let options = ["--leader-addr", &relay.address, "--backups", &backups];
-    let follower = Server::start(&path("second"), &options);
+    let follower = Server::start(&place.at("second"), &options);
     await_answer(follower.address, "GET a", "'1'");
     let address = follower.address.to_string();
     await_no_loss(&address);
@@ -146,14 +143,13 @@ fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
 /// leader.
 #[test]
 fn a_promotion_takes_what_another_follower_has() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("leader"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let options = ["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
-    let mut late = Server::start(&path("late"), &options);
+    let mut late = Server::start(&place.at("late"), &options);
     await_answer(late.address, "GET a", "'1'");
-    let ahead = Server::start(&path("ahead"), &options);
+    let ahead = Server::start(&place.at("ahead"), &options);
     await_answer(ahead.address, "GET a", "'1'");
     late.signal("TERM");
     assert_eq!(late.ended().code(), Some(0));
@@ -161,7 +157,7 @@ fn a_promotion_takes_what_another_follower_has() {
     await_answer(ahead.address, "GET a", "'2'");
     drop(leader);
 
-    let late = Server::start(&path("late"), &options);
+    let late = Server::start(&place.at("late"), &options);
     await_answer(late.address, "GET a", "'1'");
     let address = late.address.to_string();
     let status = json(&["status", &ahead.address.to_string()], 0);

@@ -20,8 +20,8 @@ fn has_feature(dir: impl AsRef<Path>) -> bool {
 #[test]
 fn the_feature_comes_with_the_first_new_type_and_reaches_every_copy() {
     let place = Place::new();
-    let path = |name| place.path(name).to_str().unwrap().to_owned();
-    let (mut leader, follower, replicate) = leader_and_follower(&place.path(""));
+    let path = |name| place.at(name);
+    let (mut leader, follower, replicate) = leader_and_follower(&place);
     let mut client = leader.client();
     assert_eq!([client.ask("RPUSH l a"), client.ask("HGET h f")], [":1", "nil"]);
     await_answer(follower.address, "LLEN l", ":1");

@@ -1,6 +1,6 @@
 //! A leader and its follower in two processes.
 
-use crate::common::{Client, PATIENCE, Server, serve, wait_for};
+use crate::common::{Client, PATIENCE, Place, Server, serve, wait_for};
 use std::io::BufRead;
 use std::net::SocketAddr;
 
@@ -34,9 +34,8 @@ pub fn await_answer(address: SocketAddr, command: &str, expected: &str) {
 
 #[test]
 fn either_may_be_killed_and_the_follower_may_lead() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (first, second) = (path("first"), path("second"));
+    let place = Place::new();
+    let (first, second) = (place.at("first"), place.at("second"));
     let (leader, address) = lead(&first, "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
@@ -68,10 +67,9 @@ fn either_may_be_killed_and_the_follower_may_lead() {
 
 #[test]
 fn writes_are_answered_when_followers_have_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     let options = ["--sync-replicas", "1", "--replica-timeout", "200ms"];
-    let (leader, address) = lead(&path("first"), "127.0.0.1:0", &options);
+    let (leader, address) = lead(&place.at("first"), "127.0.0.1:0", &options);
     // One error for all commands of a transaction.
     let mut client = leader.client();
     let mut transact = |commands: &[&str]| {
@@ -89,7 +87,7 @@ fn writes_are_answered_when_followers_have_them() {
         .extend(["INCR a", "DEL a", "BLPOP jobs 1", "FLUSHALL", script].map(|it| client.ask(it)));
     assert!(refusals.iter().all(|it| it.starts_with("-NOREPLICAS ")), "{refusals:?}");
     assert_eq!(client.ask("GET a"), "'1'");
-    let follower = follow(&path("second"), &address);
+    let follower = follow(&place.at("second"), &address);
     await_answer(follower.address, "GET a", "'1'");
     assert!(follower.client().ask("HELLO").contains("'role' 'replica'"));
     await_answer(leader.address, "SET b 2", "OK");
@@ -122,8 +120,8 @@ fn clears_and_writes_without_effect_are_answered_when_followers_have_them() {
 
 #[test]
 fn subscribers_of_a_follower_learn_of_expired_keys() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, _) = crate::common::leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = crate::common::leader_and_follower(&place);
     let mut subscriber = follower.client();
     subscriber.ask("SUBSCRIBE __keyevent@0__:expired");
     assert_eq!(leader.client().ask("SET b 2 PX 1"), "OK");
@@ -132,9 +130,8 @@ fn subscribers_of_a_follower_learn_of_expired_keys() {
 
 #[test]
 fn a_backup_is_a_store() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let server = Server::start(&path("db"), &["--backups", &path("backups")]);
+    let place = Place::new();
+    let server = Server::start(&place.at("db"), &["--backups", &place.at("backups")]);
     assert_eq!(server.client().ask("SET a 1"), "OK");
     assert_eq!(server.client().ask("BGSAVE"), "Background saving started");
     wait_for("the backup", || {
@@ -142,7 +139,7 @@ fn a_backup_is_a_store() {
         info.contains("rdb_bgsave_in_progress:0\r").then_some(())
     });
     assert_eq!(server.client().ask("SET a 2"), "OK");
-    let mut made = std::fs::read_dir(path("backups")).unwrap();
+    let mut made = std::fs::read_dir(place.at("backups")).unwrap();
     let backup = made.next().expect("there is one").unwrap().path();
     let copy = Server::of(&mut serve(backup.to_str().unwrap(), &[]));
     assert_eq!(copy.client().ask("GET a"), "'1'");

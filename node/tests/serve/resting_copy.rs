@@ -1,18 +1,17 @@
 //! A follower's copy is served without a leader. It reports its state, and can be promoted.
 
-use crate::common::{Server, json, run, serve};
+use crate::common::{Place, Server, json, run, serve};
 use crate::replicated::{await_answer, follow, lead};
 
 /// Creates the directory of a follower without a running leader.
 fn copy(dir: &tempfile::TempDir) -> String {
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let mut follower = follow(&path("second"), &replicate);
+    let mut follower = follow(&place.at("second"), &replicate);
     await_answer(follower.address, "GET a", "'1'");
     follower.signal("TERM");
     assert_eq!(follower.ended().code(), Some(0));
-    path("second")
+    place.at("second")
 }
 
 #[test]
@@ -77,10 +76,9 @@ fn options_that_cannot_work_are_refused() {
 
 #[test]
 fn verbs_name_an_unfinished_first_copy() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    std::fs::create_dir_all(path("copy/next")).unwrap();
-    let (copy, to) = (path("copy"), path("to"));
+    let place = Place::new();
+    std::fs::create_dir_all(place.at("copy/next")).unwrap();
+    let (copy, to) = (place.at("copy"), place.at("to"));
     for verb in [&["status", &copy][..], &["check", &copy], &["backup", &copy, &to]] {
         let error = &json(verb, 2)["error"];
         assert!(error["help"].as_str().unwrap().contains("--leader-addr"), "{verb:?}: {error}");

@@ -92,8 +92,8 @@ fn a_client_that_reads_late_gets_its_answers_from_the_next_role() {
 
 #[test]
 fn a_promotion_beside_a_running_leader_names_it() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, _) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place);
     let address = follower.address.to_string();
     wait_for("the follower to know its leader", || {
         json(&["status", &address], 0)["leader_clients"].is_string().then_some(())
@@ -128,8 +128,8 @@ fn a_refused_follower_goes_on_once_its_leader_is_promoted() {
 
 #[test]
 fn a_switchover_takes_any_name_of_the_follower() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, _) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place);
     run(&["switchover", "nonsense"], 2);
     let names =
         [format!("localhost:{}", follower.address.port()), leader.address.port().to_string()];

@@ -1,7 +1,7 @@
 //! `--restore-if-empty` and `restore --take-over`. `tests/scenarios/lost-volumes` has the cases that wait for a dead writer.
 
 use crate::addresses::free_address;
-use crate::archives::{options, refusal, text, uploaded};
+use crate::archives::{options, refusal, uploaded};
 use crate::clusters::Trio;
 use crate::common::{Client, FOUND_AT_ONCE, Place, Server, run, serve, slotcask, wait_for};
 use crate::pages::get;
@@ -16,7 +16,7 @@ fn restoring(url: &str) -> Vec<&str> {
 
 /// Returns the URL of an archive with `name = Ann`, whose writer was killed.
 fn orphaned(place: &Place) -> String {
-    let url = text(place, "archive");
+    let url = place.at("archive");
     let server = Server::start(&place.db(), &options(&url));
     assert_eq!(server.client().ask("SET name Ann"), "OK");
     uploaded(&server);
@@ -44,7 +44,7 @@ fn loading(db: &str, url: &str, words: &str) -> Server {
 #[test]
 fn the_first_start_creates_a_store_and_a_second_server_may_only_follow() {
     let place = Place::new();
-    let (url, second) = (text(&place, "archive"), text(&place, "second"));
+    let (url, second) = (place.at("archive"), place.at("second"));
     assert!(refusal(&mut serve(&second, &["--restore-if-empty"]), 2).contains("--archive URL"));
     let unmounted = serve(&second, &restoring(&url)).output().unwrap();
     assert!(String::from_utf8_lossy(&unmounted.stderr).contains("mount it"));
@@ -66,7 +66,7 @@ fn the_first_start_creates_a_store_and_a_second_server_may_only_follow() {
 #[test]
 fn a_restore_by_hand_ends_the_wait_and_the_replaced_store_never_serves() {
     let place = Place::new();
-    let (url, new) = (orphaned(&place), text(&place, "new"));
+    let (url, new) = (orphaned(&place), place.at("new"));
     let mut waiting = loading(&new, &url, "last writer");
     waiting.signal("TERM");
     assert!(waiting.ended().success());
@@ -76,9 +76,9 @@ fn a_restore_by_hand_ends_the_wait_and_the_replaced_store_never_serves() {
     uploaded(&server);
 
     // A link to itself makes each listing fail.
-    let link = text(&place, "link");
+    let link = place.at("link");
     std::os::unix::fs::symlink(&link, &link).unwrap();
-    drop(loading(&text(&place, "empty"), &link, "cannot list"));
+    drop(loading(&place.at("empty"), &link, "cannot list"));
     let mut replaced = loading(&place.db(), &link, "cannot list");
     std::os::unix::fs::symlink(&url, place.path("mended")).unwrap();
     std::fs::rename(place.path("mended"), &link).unwrap();
@@ -93,14 +93,14 @@ fn a_directory_with_files_is_not_empty() {
     assert!(refusal(&mut serve(&place.db(), &restoring(&url)), 3).contains("superblock"));
     std::fs::create_dir(place.path("other")).unwrap();
     place.file("other/notes", "text");
-    assert!(refusal(&mut serve(&text(&place, "other"), &restoring(&url)), 2).contains("notes"));
+    assert!(refusal(&mut serve(&place.at("other"), &restoring(&url)), 2).contains("notes"));
 }
 
 #[test]
 fn a_founder_inherits_the_take_over_and_an_empty_one_is_refused() {
     let mut trio = Trio::unstarted();
-    let (url, secret) = (orphaned(&trio.place), text(&trio.place, "secret"));
-    let mut empty = serve(&text(&trio.place, "empty"), &options(&url));
+    let (url, secret) = (orphaned(&trio.place), trio.place.at("secret"));
+    let mut empty = serve(&trio.place.at("empty"), &options(&url));
     empty.args(["--cluster", &free_address().to_string(), "--cluster-secret-file", &secret]);
     assert!(refusal(empty.args(FOUND_AT_ONCE), 2).contains("--restore-if-empty"));
 
@@ -114,7 +114,7 @@ fn a_founder_inherits_the_take_over_and_an_empty_one_is_refused() {
 #[test]
 fn the_first_start_of_a_cluster_begins_its_archive() {
     let mut trio = Trio::unstarted();
-    let url = text(&trio.place, "archive");
+    let url = trio.place.at("archive");
     std::fs::create_dir(&url).unwrap();
     trio.options = restoring(&url).into_iter().map(str::to_owned).collect();
     trio.start_all();
@@ -129,7 +129,7 @@ fn an_archive_behind_broken_links_is_not_empty() {
         let [target, link] = ["unmounted", "archive"].map(|dir| place.path(dir).join(name));
         std::os::unix::fs::symlink(target, link).unwrap();
     }
-    let url = text(&place, "archive");
+    let url = place.at("archive");
     let listed = slotcask(&["archive", "list", &url]).output().unwrap();
     assert!(String::from_utf8_lossy(&listed.stderr).contains("broken link"), "{listed:?}");
     drop(loading(&place.db(), &url, "cannot list"));
@@ -138,11 +138,11 @@ fn an_archive_behind_broken_links_is_not_empty() {
 #[test]
 fn a_take_over_warns_of_a_writer_that_may_run() {
     let place = Place::new();
-    let url = text(&place, "archive");
+    let url = place.at("archive");
     let mut server = Server::start(&place.db(), &["--archive", &url, "--archive-interval", "1h"]);
     run(&["backup", &server.address.to_string(), &url], 0);
     server.signal("TERM");
     assert!(server.ended().success());
-    let mut restore = slotcask(&["restore", &url, &text(&place, "new"), "--take-over"]);
+    let mut restore = slotcask(&["restore", &url, &place.at("new"), "--take-over"]);
     assert!(refusal(restore.env("RUST_LOG", "warn"), 0).contains("may still run"));
 }

@@ -5,10 +5,10 @@ use crate::replicated::{await_answer, follow, lead};
 
 /// Creates a leader with a stopped follower that lacks a record.
 fn behind(dir: &tempfile::TempDir) -> (Server, Server) {
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &["--shutdown-timeout", "60s"]);
+    let (leader, replicate) =
+        lead(&place.at("leader"), "127.0.0.1:0", &["--shutdown-timeout", "60s"]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let follower = follow(&path("follower"), &replicate);
+    let follower = follow(&place.at("follower"), &replicate);
     await_answer(follower.address, "GET a", "'1'");
     assert_eq!(leader.client().ask("WAIT 1 0"), ":1");
     follower.signal("STOP");

@@ -2,7 +2,7 @@
 //! space stay within their limits. `SLOTCASK_TEST_SOAK` sets the duration in seconds: 1200 for a real test, 90 for a
 //! quick one.
 
-use crate::common::{Client, Server, encode, json, run, times};
+use crate::common::{Client, Place, Server, encode, json, run, times};
 use crate::replicated::lead;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -62,14 +62,13 @@ fn write(address: std::net::SocketAddr, stop: &AtomicBool) {
 #[ignore = "takes a minute or more; .ci/long runs it"]
 fn memory_and_disk_stay_within_their_limits() {
     let seconds = times("SLOTCASK_TEST_SOAK", 90);
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     let names = ["leader", "steady", "killed"];
     let log = LOG.to_string();
     run(
         &[
             "create",
-            &path("leader"),
+            &place.at("leader"),
             "--shards",
             "2",
             "--log-size",
@@ -81,9 +80,9 @@ fn memory_and_disk_stay_within_their_limits() {
         ],
         0,
     );
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[CACHE]);
+    let (leader, replicate) = lead(&place.at("leader"), "127.0.0.1:0", &[CACHE]);
     let [steady, mut killed] = ["steady", "killed"]
-        .map(|name| Server::start(&path(name), &["--leader-addr", &replicate, CACHE]));
+        .map(|name| Server::start(&place.at(name), &["--leader-addr", &replicate, CACHE]));
     let (stop, start, length) =
         (AtomicBool::new(false), Instant::now(), Duration::from_secs(seconds as u64));
     let mut warm = [0; 2];
@@ -97,7 +96,7 @@ fn memory_and_disk_stay_within_their_limits() {
             }
             next += Duration::from_secs(5);
             let rss = [memory(&leader), memory(&steady)];
-            let disk = names.map(|name| size(Path::new(&path(name))));
+            let disk = names.map(|name| size(Path::new(&place.at(name))));
             let lag = json(&["status", &steady.address.to_string()], 0)["lag_records"].clone();
             eprintln!("{:?} memory {rss:?} disk {disk:?} lag {lag}", start.elapsed());
             let is_fine = disk.iter().all(|disk| *disk < DISK_MAX);
@@ -114,7 +113,8 @@ fn memory_and_disk_stay_within_their_limits() {
             }
             killed.child.kill().unwrap();
             killed.ended();
-            killed = Server::start(&path("killed"), &["--leader-addr", &replicate, "--wait", "60"]);
+            killed =
+                Server::start(&place.at("killed"), &["--leader-addr", &replicate, "--wait", "60"]);
         }
         stop.store(true, Ordering::Relaxed);
     });

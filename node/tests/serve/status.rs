@@ -1,19 +1,20 @@
 //! `slotcask status`, `INFO replication` and the metrics show the state of leader and follower.
 
-use crate::common::{Server, json, leader_and_follower, run, wait_for};
+use crate::common::{Place, Server, json, leader_and_follower, run, wait_for};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
 use std::net::TcpListener;
 
 #[test]
 fn leader_and_follower_say_where_they_stand() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
-    let mut follower =
-        Server::start(&path("second"), &["--leader-addr", &replicate, "--metrics", "127.0.0.1:0"]);
+    let mut follower = Server::start(
+        &place.at("second"),
+        &["--leader-addr", &replicate, "--metrics", "127.0.0.1:0"],
+    );
     await_answer(follower.address, "GET a", "'1'");
     assert_eq!(client.ask("SET b 2"), "OK");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
@@ -84,23 +85,22 @@ fn leader_and_follower_say_where_they_stand() {
     // When the server is stopped, the status comes from the files.
     follower.signal("TERM");
     assert_eq!(follower.ended().code(), Some(0));
-    let closed = json(&["status", &path("second")], 0);
+    let closed = json(&["status", &place.at("second")], 0);
     assert_eq!((&closed["role"], &closed["state"]), (&"follower".into(), &"closed".into()));
     assert_eq!(ends(&closed), ends(&status));
-    assert!(run(&["status", &path("first")], 0).starts_with("a leader's store, epoch "));
+    assert!(run(&["status", &place.at("first")], 0).starts_with("a leader's store, epoch "));
 }
 
 #[test]
 fn a_follower_without_a_copy_says_what_it_waits_for() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     // This listener accepts connections and never answers.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let leader = silent.local_addr().unwrap().to_string();
-    let secret = path("secret");
+    let secret = place.at("secret");
     std::fs::write(&secret, "a secret of sixteen bytes and more").unwrap();
     let follower =
-        Server::start(&path("copy"), &["--leader-addr", &leader, "--secret-file", &secret]);
+        Server::start(&place.at("copy"), &["--leader-addr", &leader, "--secret-file", &secret]);
     let address = follower.address.to_string();
     run(&["status", &address], 2);
     let status = json(&["status", &address, "--secret-file", &secret], 0);
@@ -136,8 +136,8 @@ fn who_names_the_directory_of_a_served_store_is_told_to_name_the_server() {
 
 #[test]
 fn a_server_that_hangs_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, _) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place);
     let (first, second) = (leader.address.to_string(), follower.address.to_string());
     wait_for("the follower to know where its leader answers", || {
         (json(&["status", &second], 0)["leader_clients"] == first.as_str()).then_some(())
@@ -154,12 +154,11 @@ fn a_server_that_hangs_is_named() {
 
 #[test]
 fn several_followers_are_told_apart() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let copies: Vec<Server> =
-        ["b", "c"].iter().map(|name| follow(&path(name), &replicate)).collect();
+        ["b", "c"].iter().map(|name| follow(&place.at(name), &replicate)).collect();
     for copy in &copies {
         await_answer(copy.address, "GET a", "'1'");
     }

@@ -37,10 +37,6 @@ fn refused(arguments: &[&str], reason: &str) {
     assert!(output.status.code() == Some(2) && error.contains(reason), "{arguments:?}: {error}");
 }
 
-fn path(place: &Place, name: &str) -> String {
-    place.path(name).to_str().unwrap().to_owned()
-}
-
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -56,7 +52,7 @@ fn strings_and_lists_leave_the_store_whole_and_heads_never() {
     assert!(run(&["watch", db, "keys.db1"], 0).starts_with("put\thash\t(hash)\n"));
     refused(&["get", db, "keys.db1", "hash"], "holds a hash");
 
-    let [file, loaded, copied] = ["rows.tsv", "loaded", "copied"].map(|name| path(&place, name));
+    let [file, loaded, copied] = ["rows.tsv", "loaded", "copied"].map(|name| place.at(name));
     refused(&["export", db, "keys.db1", "--output", &file], "slotcask redis export");
     refused(&["copy", db, "keys.db1", "alias"], "slotcask redis export");
     run(&["export", db, "keys", "--output", &file], 0);
@@ -92,7 +88,7 @@ fn strings_and_lists_leave_the_store_whole_and_heads_never() {
 #[test]
 fn parts_follow_their_keys_through_reshard_clear_and_drop() {
     let place = Place::new();
-    let (db, spread) = (&filled(&place), &path(&place, "spread"));
+    let (db, spread) = (&filled(&place), &place.at("spread"));
     assert_eq!(json(&["reshard", db, spread, "--shards", "4"], 0)["pinned"], serde_json::json!([]));
     with_server(spread, |client| {
         assert_eq!([client.ask("APPEND text !"), client.ask("MOVE list 2")], [":40003", ":1"]);
@@ -116,7 +112,7 @@ fn parts_follow_their_keys_through_reshard_clear_and_drop() {
 #[test]
 fn check_names_each_fault_and_salvage_mends_all_but_damaged_values() {
     let place = Place::new();
-    let (db, saved) = (&filled(&place), &path(&place, "saved"));
+    let (db, saved) = (&filled(&place), &place.at("saved"));
     let store = Store::open(db).unwrap();
     let [keys, second, parts, meta] =
         ["keys", "keys.db1", "keys.parts", "keys.meta"].map(|it| store.open_cask(it).unwrap());

@@ -170,7 +170,7 @@ fn a_key_that_expires_between_two_servers_is_swept() {
 #[test]
 fn a_promoted_follower_sweeps_for_its_killed_leader() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let mut client = leader.client();
     fill(&mut client);
     let filled = size(&mut client);

@@ -1,6 +1,6 @@
 //! A planned change of the leader loses no write, and can be repeated after an interruption at any point.
 
-use crate::common::{Server, json, run, slotcask, wait_for};
+use crate::common::{Place, Server, json, run, slotcask, wait_for};
 use crate::replicated::{await_answer, lead};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Stdio};
@@ -277,10 +277,10 @@ fn reads_go_on_and_writes_wait_until_the_follower_has_caught_up() {
 
 #[test]
 fn a_switchover_does_not_drop_sync_replicas_in_silence() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (old, replicate) = lead(&path("old"), "127.0.0.1:0", &["--sync-replicas", "1"]);
-    let new = Server::start(&path("new"), &[&["--leader-addr", &replicate][..], &OPEN].concat());
+    let place = Place::new();
+    let (old, replicate) = lead(&place.at("old"), "127.0.0.1:0", &["--sync-replicas", "1"]);
+    let new =
+        Server::start(&place.at("new"), &[&["--leader-addr", &replicate][..], &OPEN].concat());
     await_answer(old.address, "SET a 1", "OK");
     await_answer(new.address, "GET a", "'1'");
     let to = new.address.to_string();
@@ -338,11 +338,10 @@ fn a_switchover_moves_the_middle_of_a_broken_chain() {
 
 #[test]
 fn a_follower_that_nobody_can_follow_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (old, replicate) = lead(&path("old"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (old, replicate) = lead(&place.at("old"), "127.0.0.1:0", &[]);
     assert_eq!(old.client().ask("SET a 1"), "OK");
-    let new = Server::start(&path("new"), &["--leader-addr", &replicate]);
+    let new = Server::start(&place.at("new"), &["--leader-addr", &replicate]);
     await_answer(new.address, "GET a", "'1'");
     run(&["switchover", &new.address.to_string(), "--leader", &old.address.to_string()], 2);
     assert_eq!(old.client().ask("SET a 2"), "OK");

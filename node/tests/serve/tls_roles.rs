@@ -46,7 +46,7 @@ fn after_a_promotion() {
     let files = Files::new(&place);
     let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let copy = place.path("copy").to_str().unwrap().to_owned();
+    let copy = place.at("copy");
     let follower =
         Server::start(&copy, &[&files.only()[..], &["--leader-addr", &replicate]].concat());
     let mut client = files.client(follower.address);

@@ -35,7 +35,7 @@ fn what_prevents_a_connection() {
     let files = Files::new(&place);
     let foreign = place.file("foreign.pem", &Authority::new().pem());
     let plain = Server::start(&place.db(), &[]);
-    let other = place.path("other").to_str().unwrap().to_owned();
+    let other = place.at("other");
     let ca = ["--tls-ca-cert-file", &files.ca];
     let server = Server::start(&other, &[&files.only()[..], &ca].concat());
     let (plain, server) = (plain.address.to_string(), server.address.to_string());

@@ -98,8 +98,8 @@ fn a_single_server_invalidates() {
 
 #[test]
 fn a_follower_invalidates_and_ends_tracking_with_its_role() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, _) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place);
     each_change_invalidates(&leader, &follower);
     a_cache_converges(&leader, &follower);
     let mut receiver = follower.client();

@@ -48,7 +48,7 @@ fn strings_that_look_like_lists_stay_strings_and_lists_survive_an_export() {
     assert_eq!(scanned, format!("{}\t{}\n", hex(b"load"), hex(&list)));
 
     for format in ["tsv", "csv", "ndjson"] {
-        let file = place.path(&format!("export.{format}")).to_str().unwrap().to_owned();
+        let file = place.at(&format!("export.{format}"));
         run(&["export", &db, "keys", "--unpad", "--output", &file], 0);
         run(&["load", &db, format, &file, "--kind", "cask"], 0);
         with_server(&db, &["--table", format], |client| {

@@ -13,10 +13,6 @@ fn connect(path: &str) -> Client {
     Client::over(OwnedFd::from(UnixStream::connect(path).expect("the server listens")).into())
 }
 
-fn path(place: &Place, name: &str) -> String {
-    place.path(name).to_str().unwrap().to_owned()
-}
-
 /// Starts a server that listens only on `socket`.
 fn start(db: &str, socket: &str, options: &[&str]) -> Server {
     let mut command = serve(db, &["--listen", "none", "--unixsocket", socket]);
@@ -32,7 +28,7 @@ fn start(db: &str, socket: &str, options: &[&str]) -> Server {
 #[test]
 fn a_socket_serves_with_a_secret_and_is_removed_at_the_end() {
     let place = Place::new();
-    let (socket, secret) = (path(&place, "a b.sock"), place.file("secret", "secret"));
+    let (socket, secret) = (place.at("a b.sock"), place.file("secret", "secret"));
     let mut server =
         start(&place.db(), &socket, &["--unixsocketperm", "660", "--secret-file", &secret]);
     assert_eq!(std::fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o660);
@@ -60,16 +56,16 @@ fn a_socket_serves_with_a_secret_and_is_removed_at_the_end() {
 #[test]
 fn only_the_socket_of_an_ended_server_is_replaced() {
     let place = Place::new();
-    let (socket, file) = (path(&place, "socket"), place.file("notes", "text"));
+    let (socket, file) = (place.at("socket"), place.file("notes", "text"));
     let first = start(&place.db(), &socket, &[]);
     for (path, code, reason) in [
         (&socket, 5, "another process listens there"),
         (&file, 2, "this file is not a socket"),
-        (&path(&place, "no/socket"), 2, "an existing directory"),
-        (&path(&place, &"x".repeat(108)), 2, "1 to 107 bytes"),
-        (&path(&place, "a\nb"), 2, "control characters"),
+        (&place.at("no/socket"), 2, "an existing directory"),
+        (&place.at(&"x".repeat(108)), 2, "1 to 107 bytes"),
+        (&place.at("a\nb"), 2, "control characters"),
     ] {
-        let output = serve(&self::path(&place, "other"), &["--unixsocket", path]).output().unwrap();
+        let output = serve(&place.at("other"), &["--unixsocket", path]).output().unwrap();
         let error = String::from_utf8(output.stderr).unwrap();
         assert!(output.status.code() == Some(code) && error.contains(reason), "{error}");
     }
@@ -86,8 +82,8 @@ fn a_client_stays_through_a_copy_and_a_promotion() {
     let place = Place::new();
     let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let socket = path(&place, "socket");
-    let _follower = start(&path(&place, "copy"), &socket, &["--leader-addr", &replicate]);
+    let socket = place.at("socket");
+    let _follower = start(&place.at("copy"), &socket, &["--leader-addr", &replicate]);
     let mut client = connect(&socket);
     wait_for("the copy", || (client.ask("GET a") == "'1'").then_some(()));
     assert_eq!(connect(&socket).ask("REPLICAOF NO ONE"), "OK");
@@ -97,7 +93,7 @@ fn a_client_stays_through_a_copy_and_a_promotion() {
 #[test]
 fn a_member_forwards_the_commands_of_its_socket() {
     let mut trio = Trio::new();
-    let socket = path(&trio.place, "socket");
+    let socket = trio.place.at("socket");
     drop(trio.servers.remove(2));
     trio.options = vec!["--unixsocket".to_owned(), socket.clone()];
     let _member = trio.start(2, "127.0.0.1:0");
@@ -109,7 +105,7 @@ fn a_member_forwards_the_commands_of_its_socket() {
 #[test]
 fn a_command_that_waits_for_the_backlog_outlasts_a_suspension() {
     let place = Place::new();
-    let socket = path(&place, "full.sock");
+    let socket = place.at("full.sock");
     let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
     socket2::SockRef::from(&listener).listen(0).unwrap();
     let _queued = connect(&socket);

@@ -1,6 +1,6 @@
 //! A follower that cannot know how many records it lacks reports this, and is not promoted by default.
 
-use crate::common::{Server, json, leader_and_follower, run, slotcask, wait_for};
+use crate::common::{Place, Server, json, leader_and_follower, run, slotcask, wait_for};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
 use std::io::{Read, Write};
@@ -12,11 +12,10 @@ use std::time::{Duration, Instant};
 /// A follower is stopped during writes to its leader, and starts again after the leader has failed.
 #[test]
 fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let mut follower = follow(&path("second"), &replicate);
+    let mut follower = follow(&place.at("second"), &replicate);
     await_answer(follower.address, "GET a", "'1'");
     follower.signal("TERM");
     assert_eq!(follower.ended().code(), Some(0));
@@ -24,7 +23,7 @@ fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
     drop(leader);
 
     let options = ["--leader-addr", &replicate, "--metrics", "127.0.0.1:0"];
-    let mut follower = Server::start(&path("second"), &options);
+    let mut follower = Server::start(&place.at("second"), &options);
     await_answer(follower.address, "GET a", "'1'");
     let address = follower.address.to_string();
     let status = json(&["status", &address], 0);
@@ -55,11 +54,11 @@ fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
 /// The follower starts while its leader is away.
 #[test]
 fn a_follower_without_news_is_no_master_and_becomes_unready() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, replicate) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, replicate) = leader_and_follower(&place);
     drop((follower, leader));
     let options = ["--leader-addr", &replicate, "--metrics", "127.0.0.1:0", "--redis-cluster"];
-    let mut follower = Server::start(dir.path().join("second").to_str().unwrap(), &options);
+    let mut follower = Server::start(place.path("second").to_str().unwrap(), &options);
     await_answer(follower.address, "DBSIZE", ":1");
     let nodes = follower.client().ask("CLUSTER NODES");
     assert!(nodes.contains("myself,slave") && nodes.contains("master,fail"), "{nodes}");
@@ -73,14 +72,13 @@ fn a_follower_without_news_is_no_master_and_becomes_unready() {
 
 #[test]
 fn a_copy_is_not_in_progress_without_a_leader() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SETRANGE a 4000000 x"), ":4000001");
     pipeline(&leader, 2000);
     let relay = Relay::to(&replicate);
     relay.pace.store(200, Ordering::Release);
-    let follower = follow(&path("second"), &relay.address);
+    let follower = follow(&place.at("second"), &relay.address);
     let says =
         |field: &str| follower.client().ask("INFO replication").contains(field).then_some(());
     wait_for("the copy", || says("master_sync_in_progress:1"));
@@ -175,12 +173,11 @@ impl Relay {
 /// The follower has never received an undelayed message, so it has no baseline for the delay.
 #[test]
 fn a_link_that_was_slow_from_the_start_hides_no_lag() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let relay = Relay::late(&replicate, Duration::from_millis(300));
-    let follower = follow(&path("second"), &relay.address);
+    let follower = follow(&place.at("second"), &relay.address);
     await_answer(follower.address, "GET a", "'1'");
     let (is_over, mut client) = (Arc::new(AtomicBool::new(false)), leader.client());
     let over = Arc::clone(&is_over);
@@ -215,12 +212,11 @@ fn a_link_that_was_slow_from_the_start_hides_no_lag() {
 
 #[test]
 fn lag_grows_while_the_link_is_silent() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let relay = Relay::to(&replicate);
-    let follower = follow(&path("second"), &relay.address);
+    let follower = follow(&place.at("second"), &relay.address);
     await_answer(follower.address, "GET a", "'1'");
     let address = follower.address.to_string();
     let status = || json(&["status", &address], 0);
@@ -241,19 +237,18 @@ fn lag_grows_while_the_link_is_silent() {
 /// The middle follower of a chain still answers, but no longer hears from the leader.
 #[test]
 fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let relay = Relay::to(&replicate);
     let options = ["--leader-addr", &relay.address, "--replicate", "127.0.0.1:0"];
     let measured = ["--metrics", "127.0.0.1:0"];
-    let mut middle = Server::start(&path("second"), &[&options[..], &measured].concat());
+    let mut middle = Server::start(&place.at("second"), &[&options[..], &measured].concat());
     await_answer(middle.address, "GET a", "'1'");
     let status = |server: &Server| json(&["status", &server.address.to_string()], 0);
     let replicate = status(&middle)["replicate"].as_str().unwrap().to_owned();
     let options = ["--leader-addr", &replicate];
-    let mut last = Server::start(&path("third"), &[&options[..], &measured].concat());
+    let mut last = Server::start(&place.at("third"), &[&options[..], &measured].concat());
     await_answer(last.address, "GET a", "'1'");
     wait_for("the last follower to be current", || {
         let status = status(&last);
@@ -280,7 +275,7 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     assert!(lag > 2.0, "{lag}");
 
     // A follower that was started meanwhile knows nothing of the leader.
-    let db = path("second");
+    let db = place.at("second");
     let options = ["--leader-addr", &relay.address, "--replicate", &replicate];
     drop(middle);
     let middle = Server::start(&db, &options);
@@ -304,13 +299,12 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
 /// Ten megabytes take ten seconds on this link: messages of the leader are old when they arrive.
 #[test]
 fn a_full_link_hides_no_lag() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
     let relay = Relay::to(&replicate);
-    let follower = follow(&path("second"), &relay.address);
+    let follower = follow(&place.at("second"), &relay.address);
     await_answer(follower.address, "GET a", "'1'");
     let sequence = |server: &Server| {
         let status = json(&["status", &server.address.to_string()], 0);
@@ -352,18 +346,17 @@ fn pipeline(server: &Server, count: usize) {
 /// only some of these parts.
 #[test]
 fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     let status = |server: &Server| json(&["status", &server.address.to_string()], 0);
     let sequence = |status: &serde_json::Value| status["shards"][0]["sequence"].as_u64().unwrap();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let upper = Relay::to(&replicate);
     let (middle, replicate) =
-        lead(&path("second"), "127.0.0.1:0", &["--leader-addr", &upper.address]);
+        lead(&place.at("second"), "127.0.0.1:0", &["--leader-addr", &upper.address]);
     await_answer(middle.address, "GET a", "'1'");
     let lower = Relay::to(&replicate);
-    let last = follow(&path("third"), &lower.address);
+    let last = follow(&place.at("third"), &lower.address);
     wait_for("the chain to be current", || (status(&last)["lag_seconds"] == 0.0).then_some(()));
 
     upper.budget.store(0, Ordering::Release);
@@ -393,13 +386,12 @@ fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
 /// The link stalls in the middle of a frame, whose header has already told the follower the leader's last sequence.
 #[test]
 fn records_on_their_way_count_as_missing() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
     let relay = Relay::to(&replicate);
-    let follower = follow(&path("second"), &relay.address);
+    let follower = follow(&place.at("second"), &relay.address);
     let address = follower.address.to_string();
     let status = || json(&["status", &address], 0);
     wait_for("the follower to be current", || (status()["lag_seconds"] == 0.0).then_some(()));
@@ -416,11 +408,11 @@ fn records_on_their_way_count_as_missing() {
 /// The leader is shut down, and started again where its follower does not reach it.
 #[test]
 fn the_announced_end_of_a_leader_is_no_proof_for_long() {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut leader, follower, _) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (mut leader, follower, _) = leader_and_follower(&place);
     leader.signal("TERM");
     assert_eq!(leader.ended().code(), Some(0));
-    let leader = Server::start(dir.path().join("first").to_str().unwrap(), &[]);
+    let leader = Server::start(place.path("first").to_str().unwrap(), &[]);
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     let address = follower.address.to_string();
     let status = wait_for("the announcement to expire", || {

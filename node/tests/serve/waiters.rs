@@ -189,7 +189,7 @@ fn an_entry_reaches_all_readers_and_one_consumer_of_each_group() {
 #[test]
 fn a_reader_on_a_follower_gets_the_entries_of_the_leader() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let mut reader = block(&follower, "XREAD BLOCK 0 STREAMS s $");
     leader.client().ask("XADD s 1-1 f v");
     assert_eq!(answer(&mut reader), "[['s' [['1-1' ['f' 'v']]]]]");
@@ -198,7 +198,7 @@ fn a_reader_on_a_follower_gets_the_entries_of_the_leader() {
 #[test]
 fn a_follower_refuses_a_blocking_pop_at_once() {
     let place = Place::new();
-    let (_leader, follower, _) = leader_and_follower(&place.path(""));
+    let (_leader, follower, _) = leader_and_follower(&place);
     for pop in ["BRPOP l 0.1", "BLMOVE l m LEFT LEFT 0.1", "BZPOPMIN z 0"] {
         assert!(follower.client().ask(pop).starts_with("-READONLY"), "{pop}");
     }

@@ -1,17 +1,13 @@
 //! Clients that wait for followers need no thread, and each write gets its own answer.
 
-use crate::common::{Client, Server, wait_for};
+use crate::common::{Client, Place, Server, wait_for};
 use crate::replicated::{await_answer, follow, lead};
-
-fn path(dir: &tempfile::TempDir, name: &str) -> String {
-    dir.path().join(name).to_str().unwrap().to_owned()
-}
 
 #[test]
 fn many_waiting_clients_delay_nobody() {
-    let dir = tempfile::tempdir().unwrap();
+    let place = Place::new();
     let options = ["--drain-timeout", "1h"];
-    let (mut leader, _) = lead(&path(&dir, "db"), "127.0.0.1:0", &options);
+    let (mut leader, _) = lead(&place.at("db"), "127.0.0.1:0", &options);
     // More clients than the runtime has threads.
     let mut waiting: Vec<Client> = (0..600).map(|_| leader.client()).collect();
     for client in &mut waiting {
@@ -46,9 +42,9 @@ fn without_followers_wait_lasts_until_its_timeout() {
 
 #[test]
 fn each_write_that_followers_lack_has_an_error_of_its_own() {
-    let dir = tempfile::tempdir().unwrap();
+    let place = Place::new();
     let options = ["--sync-replicas", "1", "--replica-timeout", "300ms"];
-    let (leader, address) = lead(&path(&dir, "db"), "127.0.0.1:0", &options);
+    let (leader, address) = lead(&place.at("db"), "127.0.0.1:0", &options);
     let mut client = leader.client();
     // The first writes run and time out. Later ones do not run.
     for error in ["-UNKNOWN", "-NOREPLICAS"] {
@@ -61,7 +57,7 @@ fn each_write_that_followers_lack_has_an_error_of_its_own() {
         assert_eq!(answers[3], if error == "-UNKNOWN" { "'2'" } else { "'3'" }, "{answers:?}");
     }
     // The same connection can be used when a follower is there.
-    let follower = follow(&path(&dir, "copy"), &address);
+    let follower = follow(&place.at("copy"), &address);
     await_answer(follower.address, "GET a", "'3'");
     wait_for("a confirmed write", || (client.ask("SET b 1") == "OK").then_some(()));
     assert_eq!(follower.client().ask("GET b"), "'1'");
@@ -70,11 +66,11 @@ fn each_write_that_followers_lack_has_an_error_of_its_own() {
 /// With several shards, each may be confirmed by another follower first.
 #[test]
 fn wait_ends_only_when_one_follower_has_all_shards() {
-    let dir = tempfile::tempdir().unwrap();
-    let db = path(&dir, "db");
+    let place = Place::new();
+    let db = place.at("db");
     crate::common::run(&["create", &db, "--shards", "8", "--table", "keys", "--kind", "cask"], 0);
     let (leader, address) = lead(&db, "127.0.0.1:0", &["--sync-level", "received"]);
-    let _followers = ["first", "second"].map(|name| follow(&path(&dir, name), &address));
+    let _followers = ["first", "second"].map(|name| follow(&place.at(name), &address));
     await_answer(leader.address, "WAIT 2 1000", ":2");
     let write = |writer: usize, mut client: Client| {
         for at in 0..40 {
@@ -92,11 +88,11 @@ fn wait_ends_only_when_one_follower_has_all_shards() {
 
 #[test]
 fn wait_counts_followers_that_are_connected() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, address) = lead(&path(&dir, "db"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, address) = lead(&place.at("db"), "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
-    let follower = follow(&path(&dir, "copy"), &address);
+    let follower = follow(&place.at("copy"), &address);
     assert_eq!(client.ask("WAIT 1 0"), ":1");
     drop(follower);
     wait_for("the leader to notice", || (client.ask("WAIT 1 1") == ":0").then_some(()));

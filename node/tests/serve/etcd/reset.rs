@@ -1,7 +1,7 @@
 //! A cluster that is made from a backup gives out no revision again, nor does the copy of a member. A cluster that is made from an import skips none.
 
 use super::*;
-use crate::common::{run, serve, wait_for};
+use crate::common::{Place, run, serve, wait_for};
 
 #[tokio::test]
 async fn revisions_of_a_cluster_continue_above_those_that_its_backup_lacks() {
@@ -42,11 +42,11 @@ async fn a_resharded_copy_of_a_member_takes_writes_and_repeats_no_revision() {
     let lost = until("a write", write).await.header.unwrap().revision;
     old.running.clear();
     let path = |place: &Place, name: &str| place.path(name).display().to_string();
-    let left = path(&old.place, "left");
-    run(&["cluster", "leave", &path(&old.place, "db-2"), &left], 0);
-    for source in [&left, &path(&old.place, "db-2/data/store-0")] {
+    let left = old.place.at("left");
+    run(&["cluster", "leave", &old.place.at("db-2"), &left], 0);
+    for source in [&left, &old.place.at("db-2/data/store-0")] {
         let place = Place::new();
-        run(&["reshard", source, &path(&place, "db-0"), "--shards", "8"], 0);
+        run(&["reshard", source, &place.at("db-0"), "--shards", "8"], 0);
         let new = Servers::start_in(place, 1, &[]);
         let client = new.client(0).await;
         for number in 0..10 {

@@ -1,7 +1,7 @@
 //! Revisions never go back after a restore, and watchers learn that they have missed events.
 
 use super::*;
-use crate::common::run;
+use crate::common::{Place, run};
 
 #[tokio::test]
 async fn a_restored_backup_continues_above_all_earlier_revisions() {
@@ -11,7 +11,7 @@ async fn a_restored_backup_continues_above_all_earlier_revisions() {
     let path = |place: &Place, name| place.path(name).display().to_string();
     let (restored, resharded, unrestored) = (Place::new(), Place::new(), Place::new());
     let backup = path(&unrestored, "db-0");
-    run(&["backup", &path(&source.place, "db-0"), &backup], 0);
+    run(&["backup", &source.place.at("db-0"), &backup], 0);
     source.restart(0);
     let mut seen = put(&source.client(0).await, "key", "lost", 0).await;
     assert_eq!(seen, saved + 1);

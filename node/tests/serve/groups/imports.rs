@@ -2,7 +2,7 @@
 
 use super::{A, Groups};
 use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_for};
-use crate::migration::{PATIENT, complaint, eval, following_with, path};
+use crate::migration::{PATIENT, complaint, eval, following_with};
 use crate::replies::Redis;
 use std::process::Stdio;
 
@@ -21,11 +21,11 @@ fn ask(mut client: Client, lines: &str) -> String {
 #[test]
 fn large_values_arrive_whatever_their_names() {
     let (place, server, to) = group();
-    let plain = Server::start(&path(&place, "plain"), &PATIENT);
+    let plain = Server::start(&place.at("plain"), &PATIENT);
     let fill = "for _, key in ipairs{'long', '{tag}ged', 'a}b', '{}', ''} do \
         for i = 1, 1001 do redis.call('rpush', key, i) end end";
     eval(plain.address, fill);
-    let dump = path(&place, "dump");
+    let dump = place.at("dump");
     json(&["redis", "export", &plain.address.to_string(), &dump], 0);
     json(&["redis", "import", &dump, &to, "--flush"], 0);
     assert_eq!(ask(server.client(), "DBSIZE,LLEN a}b,LLEN '',TTL {}"), ":5 :1001 :1001 :-1");
@@ -34,7 +34,7 @@ fn large_values_arrive_whatever_their_names() {
 #[test]
 fn a_write_across_hash_slots_is_split_or_refused_beforehand() {
     let (place, server, to) = group();
-    let file = path(&place, "log");
+    let file = place.at("log");
     let write = |more: &str| {
         let lines = format!("MSET a 1 b 2 c 3,DEL b c,SADD s 1 2,SMOVE s t 1,RPUSH l 1 2,{more}");
         let command = |line: &str| encode(&Vec::from_iter(line.split(' ').map(str::as_bytes)));

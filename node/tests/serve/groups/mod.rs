@@ -41,7 +41,7 @@ impl Groups {
     }
 
     fn dir(&self, name: impl ToString) -> String {
-        self.place.path(&name.to_string()).to_str().unwrap().to_owned()
+        self.place.at(&name.to_string())
     }
 
     fn start(&self, at: usize, dir: &str) -> Server {

@@ -44,7 +44,7 @@ impl Site {
     }
 
     pub fn path(&self, name: &str) -> String {
-        self.place.path(name).to_str().unwrap().to_owned()
+        self.place.at(name)
     }
 
     /// Runs a verb with the key, and returns its output.

@@ -26,8 +26,8 @@ fn has_feature(dir: &str) -> bool {
 #[test]
 fn followers_backups_and_resharded_stores_have_the_users() {
     let place = Place::new();
-    let path = |name| place.path(name).to_str().unwrap().to_owned();
-    let (leader, follower, replicate) = leader_and_follower(&place.path(""));
+    let path = |name| place.at(name);
+    let (leader, follower, replicate) = leader_and_follower(&place);
     let mut admin = leader.client();
     admin.gets("ACL SETUSER app +nonsense", "-ERR Error in ACL SETUSER");
     assert_eq!((admin.say("ACL DELUSER app"), has_feature(&path("first"))), (":0".into(), false));

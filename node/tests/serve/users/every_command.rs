@@ -223,7 +223,7 @@ fn through_the_members_of_a_cluster() {
 #[test]
 fn on_a_leader_that_serves_no_store_while_it_waits_for_its_follower() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let mut admin = leader.client();
     let calls = prepare(&mut admin);
     assert_eq!(admin.say("WAIT 1 0"), ":1");

@@ -141,7 +141,7 @@ fn the_file_of_one_member_reaches_the_others_unless_they_have_users() {
 #[test]
 fn an_unusable_file_is_neither_ignored_nor_overwritten() {
     let place = Place::new();
-    let file = place.path("users").to_str().unwrap().to_owned();
+    let file = place.at("users");
     let (server, log) = logged(&place, &["--acl-file", &file]);
     assert!(log.contains("--acl-file is missing"), "{log}");
     for text in [USERS, "user default off hunter2"] {

@@ -57,7 +57,7 @@ fn the_secret_rotates_on_a_leader_and_its_follower() {
     const OLD: &str = "the-old-secret-of-all";
     const NEW: &str = "the-new-secret-of-all";
     let place = Place::new();
-    let path = |name| place.path(name).to_str().unwrap().to_owned();
+    let path = |name| place.at(name);
     let (secret, other) = (place.file("secret", OLD), path("other"));
     let options = ["--secret-file", &secret, "--other-secret-file", &other];
     let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &options);
@@ -127,7 +127,7 @@ fn an_operator_recovers_from_a_lockout_and_verbs_log_in_as_users() {
 #[test]
 fn a_file_replaces_all_users_or_none() {
     let place = Place::new();
-    let file = place.path("users").to_str().unwrap().to_owned();
+    let file = place.at("users");
     let server = Server::start(&place.db(), &["--acl-file", &file]);
     let mut admin = server.client();
     admin.gets("ACL LOAD", &format!("-ERR {file}: "));
