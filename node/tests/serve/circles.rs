@@ -1,6 +1,6 @@
 //! Servers that follow themselves or each other get an error.
 
-use crate::common::{Place, Server, json, serve, wait_for};
+use crate::common::{Server, json, serve, wait_for};
 use crate::replicated::{await_answer, lead};
 
 #[test]
@@ -37,8 +37,7 @@ fn orders_hold_that_come_while_the_role_changes() {
 
 #[test]
 fn a_client_that_reads_nothing_does_not_delay_a_new_role() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--drain-timeout", "1h"]);
+    let server = Server::fresh(&["--drain-timeout", "1h"]);
     assert_eq!(server.client().ask(&format!("SET big {}", "x".repeat(8 << 20))), "OK");
     let mut silent = server.client();
     (0..5).for_each(|_| silent.send("GET big"));

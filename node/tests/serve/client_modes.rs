@@ -12,9 +12,7 @@ fn await_blocked(client: &mut Client, count: usize) {
 
 #[test]
 fn a_pause_of_writes_stops_what_may_write() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut admin = server.client();
+    let (server, mut admin) = Server::with_client(&[]);
     assert_eq!(admin.ask("SET a 1"), "OK");
     let mut queued = server.client();
     for command in ["MULTI", "GET a", "INCR a"] {
@@ -50,8 +48,7 @@ fn a_pause_of_writes_stops_what_may_write() {
 
 #[test]
 fn a_pause_of_all_commands_ends_by_itself() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut admin, mut client) = (server.client(), server.client());
     assert_eq!(admin.ask("CLIENT PAUSE 3600000"), "OK");
     client.send("GET a");
@@ -64,8 +61,7 @@ fn a_pause_of_all_commands_ends_by_itself() {
 
 #[test]
 fn a_pause_within_a_transaction_begins_at_its_end() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut admin, mut client) = (server.client(), server.client());
     for command in ["MULTI", "SET a 1", "CLIENT PAUSE 3600000 WRITE", "SET b 2"] {
         admin.ask(command);
@@ -81,8 +77,7 @@ fn a_pause_within_a_transaction_begins_at_its_end() {
 /// The client closes its side of the connection before it has an answer.
 #[test]
 fn a_transaction_that_pauses_all_commands_ends_and_so_does_its_client() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut admin, mut client, mut leaving) = (server.client(), server.client(), server.client());
     let commands = ["MULTI", "SET a 1", "CLIENT PAUSE 3600000", "PING", "EXEC"];
     leaving.raw(&commands.map(encode_line).concat());
@@ -118,9 +113,7 @@ fn a_server_ends_during_a_pause() {
 
 #[test]
 fn a_client_gets_only_the_answers_that_it_wants() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     client.send("CLIENT REPLY SKIP");
     client.send("SET a 1");
     assert_eq!(client.ask("GET a"), "'1'");
@@ -135,9 +128,7 @@ fn a_client_gets_only_the_answers_that_it_wants() {
 
 #[test]
 fn no_answer_comes_later_than_the_client_wants_it() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for command in ["CLIENT REPLY SKIP", "WAIT 0 0"] {
         client.send(command);
     }
@@ -153,9 +144,7 @@ fn no_answer_comes_later_than_the_client_wants_it() {
 
 #[test]
 fn modes_show_in_the_list_of_clients_until_a_reset() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (command, flags) in [
         ("CLIENT NO-EVICT ON", " flags=e "),
         ("CLIENT NO-TOUCH ON", " flags=eT "),
@@ -170,9 +159,7 @@ fn modes_show_in_the_list_of_clients_until_a_reset() {
 
 #[test]
 fn slow_commands_are_kept_with_their_arguments() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     let settings = "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 4";
     for command in [settings, "SLOWLOG RESET", "CLIENT SETNAME tester"] {
         assert_eq!(client.ask(command), "OK");

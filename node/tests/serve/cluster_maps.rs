@@ -128,7 +128,7 @@ fn a_new_member_is_listed_once_it_serves() {
         serve(place.path("new").to_str().unwrap(), &[&["--listen"], &addresses[..]].concat());
     let mut child = command.args(&options).stdout(Stdio::piped()).spawn().unwrap();
     let output = std::io::BufReader::new(child.stdout.take().unwrap());
-    let _new = Server { child, address: listen, output };
+    let _new = Server { child, address: listen, output, place: None };
     let mut adding = first.client();
     wait_for("the new member", || TcpStream::connect(back).ok());
     adding.send(&format!("SLOTCASK CLUSTER LEARN {front}"));
@@ -238,9 +238,7 @@ fn the_id_of_a_follower_does_not_remove_its_group() {
 fn the_flags_of_scripts_and_the_settings_follow_the_option() {
     const CROSSES: &str = "-ERR Script attempted to access keys that do not hash to the same slot";
     for has_option in [true, false] {
-        let place = Place::new();
-        let server = Server::start(&place.db(), &["--redis-cluster"][..has_option.into()]);
-        let mut client = server.client();
+        let (_server, mut client) = Server::with_client(&["--redis-cluster"][..has_option.into()]);
         for (head, keys, second, refusal) in [
             ("#!lua", &["1", "a"][..], "b", Some(CROSSES)),
             ("#!lua", &["0"], "b", Some(CROSSES)),

@@ -1,7 +1,7 @@
 //! Over slow links, a cluster's leader runs commands on top of batches that are not committed yet.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, wait_for};
+use crate::common::{Client, Server, wait_for};
 use crate::relays::Link;
 use std::time::Duration;
 
@@ -78,9 +78,7 @@ fn overlapping_batches_answer_as_a_single_server_does() {
         (0..60).map(step).collect()
     });
     history.sort();
-    let place = Place::new();
-    let single = Server::start(&place.db(), &[]);
-    let mut client = single.client();
+    let (_single, mut client) = Server::with_client(&[]);
     for (answer, commands) in history {
         let names: Vec<_> = commands.iter().map(|it| &it[..it.len().min(30)]).collect();
         assert_eq!(answer, numbered(&mut client, &commands), "{names:?}");

@@ -1,12 +1,10 @@
 //! Commands that must read values from disk run on other threads. Their answers still arrive in order.
 
-use crate::common::{Place, Server};
+use crate::common::Server;
 
 #[test]
 fn commands_on_values_that_are_not_in_memory() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--value-cache", "0"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--value-cache", "0"]);
     for number in 0..200 {
         assert_eq!(client.ask(&format!("SET key{number} {number}")), "OK");
     }

@@ -19,6 +19,8 @@ pub struct Server {
     pub address: SocketAddr,
     /// Standard output after the first line.
     pub output: BufReader<std::process::ChildStdout>,
+    /// The directory of the store, if it ends with the server.
+    pub place: Option<Place>,
 }
 
 /// Prepares a run of the binary, without options from the environment.
@@ -72,6 +74,21 @@ impl Server {
         Self::of(&mut serve(db, options))
     }
 
+    /// Starts a server on a new store, which is removed with it.
+    pub fn fresh(options: &[&str]) -> Self {
+        let place = Place::new();
+        let mut server = Self::start(&place.db(), options);
+        server.place = Some(place);
+        server
+    }
+
+    /// As `fresh`, and connects a client.
+    pub fn with_client(options: &[&str]) -> (Self, Client) {
+        let server = Self::fresh(options);
+        let client = server.client();
+        (server, client)
+    }
+
     /// Starts a server, and reads its first line.
     pub fn of(command: &mut Command) -> Self {
         // Some tests have more clients than the usual soft limit allows.
@@ -88,7 +105,7 @@ impl Server {
         });
         let address = line.trim().strip_prefix("listening on ").expect("the first line says where");
         let address = address.trim_end_matches(" with TLS");
-        Self { address: address.parse().expect("an address"), output, child }
+        Self { address: address.parse().expect("an address"), output, child, place: None }
     }
 
     pub fn client(&self) -> Client {

@@ -9,9 +9,7 @@ fn ask_all(client: &mut Client, commands: &str) -> String {
 
 #[test]
 fn info_counts_the_expiring_keys_of_each_database() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for command in ["SET a 1", "SELECT 1", "SET a 1", "SET b 1 EX 1000"] {
         assert_eq!(client.ask(command), "OK");
     }
@@ -21,9 +19,7 @@ fn info_counts_the_expiring_keys_of_each_database() {
 
 #[test]
 fn a_flush_leaves_the_other_databases_alone() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!(
         ask_all(&mut client, "SET k 0,SELECT 1,FLUSHDB,GET k,DBSIZE,SET k 1"),
         "OK OK OK nil :0 OK"
@@ -51,8 +47,7 @@ fn a_swap_survives_a_kill_and_ends_a_watch() {
 
 #[test]
 fn one_of_several_first_writers_of_a_database_gets_a_lock() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--threads", "4"]);
+    let server = Server::fresh(&["--threads", "4"]);
     let mut clients = [(); 4].map(|()| server.client());
     for db in 1..16 {
         clients.iter_mut().for_each(|client| assert_eq!(client.ask(&format!("SELECT {db}")), "OK"));
@@ -65,9 +60,7 @@ fn one_of_several_first_writers_of_a_database_gets_a_lock() {
 
 #[test]
 fn reset_ends_an_export() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for _ in 0..2 {
         let piece = client.ask("SLOTCASK.EXPORT 11");
         assert!(piece.starts_with("'REDIS0011"), "{piece}");
@@ -93,8 +86,7 @@ fn a_database_with_the_name_of_a_large_table_is_refused() {
 
 #[test]
 fn databases_share_the_highest_maxmemory() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let commands = format!("SET a 1,SELECT 1,SET a 2,CONFIG SET maxmemory {},GET a", u64::MAX);
     assert_eq!(ask_all(&mut server.client(), &commands), "OK OK OK OK '2'");
 }

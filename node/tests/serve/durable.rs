@@ -92,8 +92,7 @@ fn ended_by_a_signal_under_load() {
 
 #[test]
 fn counters_of_many_clients_lose_no_step() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let address = server.address;
     server.client().ask("SET n 0 PXAT 4102444800000");
     let clients: Vec<_> = (0..8)

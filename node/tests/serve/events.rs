@@ -94,8 +94,7 @@ fn events_have_the_names_of_redis_on_any_number_of_shards() {
 
 #[test]
 fn a_new_key_is_announced_before_its_other_events() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let mut subscriber = subscribe(&server, "KAn");
     for (command, names) in [
         ("SET a 1 NX EX 100", ["new", "set", "expire"]),
@@ -172,8 +171,7 @@ fn a_table_of_a_program_gets_no_events() {
 #[test]
 fn a_subscriber_that_lags_catches_up_and_delays_no_other() {
     const COUNT: usize = 1500;
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut slow, mut quick) = (subscribe(&server, "KA"), server.client());
     // Each pattern adds a message with the long key.
     let patterns: Vec<String> =

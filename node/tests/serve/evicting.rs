@@ -26,9 +26,7 @@ fn fill(client: &mut Client, numbers: std::ops::Range<u32>, options: &str) -> St
 
 #[test]
 fn noeviction_refuses_what_needs_memory_and_nothing_else() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--maxmemory", "100K"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--maxmemory", "100K"]);
     assert_eq!(fill(&mut client, 0..200, ""), OOM);
     let kept = client.ask("DBSIZE");
     for refused in ["SET a 1", "INCR a", "MSET a 1 b 2", "EVAL return~redis.call('set','a',1) 0"] {
@@ -82,9 +80,7 @@ fn keys_that_are_read_stay_and_a_restart_keeps_the_limit() {
 
 #[test]
 fn the_settings_change_while_the_server_runs() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!(fill(&mut client, 0..1000, ""), "OK");
     assert_eq!(fill(&mut client, 1000..2000, " EX 1000"), "OK");
     let wrong = client.ask("CONFIG SET maxmemory 1 databases 4");
@@ -160,9 +156,7 @@ fn each_policy_compares_the_keys_of_all_databases() {
     for (policy, (write, count)) in
         policies().iter().flat_map(|it| pages.iter().map(move |page| (it, page)))
     {
-        let place = Place::new();
-        let server =
-            Server::start(&place.db(), &["--maxmemory", "1M", "--maxmemory-policy", policy]);
+        let server = Server::fresh(&["--maxmemory", "1M", "--maxmemory-policy", policy]);
         let (mut cache, mut sessions) = (server.client(), server.client());
         sessions.ask("SELECT 1");
         each(&mut sessions, 0..300, "SET session# 1 EX 9000");
@@ -187,10 +181,8 @@ fn each_policy_compares_the_keys_of_all_databases() {
 fn the_parts_of_a_removed_key_cost_no_other_keys() {
     let value = "v".repeat(1000);
     for removal in ["DEL big", "UNLINK big", "PEXPIREAT big 1", "FLUSHDB"] {
-        let place = Place::new();
         let options = ["--maxmemory", "4M", "--maxmemory-policy", "allkeys-lru"];
-        let server = Server::start(&place.db(), &options);
-        let mut client = server.client();
+        let (_server, mut client) = Server::with_client(&options);
         client.ask("SELECT 1");
         each(&mut client, 0..300, &format!("RPUSH big {}", value.repeat(10)));
         client.ask("SELECT 0");
@@ -240,10 +232,8 @@ fn keys_without_a_time_to_live_stop_at_the_limit() {
     let writes = ["SET kept#", "RPUSH kept", "EVAL return~redis.call('rpush','kept',ARGV[1]) 0"];
     for policy in policies().iter().filter(|policy| policy.starts_with("volatile")) {
         for write in writes {
-            let place = Place::new();
-            let server =
-                Server::start(&place.db(), &["--maxmemory", "1M", "--maxmemory-policy", policy]);
-            let mut client = server.client();
+            let (_server, mut client) =
+                Server::with_client(&["--maxmemory", "1M", "--maxmemory-policy", policy]);
             each(&mut client, 0..300, "SET brief# 1 EX 900");
             client.ask("SELECT 1");
             let answers = each(&mut client, 0..100, &format!("{write} {value}"));
@@ -256,9 +246,7 @@ fn keys_without_a_time_to_live_stop_at_the_limit() {
 
 #[test]
 fn memory_usage_follows_the_data_of_each_type() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for write in ["APPEND k ", "RPUSH k ", "HSET k # ", "SADD k #", "ZADD k 1 #", "XADD k * f "] {
         for (count, len) in [(4, 50_000), (40, 5000), (400, 500)] {
             assert_eq!(client.ask("FLUSHALL"), "OK");

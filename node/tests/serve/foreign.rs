@@ -36,9 +36,7 @@ fn etcd(request: &[u8]) -> Option<&'static [u8]> {
 
 #[test]
 fn replicaof_names_the_other_product_and_keeps_leading() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (other, expected) in [
         (imitate(redis), "is a Redis server"),
         (imitate(redis_with_password), "is a Redis server"),
@@ -52,9 +50,7 @@ fn replicaof_names_the_other_product_and_keeps_leading() {
 
 #[test]
 fn the_status_of_a_follower_names_the_other_product() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--leader-addr", &imitate(redis).to_string()]);
-    let mut client = server.client();
+    let (server, mut client) = Server::with_client(&["--leader-addr", &imitate(redis).to_string()]);
     wait_for("the explanation", || client.ask("INFO").contains("is a Redis server").then_some(()));
     assert!(run(&["status", &server.address.to_string()], 0).contains("is a Redis server"));
 }

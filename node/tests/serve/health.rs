@@ -172,9 +172,7 @@ fn a_group_without_a_majority_names_no_leader() {
 
 #[test]
 fn a_pause_of_clients_is_a_problem() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = Server::with_client(&[]);
     for mode in ["WRITE", "ALL"] {
         assert_eq!(client.ask(&format!("CLIENT PAUSE 3600000 {mode}")), "OK");
         await_verdict(&server, "failing paused");

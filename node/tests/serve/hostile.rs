@@ -1,14 +1,13 @@
 //! Clients that send invalid, oversized or slow requests, or do not read answers. Each gets an error, and other clients
 //! are not affected.
 
-use crate::common::{Client, Place, Server, encode, wait_for};
+use crate::common::{Client, Server, encode, wait_for};
 use std::io::Write;
 
 #[test]
 fn what_cannot_be_understood_ends_the_connection_with_its_name() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--request-max", "1M", "--arguments-max", "1000"]);
-    let mut other = server.client();
+    let (server, mut other) =
+        Server::with_client(&["--request-max", "1M", "--arguments-max", "1000"]);
     for (sent, answer) in [
         (
             "*1\r\n$4294967296\r\n",
@@ -48,9 +47,7 @@ fn what_cannot_be_understood_ends_the_connection_with_its_name() {
 
 #[test]
 fn an_answer_that_is_too_long_is_refused() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--answer-max", "1M"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--answer-max", "1M"]);
     let value = "v".repeat(300_000);
     assert_eq!(client.ask(&format!("SET k {value}")), "OK");
     assert!(client.ask("MGET k k k k").contains("more than 1048576 bytes (--answer-max)"));
@@ -59,8 +56,7 @@ fn an_answer_that_is_too_long_is_refused() {
 
 #[test]
 fn sorts_and_scans_stop_collecting_at_the_limit_of_answers() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--answer-max", "64K"]);
+    let server = Server::fresh(&["--answer-max", "64K"]);
     let (mut client, value) = (server.client(), "v".repeat(40_000));
     assert_eq!(client.ask(&format!("RPUSH l {value} {value} a")), ":3");
     assert_eq!(client.ask(&format!("HSET h a {value} b {value} c 1")), ":3");
@@ -75,8 +71,7 @@ fn sorts_and_scans_stop_collecting_at_the_limit_of_answers() {
 
 #[test]
 fn clients_wait_for_each_other_when_the_buffers_are_full() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--buffers-max", "2M"]);
+    let server = Server::fresh(&["--buffers-max", "2M"]);
     let value = "v".repeat(1 << 20);
     let work = |at: usize| {
         let mut client = server.client();
@@ -96,10 +91,8 @@ fn clients_wait_for_each_other_when_the_buffers_are_full() {
 
 #[test]
 fn buffers_are_bounded_over_all_clients() {
-    let place = Place::new();
     let options = ["--buffers-max", "2M", "--request-timeout", "1s"];
-    let server = Server::start(&place.db(), &options);
-    let mut other = server.client();
+    let (server, mut other) = Server::with_client(&options);
     let part = [&b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4000000\r\n"[..], &[b'x'; 900_000]].concat();
     let mut clients: Vec<Client> = (0..8).map(|_| server.client()).collect();
     for client in &mut clients {
@@ -118,10 +111,8 @@ fn buffers_are_bounded_over_all_clients() {
 
 #[test]
 fn slow_clients_run_out_of_time() {
-    let place = Place::new();
     let options = ["--request-timeout", "300ms", "--idle-timeout", "400ms"];
-    let server = Server::start(&place.db(), &options);
-    let mut client = server.client();
+    let (server, mut client) = Server::with_client(&options);
     // Sending a byte now and then does not extend the timeout.
     let mut writer = client.stream.try_clone().unwrap();
     let slow = std::thread::spawn(move || {
@@ -142,9 +133,7 @@ fn slow_clients_run_out_of_time() {
 
 #[test]
 fn a_client_that_does_not_read_is_cut_off() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--answer-timeout", "300ms"]);
-    let mut other = server.client();
+    let (server, mut other) = Server::with_client(&["--answer-timeout", "300ms"]);
     let value = "v".repeat(1 << 20);
     assert_eq!(other.ask(&format!("SET k {value}")), "OK");
     let client = server.client();
@@ -164,9 +153,7 @@ fn a_client_that_does_not_read_is_cut_off() {
 
 #[test]
 fn a_client_that_sends_and_does_not_read_is_cut_off_too() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--answer-timeout", "2s"]);
-    let mut other = server.client();
+    let (server, mut other) = Server::with_client(&["--answer-timeout", "2s"]);
     let value = "v".repeat(1 << 20);
     assert_eq!(other.ask(&format!("SET k {value}")), "OK");
     let mut client = server.client();
@@ -187,8 +174,7 @@ fn a_client_that_sends_and_does_not_read_is_cut_off_too() {
 
 #[test]
 fn too_many_clients() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--clients-max", "2"]);
+    let server = Server::fresh(&["--clients-max", "2"]);
     let (mut first, mut second) = (server.client(), server.client());
     assert_eq!((first.ask("PING"), second.ask("PING")), ("PONG".to_owned(), "PONG".to_owned()));
     let mut third = server.client();

@@ -59,9 +59,7 @@ fn with_small_log(place: &Place) -> Server {
 
 #[test]
 fn the_parts_of_a_key_go_however_the_key_goes() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     fill(&mut client, 2000);
     assert!(size(&mut client) > 150_000);
     for command in
@@ -113,9 +111,7 @@ fn commands_and_transactions_write_more_than_a_transaction_holds() {
 
 #[test]
 fn set_takes_a_string_beyond_one_value() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for end in ["0 EX 1000", "1 KEEPTTL"] {
         assert_eq!(client.ask(&format!("SET k {}{end}", "x".repeat(16 << 20))), "OK");
     }
@@ -151,8 +147,7 @@ fn a_small_change_of_a_large_value_logs_little() {
 
 #[test]
 fn readers_see_whole_commands_beside_writers() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--threads", "4"]);
+    let server = Server::fresh(&["--threads", "4"]);
     fill(&mut server.client(), 600);
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -187,10 +182,8 @@ fn readers_see_whole_commands_beside_writers() {
 
 #[test]
 fn eviction_covers_all_databases_and_frees_parts() {
-    let place = Place::new();
-    let server =
-        Server::start(&place.db(), &["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
-    let mut client = server.client();
+    let (_server, mut client) =
+        Server::with_client(&["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
     for key in 0..60 {
         client.ask(&format!("SELECT {}", key % 2));
         assert_eq!(client.ask(&format!("RPUSH l{key} {}", words("item#", 0..1500))), ":1500");
@@ -203,9 +196,7 @@ fn eviction_covers_all_databases_and_frees_parts() {
 
 #[test]
 fn a_lone_list_does_not_outgrow_maxmemory() {
-    let place = Place::new();
-    let server =
-        Server::start(&place.db(), &["--maxmemory", "200K", "--maxmemory-policy", "volatile-lru"]);
+    let server = Server::fresh(&["--maxmemory", "200K", "--maxmemory-policy", "volatile-lru"]);
     let (mut client, mut subscriber) = (server.client(), server.client());
     let push = format!("RPUSH queue {}", "x".repeat(9000));
     // The list has no time to live, although its table has counted one. Only the other database has a key to evict.
@@ -229,9 +220,7 @@ fn a_lone_list_does_not_outgrow_maxmemory() {
 
 #[test]
 fn an_idle_database_yields_to_a_growing_one() {
-    let place = Place::new();
-    let server =
-        Server::start(&place.db(), &["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
+    let server = Server::fresh(&["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
     let (mut idle, mut busy) = (server.client(), server.client());
     let fill = |client: &mut Client, keys: std::ops::Range<usize>| {
         let pairs: Vec<_> = keys.map(|key| format!("{key} {}", "v".repeat(900))).collect();
@@ -251,9 +240,7 @@ fn an_idle_database_yields_to_a_growing_one() {
 
 #[test]
 fn eviction_keeps_its_share_of_more_keys_than_one_look_covers() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1m"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--script-time", "1m"]);
     for first in [0, 8000, 16_000] {
         let script =
             format!("for~i={first},{first}+7999~do~redis.call('rpush',i,('x'):rep(2100))~end");

@@ -33,8 +33,7 @@ fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
 
 #[test]
 fn notifications_name_the_command_that_changed_a_list() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut subscriber, mut client) = (server.client(), server.client());
     client.ask("CONFIG SET notify-keyspace-events Klg");
     subscriber.ask("SUBSCRIBE __keyspace@0__:l");
@@ -50,8 +49,7 @@ fn notifications_name_the_command_that_changed_a_list() {
 
 #[test]
 fn waiters_get_items_in_the_order_of_their_arrival() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut first, mut second, mut pusher) = (server.client(), server.client(), server.client());
     let mut gone = server.client();
     begin_pop(&mut gone, "BLPOP l 0");
@@ -150,8 +148,7 @@ fn a_blocking_pop_continues_under_a_new_leader() {
 
 #[test]
 fn pushes_of_a_script_do_not_count_as_messages() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "10m"]);
+    let server = Server::fresh(&["--script-time", "10m"]);
     let script = "for~i=1,3000~do~redis.call('lpush',KEYS[1],'x')~redis.call('ltrim',KEYS[1],0,0)~end~return~1";
     assert_eq!(server.client().ask(&format!("EVAL {script} 1 {}", "k".repeat(30_000))), ":1");
 }

@@ -93,9 +93,7 @@ fn a_signal_ends_the_server_and_the_store_opens_afterwards() {
 
 #[test]
 fn a_follower_without_a_copy_takes_orders() {
-    let place = Place::new();
-    let mut server = Server::start(&place.db(), &["--leader-addr", "127.0.0.1:1"]);
-    let mut client = server.client();
+    let (mut server, mut client) = Server::with_client(&["--leader-addr", "127.0.0.1:1"]);
     assert!(client.ask("PING").starts_with("-LOADING "));
     assert!(client.ask("REPLICAOF NO ONE").starts_with("-ERR "));
     assert_eq!(client.ask("REPLICAOF 127.0.0.1 2"), "OK");

@@ -1,11 +1,10 @@
 //! Published messages: their receivers, their order, and the handling of subscribers that do not read.
 
-use crate::common::{Client, Place, Server, encode, wait_for};
+use crate::common::{Client, Server, encode, wait_for};
 
 #[test]
 fn messages_reach_channels_patterns_and_shard_channels() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut publisher, mut one, mut all) = (server.client(), server.client(), server.client());
     assert_eq!(one.ask("SUBSCRIBE news"), "['subscribe' 'news' :1]");
     assert_eq!(one.ask("SSUBSCRIBE news"), "['ssubscribe' 'news' :1]");
@@ -52,9 +51,7 @@ fn messages_reach_channels_patterns_and_shard_channels() {
 
 #[test]
 fn a_client_of_version_3_subscribes_publishes_and_runs_commands() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert!(client.ask("HELLO 3").starts_with('{'));
     assert_eq!(client.ask("SUBSCRIBE a"), ">['subscribe' 'a' :1]");
     assert_eq!(client.ask("SET k v"), "OK");
@@ -65,9 +62,7 @@ fn a_client_of_version_3_subscribes_publishes_and_runs_commands() {
 
 #[test]
 fn messages_before_the_end_of_a_subscription_arrive() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     client.ask("HELLO 3");
     let commands = [&b"SUBSCRIBE"[..], b"PUBLISH", b"UNSUBSCRIBE"];
     let words = [&[commands[0], b"a"][..], &[commands[1], b"a", b"x"], &[commands[2], b"a"]];
@@ -81,8 +76,7 @@ fn messages_before_the_end_of_a_subscription_arrive() {
 /// With concurrent publishers, each message arrives once, and each publisher's messages arrive in order.
 #[test]
 fn messages_of_a_publisher_keep_their_order() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     const PUBLISHERS: usize = 4;
     const EACH: usize = 5000;
     let mut subscribers: Vec<Client> = (0..3).map(|_| server.client()).collect();
@@ -119,8 +113,7 @@ fn messages_of_a_publisher_keep_their_order() {
 
 #[test]
 fn a_subscriber_that_does_not_read_is_disconnected_and_others_are_not() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut slow, mut quick, mut publisher) = (server.client(), server.client(), server.client());
     slow.ask("SUBSCRIBE c");
     quick.ask("SUBSCRIBE c");

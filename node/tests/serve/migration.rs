@@ -94,7 +94,7 @@ pub fn following_with(
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut notices = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
     let output = BufReader::new(child.stdout.take().unwrap());
-    let import = Server { child, address: server.address, output };
+    let import = Server { child, address: server.address, output, place: None };
     assert!(notices.any(|line| line.contains("caught up")));
     (import, notices)
 }
@@ -195,7 +195,7 @@ fn the_target_gets_pings_while_the_source_is_quiet() {
     let mut command = slotcask(&["redis", "import", &from, &to, "--follow"]);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let output = BufReader::new(child.stdout.take().unwrap());
-    let mut import = Server { child, address: server.address, output };
+    let mut import = Server { child, address: server.address, output, place: None };
     wait_for_ping();
     assert_eq!(source.ask("CONFIG SET repl-diskless-sync-delay 0"), "OK");
     wait_for("the key", || (server.client().ask("EXISTS key") == ":1").then_some(()));
@@ -470,9 +470,7 @@ fn unix_sockets_serve_as_source_and_target() {
 
 #[test]
 fn the_highest_count_of_deliveries_stays() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!([client.ask("XADD x 1-0 a 1"), client.ask("XGROUP CREATE x g 0")], ["'1-0'", "OK"]);
     let mark = format!("XCLAIM x g c 0 1-0 FORCE RETRYCOUNT {}", i64::MAX);
     for delivery in

@@ -96,9 +96,7 @@ fn a_member_shows_its_own_clients_and_the_leader_the_commands_of_scripts() {
 
 #[test]
 fn latency_counts_calls_and_records_spikes() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     // The script ends when the clock has advanced by 20 ms.
     let spike = "EVAL local~function~now()~local~t=redis.call('time')~return~t[1]*1e6+t[2]~end~local~t=now()~while~now()<t+2e4~do~end 0";
     client.ask(spike);
@@ -136,9 +134,7 @@ fn latency_counts_calls_and_records_spikes() {
 
 #[test]
 fn commands_have_the_flags_keys_and_categories_of_redis() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (name, expected) in [
         ("get", ":2 [readonly fast] :1 :1 :1 [@read @string @fast]"),
         ("spublish", ":3 [pubsub stale fast] :1 :1 :1 [@pubsub @fast]"),

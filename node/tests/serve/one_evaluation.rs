@@ -1,7 +1,7 @@
 //! A script or transaction has one time, and only its last write to a key counts against its size.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode};
+use crate::common::{Client, Server, encode};
 
 fn eval(client: &mut Client, script: &str) -> String {
     client.raw(&encode(&[b"EVAL", script.as_bytes(), b"0"]));
@@ -55,8 +55,7 @@ const OUTLAST: &str = "
 
 #[test]
 fn a_key_that_the_store_removes_meanwhile_stays_in_scans_and_transactions() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1m"]);
+    let server = Server::fresh(&["--script-time", "1m"]);
     let client = &mut server.client();
     let mut with_counter = |run: &dyn Fn(&mut Client) -> String| {
         let attempt = |lifetime_ms: u64| {
@@ -78,8 +77,7 @@ fn a_key_that_the_store_removes_meanwhile_stays_in_scans_and_transactions() {
 
 #[test]
 fn long_scripts_lose_no_write_of_another_client() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1m"]);
+    let server = Server::fresh(&["--script-time", "1m"]);
     let script = "
         local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end
         local count, ends = redis.call('get', 'count') or 0, now() + 3
@@ -117,8 +115,7 @@ fn a_script_ends_at_the_write_that_passes_the_limit(client: &mut Client, refusal
 
 #[test]
 fn on_a_single_server() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1m"]);
+    let server = Server::fresh(&["--script-time", "1m"]);
     let client = &mut server.client();
     expiry_neither_hides_a_key_nor_repeats_a_script(client);
     no_key_expires_inside_a_script(client);

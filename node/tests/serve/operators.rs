@@ -31,8 +31,7 @@ fn the_server_reports_its_directory_and_memory() {
 
 #[test]
 fn old_and_idle_connections_can_be_closed() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut old, mut admin) = (server.client(), server.client());
     assert_eq!([old.ask("PING"), admin.ask("CLIENT KILL MAXAGE 100000")], ["PONG", ":0"]);
     wait_for("the kill", || (admin.ask("CLIENT KILL MAXAGE 1") == ":1").then_some(()));

@@ -33,8 +33,7 @@ fn sample(address: &str, name: &str) -> Option<f64> {
 
 #[test]
 fn health_and_metrics() {
-    let place = Place::new();
-    let mut server = Server::start(&place.db(), &["--metrics", "127.0.0.1:0"]);
+    let mut server = Server::fresh(&["--metrics", "127.0.0.1:0"]);
     let address = &pages_of(&mut server);
     let mut client = server.client();
     client.ask("SET a 1");

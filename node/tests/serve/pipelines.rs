@@ -1,6 +1,6 @@
 //! Clients that send many commands before they read an answer, like the pipelines of most libraries.
 
-use crate::common::{Client, Place, Server, encode};
+use crate::common::{Client, Server, encode};
 use std::io::{Read, Write};
 use std::net::Shutdown;
 
@@ -12,9 +12,7 @@ fn send(client: &mut Client, commands: &[u8]) {
 
 #[test]
 fn a_client_may_send_everything_before_it_reads() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     let value = [b'x'; 10_000];
     let set = encode(&[b"SET", b"k", &value]);
     client.raw(&set);
@@ -30,9 +28,8 @@ fn a_client_may_send_everything_before_it_reads() {
 
 #[test]
 fn commands_wait_when_their_answers_have_no_room() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--answers-max", "1M", "--answer-timeout", "1h"]);
-    let mut client = server.client();
+    let (server, mut client) =
+        Server::with_client(&["--answers-max", "1M", "--answer-timeout", "1h"]);
     let value = "v".repeat(1 << 20);
     assert_eq!(client.ask(&format!("SET k {value}")), "OK");
     let count = 300;
@@ -49,8 +46,7 @@ fn commands_wait_when_their_answers_have_no_room() {
 
 #[test]
 fn answers_come_in_order_and_the_last_ones_too() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let value = "v".repeat(1 << 20);
     assert_eq!(server.client().ask(&format!("SET big {value}")), "OK");
     let begin = "SET a 1\r\nGET a\r\nKEYS a\r\nINCR a\r\nINFO server\r\nNONSENSE\r\nGET big\r\n";
@@ -80,8 +76,7 @@ fn answers_come_in_order_and_the_last_ones_too() {
 
 #[test]
 fn events_come_between_answers_that_wait() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let value = "v".repeat(1 << 20);
     let mut listener = server.client();
     assert!(listener.ask("HELLO 3").starts_with('{'));
@@ -109,9 +104,7 @@ fn events_come_between_answers_that_wait() {
 
 #[test]
 fn what_was_read_is_answered_when_the_server_ends() {
-    let place = Place::new();
-    let mut server = Server::start(&place.db(), &["--drain-timeout", "1h"]);
-    let mut client = server.client();
+    let (mut server, mut client) = Server::with_client(&["--drain-timeout", "1h"]);
     let value = "v".repeat(1 << 20);
     assert_eq!(client.ask(&format!("SET k {value}")), "OK");
     send(&mut client, &b"GET k\r\n".repeat(30));

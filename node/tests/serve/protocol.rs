@@ -1,12 +1,10 @@
 //! Both versions of the Redis protocol, pipelines, inline commands, and commands that clients send when they connect.
 
-use crate::common::{Place, Server, encode};
+use crate::common::{Server, encode};
 
 #[test]
 fn version_3_has_maps_and_its_own_nothing() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     let hello = client.ask("HELLO 3 SETNAME me");
     assert!(hello.starts_with('{') && hello.contains("'proto' :3"), "{hello}");
     assert_eq!(client.ask("CONFIG GET databases"), "{'databases' '16'}");
@@ -19,9 +17,7 @@ fn version_3_has_maps_and_its_own_nothing() {
 
 #[test]
 fn a_pipeline_is_answered_in_its_order() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     let mut stream = Vec::new();
     for number in 0..5_000 {
         let (key, value) = (format!("k{}", number % 7), number.to_string());
@@ -40,9 +36,7 @@ fn a_pipeline_is_answered_in_its_order() {
 /// Regression test: `redis-protocol` 6.0.0 writes a NUL byte after some long integers, which breaks all later answers.
 #[test]
 fn integers_of_all_lengths_leave_the_stream_whole() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for version in ["HELLO 2", "HELLO 3"] {
         client.ask(version);
         for number in [999_999_999_999_999, 99_999_999_999_999_999, i64::MAX, i64::MIN + 1] {
@@ -57,8 +51,7 @@ fn integers_of_all_lengths_leave_the_stream_whole() {
 
 #[test]
 fn clients_that_listen_are_listed_by_type() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut client, mut listener) = (server.client(), server.client());
     client.ask("CLIENT SETNAME asks");
     listener.ask("CLIENT SETNAME listens");
@@ -78,9 +71,7 @@ fn clients_that_listen_are_listed_by_type() {
 
 #[test]
 fn commands_are_counted_by_their_names() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for command in ["SET a x", "GET a", "GET b", "GET", "INCR a"] {
         client.ask(command);
     }
@@ -98,9 +89,7 @@ fn commands_are_counted_by_their_names() {
 
 #[test]
 fn lines_of_words_are_commands_too() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     client.raw(b"\r\nSET k \"a b\\x00\\n\"\r\nSTRLEN k\nget k");
     assert_eq!((client.text(), client.text()), ("OK".to_owned(), ":5".to_owned()));
     client.raw(b"\n");
@@ -109,9 +98,7 @@ fn lines_of_words_are_commands_too() {
 
 #[test]
 fn info_has_what_tools_read() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = Server::with_client(&[]);
     client.ask("MSET a 1 b 2");
     client.ask("EXPIRE b 1000");
     client.ask("MGET a none");
@@ -140,9 +127,7 @@ fn info_has_what_tools_read() {
 
 #[test]
 fn counts_begin_again_after_a_reset() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!(client.ask("SET a 1"), "OK");
     assert_eq!(client.ask("GET a"), "'1'");
     assert!(client.ask("INFO stats").contains("keyspace_hits:1\r"));

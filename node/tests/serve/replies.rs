@@ -25,9 +25,7 @@ fn check(client: &mut Client, who: &str) {
 
 #[test]
 fn slotcask_answers_as_the_table_says() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     check(&mut client, "slotcask");
     assert!(client.receive().is_none(), "QUIT closes the connection");
 }

@@ -47,9 +47,7 @@ fn sentinel_promotes_a_follower() {
 
 #[test]
 fn a_leader_that_follows_leaves_no_write_without_its_answer() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = Server::with_client(&[]);
     let mut writer = client.stream.try_clone().unwrap();
     let sending = std::thread::spawn(move || {
         let increments = b"INCR n\r\n".repeat(100);
@@ -68,8 +66,7 @@ fn a_leader_that_follows_leaves_no_write_without_its_answer() {
 
 #[test]
 fn a_client_that_reads_late_gets_its_answers_from_the_next_role() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--answer-timeout", "1h", "--drain-timeout", "1h"]);
+    let server = Server::fresh(&["--answer-timeout", "1h", "--drain-timeout", "1h"]);
     let value = "v".repeat(1 << 20);
     let mut client = server.client();
     assert_eq!(client.ask(&format!("SET k {value}")), "OK");

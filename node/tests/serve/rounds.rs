@@ -111,8 +111,7 @@ fn write_together((log_size, cache): (&str, &str)) {
 
 #[test]
 fn a_waiter_is_served_before_the_next_command_of_a_pipeline() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut waiter, mut client) = (server.client(), server.client());
     waiter.send("BLPOP jobs 0");
     wait_for("the waiter", || {
@@ -126,8 +125,7 @@ fn a_waiter_is_served_before_the_next_command_of_a_pipeline() {
 
 #[test]
 fn monitors_and_subscribers_see_each_command_once_also_around_an_error() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let [mut client, mut monitor, mut subscriber] = [(); 3].map(|()| server.client());
     assert_eq!(client.ask("CONFIG SET notify-keyspace-events KAn"), "OK");
     subscriber.ask("PSUBSCRIBE __keyspace@0__:*");
@@ -157,9 +155,7 @@ fn monitors_and_subscribers_see_each_command_once_also_around_an_error() {
 
 #[test]
 fn a_watch_gets_each_value_of_a_string() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut watcher = server.client();
+    let (server, mut watcher) = Server::with_client(&[]);
     assert_eq!(watcher.ask("SLOTCASK.WATCH keys"), "OK");
     assert!(watcher.text().contains("created"));
     let piece = "x".repeat(300);
@@ -171,8 +167,7 @@ fn a_watch_gets_each_value_of_a_string() {
 
 #[test]
 fn a_watched_key_that_comes_and_goes_in_one_commit_ends_the_transaction() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut watcher, mut client) = (server.client(), server.client());
     for commands in ["RPUSH k a; LPOP k", "MULTI; SET k a; DEL k; EXEC"] {
         assert_eq!(watcher.ask("WATCH k"), "OK");
@@ -184,9 +179,7 @@ fn a_watched_key_that_comes_and_goes_in_one_commit_ends_the_transaction() {
 #[test]
 fn a_pipeline_stops_at_the_same_key_under_maxmemory() {
     let [together, apart] = [None, Some("PING".to_owned())].map(|between| {
-        let place = Place::new();
-        let server = Server::start(&place.db(), &[]);
-        let mut client = server.client();
+        let (_server, mut client) = Server::with_client(&[]);
         assert_eq!(client.ask("CONFIG SET maxmemory-policy noeviction maxmemory 10000"), "OK");
         let writes = (0..64).map(|key| format!("SETNX {key} {}", "v".repeat(500)));
         let all: Vec<_> =

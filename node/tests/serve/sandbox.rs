@@ -14,9 +14,7 @@ fn eval(client: &mut Client, script: &str) -> String {
 
 /// Asserts that the answer to each script contains the expected text.
 fn check(options: &[&str], cases: &[(&str, &str)]) {
-    let place = Place::new();
-    let server = Server::start(&place.db(), options);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(options);
     for (script, expected) in cases {
         let answer = eval(&mut client, script);
         assert!(answer.contains(expected), "{script:.300}: {answer:.300}");
@@ -182,8 +180,7 @@ fn loops_outside_of_lua_end_at_the_time_limit() {
 /// Lua's hash skips the first bytes of these strings, so each new one is compared with all earlier ones.
 #[test]
 fn arguments_with_one_hash_end_at_the_time_limit() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "50ms"]);
+    let server = Server::fresh(&["--script-time", "50ms"]);
     let arguments: Vec<String> = (0..40_000).map(|number| format!("{number:x<320}")).collect();
     let mut words = vec![&b"EVAL"[..], b"return 1", b"0"];
     words.extend(arguments.iter().map(String::as_bytes));

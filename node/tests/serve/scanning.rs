@@ -1,13 +1,11 @@
 //! `SCAN` returns every key that exists from its beginning to its end, despite concurrent writes.
 
-use crate::common::{Place, Server, encode};
+use crate::common::{Server, encode};
 use std::collections::BTreeSet;
 
 #[test]
 fn every_key_that_stays_comes() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     let steady: BTreeSet<String> = (0..3_000).map(|number| format!("steady:{number}")).collect();
     for key in &steady {
         client.raw(&encode(&[b"SET", key.as_bytes(), b"x"]));

@@ -17,9 +17,7 @@ fn eval(client: &mut Client, script: &str, keys: &[&str], arguments: &[&str]) ->
 
 #[test]
 fn values_and_errors_are_those_of_redis() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (script, answer) in [
         ("return {KEYS[1], ARGV[1], 1.9, true, 'a', nil, 'b'}", "['k' 'x' :1 :1 'a']"),
         ("return redis.call('set', KEYS[1], 10)", "OK"),
@@ -84,8 +82,7 @@ fn values_and_errors_are_those_of_redis() {
 /// Clients move an amount between two keys, by scripts that fail now and then. Readers always see the same sum.
 #[test]
 fn other_clients_see_a_script_as_one_step() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     const MOVES: usize = 300;
     let mut client = server.client();
     assert_eq!(client.ask("MSET a 1000 b 1000 moves 0"), "OK");
@@ -139,8 +136,7 @@ fn a_crash_keeps_whole_scripts() {
 
 #[test]
 fn a_script_without_end_is_ended_and_holds_up_no_other_client() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "300ms"]);
+    let server = Server::fresh(&["--script-time", "300ms"]);
     let (mut busy, mut client) = (server.client(), server.client());
     let answer = "-ERR the script ran for more than 300ms";
     for script in [
@@ -175,8 +171,7 @@ fn a_script_without_end_is_ended_and_holds_up_no_other_client() {
 
 #[test]
 fn a_script_that_needs_too_much_memory_is_ended() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h", "--script-memory", "8M"]);
+    let server = Server::fresh(&["--script-time", "1h", "--script-memory", "8M"]);
     let (mut busy, mut client) = (server.client(), server.client());
     for script in [
         "redis.call('set', 'a', 1) return ('x'):rep(1e9)",
@@ -199,8 +194,7 @@ fn ends_with(busy: &mut Client, client: &mut Client, script: &str, answer: &str)
 
 #[test]
 fn clients_end_a_long_script() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
+    let server = Server::fresh(&["--script-time", "1h"]);
     let (mut busy, mut client) = (server.client(), server.client());
     assert_eq!(client.ask("SCRIPT KILL"), "-NOTBUSY No scripts in execution right now.");
     send(&mut busy, "redis.call('set', 'a', 1) while true do end", &[], &[]);
@@ -211,9 +205,7 @@ fn clients_end_a_long_script() {
 
 #[test]
 fn long_and_short_scripts_of_one_pipeline_run_once_each() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--script-time", "1h"]);
     let script = b"local count = redis.call('incr', 'a') for _ = 1, ARGV[1] do end return count";
     let eval = |loops: &str| encode(&[b"EVAL", script, b"0", loops.as_bytes()]);
     let (long, short) = (eval("5000000"), eval("0"));
@@ -228,8 +220,7 @@ fn long_and_short_scripts_of_one_pipeline_run_once_each() {
 
 #[test]
 fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
+    let server = Server::fresh(&["--script-time", "1h"]);
     let (mut client, mut other) = (server.client(), server.client());
     let script = "while redis.call('pubsub', 'numpat') == 0 do end";
     let sha = eval(&mut other, "return redis.sha1hex(ARGV[1])", &[], &[script]);
@@ -250,8 +241,7 @@ fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
 
 #[test]
 fn messages_of_a_script_follow_its_writes() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut subscriber, mut client) = (server.client(), server.client());
     assert_eq!(subscriber.ask("SUBSCRIBE c"), "['subscribe' 'c' :1]");
     let script =
@@ -264,8 +254,7 @@ fn messages_of_a_script_follow_its_writes() {
 
 #[test]
 fn writes_and_messages_of_a_script_are_limited_while_it_runs() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
+    let server = Server::fresh(&["--script-time", "1h"]);
     let (mut busy, mut client) = (server.client(), server.client());
     for command in ["set", "publish"] {
         let script = format!(
@@ -277,9 +266,7 @@ fn writes_and_messages_of_a_script_are_limited_while_it_runs() {
 
 #[test]
 fn a_script_that_is_too_large_does_not_remove_all_keys() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--script-time", "1h"]);
     assert_eq!(client.ask("SET kept 1"), "OK");
     let script = "redis.call('flushall') for i = 1, 3 do redis.call('set', i, ('x'):rep(15e6)) end";
     assert!(eval(&mut client, script, &[], &[]).starts_with("-ERR a batch or transaction of"));
@@ -288,9 +275,7 @@ fn a_script_that_is_too_large_does_not_remove_all_keys() {
 
 #[test]
 fn handlers_of_errors_and_numbers_as_arguments() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (script, answer) in [
         (
             "return {xpcall(function() error('a', 0) end, function(e) return e .. 'b' end)}",
@@ -309,9 +294,7 @@ fn handlers_of_errors_and_numbers_as_arguments() {
 
 #[test]
 fn listings_of_a_script_show_its_writes_between_them() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!(client.ask("MSET a 1 b 2"), "OK");
     let script = "local seen = {} \
         local function look() local keys = redis.call('scan', 0, 'count', 1000)[2] table.sort(keys) seen[#seen + 1] = table.concat(keys) end \
@@ -323,9 +306,7 @@ fn listings_of_a_script_show_its_writes_between_them() {
 #[test]
 fn messages_of_scripts_come_in_the_order_of_their_writes() {
     const EACH: usize = 500;
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut subscriber = server.client();
+    let (server, mut subscriber) = Server::with_client(&[]);
     assert_eq!(subscriber.ask("SUBSCRIBE c"), "['subscribe' 'c' :1]");
     std::thread::scope(|scope| {
         for mut client in (0..6).map(|_| server.client()) {
@@ -343,9 +324,7 @@ fn messages_of_scripts_come_in_the_order_of_their_writes() {
 
 #[test]
 fn info_counts_errors_by_their_code() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!(
         eval(&mut client, "return redis.error_reply('MY:OWN text')", &[], &[]),
         "-MY:OWN text"
@@ -363,9 +342,7 @@ fn info_counts_errors_by_their_code() {
 
 #[test]
 fn an_error_in_a_script_or_transaction_counts_once() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for command in [
         "SET text a",
         "EVAL return~redis.call('llen','text') 0",
@@ -396,8 +373,7 @@ fn an_error_in_a_script_or_transaction_counts_once() {
 
 #[test]
 fn a_wrong_subcommand_gets_the_error_of_a_wrong_command() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let call =
         |words| eval(&mut server.client(), &format!("return redis.pcall({words})"), &[], &[]);
     assert_eq!(call("'object', 'none', 'key'"), call("'none'"));
@@ -406,8 +382,7 @@ fn a_wrong_subcommand_gets_the_error_of_a_wrong_command() {
 
 #[test]
 fn a_command_whose_answer_is_too_long_writes_nothing() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--answer-max", "64K"]);
+    let server = Server::fresh(&["--answer-max", "64K"]);
     let (mut client, item) = (server.client(), "x".repeat(40_000));
     assert_eq!(client.ask(&format!("RPUSH l {item} {item}")), ":2");
     let answer = client.ask("EVAL redis.call('incr','n')~redis.call('lpop','l',2) 0");

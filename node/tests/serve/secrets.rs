@@ -39,9 +39,7 @@ fn commands_need_the_secret() {
 
 #[test]
 fn the_slow_log_hides_secrets() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!(client.ask("CONFIG SET slowlog-log-slower-than 0"), "OK");
     for command in [
         "CONFIG SET requirepass X",

@@ -28,7 +28,12 @@ fn loading(db: &str, url: &str, words: &str) -> Server {
     let (address, pages) = (free_address(), free_address().to_string());
     let mut command = serve(db, &["--listen", &address.to_string(), "--metrics", &pages]);
     let mut child = command.args(restoring(url)).stdout(Stdio::piped()).spawn().unwrap();
-    let server = Server { output: BufReader::new(child.stdout.take().unwrap()), child, address };
+    let server = Server {
+        output: BufReader::new(child.stdout.take().unwrap()),
+        child,
+        address,
+        place: None,
+    };
     let mut client = Client::over(wait_for("the port", || TcpStream::connect(address).ok()));
     wait_for(words, || {
         let answer = client.ask("GET name");

@@ -6,8 +6,7 @@ use std::process::Command;
 
 #[test]
 fn many_clients_may_connect_at_once() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     // The stopped server accepts no connection, so the system must queue them.
     server.signal("STOP");
     let connect = || TcpStream::connect_timeout(&server.address, crate::common::PATIENCE / 10);
@@ -21,9 +20,7 @@ fn many_clients_may_connect_at_once() {
 #[test]
 fn both_interfaces_carry_values_of_all_sizes_and_the_last_answer() {
     for options in [&[][..], &["--no-io-uring"]] {
-        let place = Place::new();
-        let server = Server::start(&place.db(), options);
-        let mut client = server.client();
+        let (_server, mut client) = Server::with_client(options);
         assert!(options.is_empty() || client.ask("INFO server").contains("multiplexing_api:epoll"));
         let values = [1, 8100, 8192, 20_000, 3 << 20].map(|len| "x".repeat(len));
         values.iter().for_each(|value| client.send(&format!("ECHO {value}")));
@@ -46,9 +43,7 @@ fn timer(server: SocketAddr, client: SocketAddr) -> Option<String> {
 
 #[test]
 fn the_system_notices_clients_that_are_gone() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = Server::with_client(&[]);
     assert_eq!(client.ask("PING"), "PONG");
     let from = client.stream.local_addr().unwrap();
     // Once the answer is acknowledged, only the keepalive timer runs.

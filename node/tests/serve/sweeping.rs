@@ -211,9 +211,7 @@ fn a_new_leader_of_a_cluster_reads_nothing_and_sweeps() {
 #[test]
 fn the_parts_of_a_removed_key_cause_no_refusal_and_no_eviction() {
     for policy in ["noeviction", "allkeys-lru"] {
-        let place = Place::new();
-        let server = Server::start(&place.db(), &["--maxmemory-policy", policy]);
-        let mut client = server.client();
+        let (server, mut client) = Server::with_client(&["--maxmemory-policy", policy]);
         let push = format!("RPUSH big {}", vec!["x".repeat(1000); 2000].join(" "));
         assert_eq!([client.ask("SET a 1"), client.ask("SET b 1")], ["OK", "OK"]);
         for removal in ["DEL big", "SET big text"] {

@@ -1,6 +1,6 @@
 //! The sweeper goes on beside busy keys, locked keys and flushes, and spares the live parts.
 
-use crate::common::{Client, Place, Server, encode_line, wait_for};
+use crate::common::{Client, Server, encode_line, wait_for};
 use crate::long_commands::while_locked;
 use crate::sweeping::{info, size};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,8 +22,7 @@ fn assert_intact(client: &mut Client, key: &str, count: usize) {
 
 #[test]
 fn the_former_parts_of_a_busy_key_are_swept() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut client, is_done) = (server.client(), AtomicBool::new(false));
     (0..10).for_each(|_| push(&mut client, "k", 2000));
     push(&mut client, "new", 100);
@@ -50,9 +49,7 @@ fn the_former_parts_of_a_busy_key_are_swept() {
 
 #[test]
 fn a_locked_key_delays_only_the_sweep_of_its_own_parts() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "5m"]);
-    let mut client = server.client();
+    let (server, mut client) = Server::with_client(&["--script-time", "5m"]);
     push(&mut client, "k", 100);
     push(&mut client, "other", 1000);
     assert_eq!(client.ask("PEXPIRE k 1000"), ":1");
@@ -67,8 +64,7 @@ fn a_locked_key_delays_only_the_sweep_of_its_own_parts() {
 
 #[test]
 fn a_flush_frees_only_the_former_parts_of_its_database() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--maxmemory", "100mb"]);
+    let server = Server::fresh(&["--maxmemory", "100mb"]);
     let (mut client, mut other) = (server.client(), server.client());
     assert_eq!(other.ask("SELECT 1"), "OK");
     push(&mut other, "0", 10);

@@ -90,8 +90,7 @@ fn a_cache_converges(writer: &Server, reader: &Server) {
 
 #[test]
 fn a_single_server_invalidates() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     each_change_invalidates(&server, &server);
     a_cache_converges(&server, &server);
 }
@@ -136,8 +135,7 @@ fn a_member_invalidates_before_it_answers_the_next_command() {
 
 #[test]
 fn options_choose_the_tracked_keys() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut opts_in, mut opts_out) =
         (tracker(&server, "OPTIN"), tracker(&server, "OPTOUT NOLOOP"));
     let mut prefixes = tracker(&server, "BCAST PREFIX a PREFIX x");
@@ -161,9 +159,7 @@ fn options_choose_the_tracked_keys() {
 
 #[test]
 fn a_receiver_hears_of_evictions_and_its_loss_is_reported() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut receiver = server.client();
+    let (server, mut receiver) = Server::with_client(&[]);
     let id = receiver.ask("CLIENT ID");
     receiver.ask("SUBSCRIBE __redis__:invalidate");
     let mut client = tracker(&server, &format!("REDIRECT {}", &id[1..]));

@@ -13,8 +13,7 @@ fn check(client: &mut Client, commands: &[(&str, &str)]) {
 
 #[test]
 fn queued_commands_run_at_exec() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut client, mut other) = (server.client(), server.client());
     check(
         &mut client,
@@ -37,9 +36,7 @@ fn queued_commands_run_at_exec() {
 
 #[test]
 fn an_error_of_one_command_does_not_undo_the_others() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for command in ["MULTI", "SET a x", "INCR a", "SETRANGE a -1 x", "SET b 2"] {
         client.ask(command);
     }
@@ -51,9 +48,7 @@ fn an_error_of_one_command_does_not_undo_the_others() {
 
 #[test]
 fn a_refused_command_aborts_all() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for refused in ["GET", "nonsense", "SHUTDOWN", "DISCARD x"] {
         check(&mut client, &[("MULTI", "OK"), ("SET a 1", "QUEUED")]);
         assert!(client.ask(refused).starts_with("-ERR "), "{refused}");
@@ -70,8 +65,7 @@ fn a_refused_command_aborts_all() {
 
 #[test]
 fn exec_runs_nothing_after_a_watched_key_changed() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut client, mut other) = (server.client(), server.client());
     for (before, change) in [
         ("SET k 1", "SET k 1"),
@@ -115,9 +109,7 @@ fn exec_runs_nothing_after_a_watched_key_changed() {
 
 #[test]
 fn removing_an_expiry_time_that_is_not_there_changes_no_watched_key() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (command, result) in [("GETEX k PERSIST", "[]"), ("GETEX k EX 100", "nil")] {
         check(&mut client, &[("SET k 1", "OK"), ("WATCH k", "OK"), (command, "'1'")]);
         check(&mut client, &[("MULTI", "OK"), ("EXEC", result)]);
@@ -126,9 +118,7 @@ fn removing_an_expiry_time_that_is_not_there_changes_no_watched_key() {
 
 #[test]
 fn commands_for_all_keys_see_the_transaction() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     check(&mut client, &[("MSET a 1 b 2", "OK"), ("MULTI", "OK")]);
     for command in ["SET c 3", "DEL a", "DBSIZE", "KEYS c", "KEYS a", "SCAN 0 MATCH c"] {
         check(&mut client, &[(command, "QUEUED")]);
@@ -142,9 +132,7 @@ fn commands_for_all_keys_see_the_transaction() {
 
 #[test]
 fn both_versions_of_the_protocol_have_a_null_for_exec() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for version in ["2", "3"] {
         client.ask(&format!("HELLO {version}"));
         for command in ["WATCH k", "INCR k", "MULTI"] {
@@ -156,9 +144,7 @@ fn both_versions_of_the_protocol_have_a_null_for_exec() {
 
 #[test]
 fn the_queue_has_a_limit() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--request-max", "10K"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--request-max", "10K"]);
     let set = format!("SET a {}", "x".repeat(4000));
     check(&mut client, &[("MULTI", "OK"), (&set, "QUEUED"), (&set, "QUEUED")]);
     let limit = "-ERR a transaction has at most 10240 bytes (--request-max)";
@@ -170,9 +156,7 @@ fn the_queue_has_a_limit() {
 /// `DBSIZE` makes the transaction run again with other writers excluded.
 #[test]
 fn a_new_version_of_the_protocol_holds_from_its_command_on() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for command in ["HELLO 3", "MULTI", "CONFIG GET databases", "HELLO 2", "DBSIZE"] {
         client.ask(command);
     }
@@ -253,9 +237,7 @@ fn keys_of_several_shards() {
 /// the first key.
 #[test]
 fn a_time_that_passes_during_a_transaction_does_not_repeat_it() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let soon = now.as_millis() + 500;
     let wait = format!(
@@ -272,9 +254,7 @@ fn a_time_that_passes_during_a_transaction_does_not_repeat_it() {
 /// `DBSIZE` makes the transaction run again with other writers excluded.
 #[test]
 fn commands_of_a_transaction_count_once() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for command in ["MULTI", "GET a", "GET a", "DBSIZE", "EXEC"] {
         client.ask(command);
     }
@@ -286,9 +266,7 @@ fn commands_of_a_transaction_count_once() {
 
 #[test]
 fn writes_beyond_the_limit_of_a_transaction_are_refused_with_its_name() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     let value = vec![b'x'; 12 << 20];
     client.raw(&crate::common::encode(&[b"MSET", b"a", &value, b"b", &value, b"c", &value]));
     let answer = client.text();

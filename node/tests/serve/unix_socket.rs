@@ -18,7 +18,7 @@ fn start(db: &str, socket: &str, options: &[&str]) -> Server {
     let mut command = serve(db, &["--listen", "none", "--unixsocket", socket]);
     let mut child = command.args(options).stdout(Stdio::piped()).spawn().unwrap();
     let output = BufReader::new(child.stdout.take().unwrap());
-    let mut server = Server { child, output, address: ([127, 0, 0, 1], 0).into() };
+    let mut server = Server { child, output, address: ([127, 0, 0, 1], 0).into(), place: None };
     let mut line = String::new();
     server.output.read_line(&mut line).unwrap();
     assert_eq!(line, format!("listening on {socket}\n"));

@@ -207,8 +207,7 @@ fn a_follower_refuses_a_blocking_pop_at_once() {
 
 #[test]
 fn a_blocking_command_counts_once() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut waiter, mut client) = (block(&server, "BLPOP l 0"), server.client());
     pipeline(&mut client, &["MULTI", "RPUSH l a", "DEL l", "EXEC", "RPUSH l b"]);
     assert_eq!([answer(&mut waiter), waiter.ask("BLPOP l 0.01")], ["['l' 'b']", "nil"]);

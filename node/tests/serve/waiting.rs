@@ -29,9 +29,7 @@ fn many_waiting_clients_delay_nobody() {
 /// A client that pipelines `PING` after `WAIT` gets no answer before the timeout of `WAIT`.
 #[test]
 fn without_followers_wait_lasts_until_its_timeout() {
-    let place = crate::common::Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = Server::with_client(&[]);
     assert_eq!(client.ask("WAIT 0 0"), ":0");
     client.send("WAIT 1 0");
     wait_for("the client to wait", || {

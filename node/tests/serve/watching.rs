@@ -121,8 +121,7 @@ fn the_command_line_watches_a_directory() {
 
 #[test]
 fn a_refused_secret_is_an_error_of_usage() {
-    let place = crate::common::Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let mut watch = slotcask(&["watch", &server.address.to_string(), "keys"]);
     assert_eq!(watch.env("SLOTCASK_SECRET", "abc").output().unwrap().status.code(), Some(2));
 }

@@ -69,8 +69,7 @@ fn keeps_the_limits(client: &mut Client) {
 
 #[test]
 fn a_server_owns_all_hash_slots() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--redis-cluster"]);
+    let server = Server::fresh(&["--redis-cluster"]);
     has_all_hash_slots(&server);
     let answer = server.client().ask("CLUSTER MEET 127.0.0.1 1 1");
     assert!(answer.ends_with("start this server with --cluster"), "{answer}");

@@ -2,7 +2,7 @@
 
 use super::{Port, log_in, words};
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, wait_for};
+use crate::common::{Client, Server, wait_for};
 use std::net::SocketAddr;
 
 /// Changes users through `admin`, and checks the connections to `address`.
@@ -60,8 +60,7 @@ fn withdraw(admin: &mut Client, address: SocketAddr) {
 
 #[test]
 fn on_a_single_server() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     withdraw(&mut server.client(), server.address);
 }
 
@@ -74,9 +73,7 @@ fn on_another_member() {
 
 #[test]
 fn commands_that_read_unnamed_keys_need_a_pattern_for_all_of_them() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut admin = server.client();
+    let (server, mut admin) = Server::with_client(&[]);
     admin.ok("ACL SETUSER u on >word +@all ~a:* ~b:? %W~c:*");
     admin.ok("ACL SETUSER listener on >word +@pubsub ~* &*");
     let mut client = log_in(server.address, "u");
