@@ -45,8 +45,7 @@ fn a_recent_time_waits_for_the_chunk_that_proves_it() {
     let (url, new) = (place.at("archive"), place.at("new"));
     let mut server = Server::start(&place.db(), &options(&url));
     uploaded(&server);
-    server.signal("TERM");
-    assert!(server.ended().success());
+    server.stop();
     // The archive is silent about this write.
     let store = slotcask::Options::new().history_time(std::time::Duration::from_secs(600));
     let store = store.open(place.db()).unwrap();

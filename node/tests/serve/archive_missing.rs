@@ -88,8 +88,7 @@ fn a_store_waits_for_its_required_archive_and_its_stop_fails_meanwhile() {
         || Server::start(&place.db(), &with(&url, &[REQUIRED, "--shutdown-timeout", "10ms"]));
     let mut server = start();
     assert_eq!(server.client().ask("SET name Ann"), "OK");
-    server.signal("TERM");
-    assert_eq!(server.ended().code(), Some(6));
+    assert_eq!(server.terminate().code(), Some(6));
 
     let server = start();
     wait_for("a stall", || status(&server)["error"].as_str()?.contains("mount it").then_some(()));
@@ -111,8 +110,7 @@ fn the_stop_of_a_member_fails_only_if_its_required_archive_lacks_writes() {
         if is_mounted {
             uploaded(&server);
         }
-        server.signal("TERM");
-        server.ended().code()
+        server.terminate().code()
     };
     assert_eq!(write_and_stop(&[], true), Some(0));
     assert_eq!(write_and_stop(&[REQUIRED], true), Some(0));

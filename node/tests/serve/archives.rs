@@ -16,7 +16,7 @@ pub fn options(url: &str) -> [&str; 4] {
 }
 
 pub fn status(server: &Server) -> Value {
-    json(&["status", &server.address.to_string()], 0)["archive"].clone()
+    server.status()["archive"].clone()
 }
 
 /// Waits until the server's archive has a base, and all that was written so far.
@@ -89,8 +89,7 @@ fn keys_return_after_flushall_and_the_restored_store_takes_over() {
     assert!(json(&["backup", &server.address.to_string(), &url], 0)["base"].is_string());
     // The stop uploads the last write.
     assert_eq!(server.client().ask("SET name Bob"), "OK");
-    server.signal("TERM");
-    assert!(server.ended().success());
+    server.stop();
     run(&["restore", &url, &place.at("last")], 0);
     assert_eq!(run(&["get", &place.at("last"), "keys", "name"], 0).trim(), "Bob");
     assert_eq!(json(&["archive", "list", &url], 0)["spans"].as_array().unwrap().len(), 2);

@@ -1,6 +1,6 @@
 //! The status and the metrics of a server's backups survive its restart.
 
-use crate::common::{Place, Server, json, run};
+use crate::common::{Place, Server, run};
 use crate::pages::{get, pages_of};
 
 #[test]
@@ -27,7 +27,7 @@ fn a_restart_keeps_the_last_success_and_the_last_failure() {
             let name = format!("slotcask_backup_{name} ");
             metrics.lines().find_map(|line| line.strip_prefix(&name)?.parse::<f64>().ok())
         });
-        let status = json(&["status", &server.address.to_string()], 0);
+        let status = server.status();
         (saved, metrics, ["to", "error", "sequences"].map(|field| status["backup"][field].clone()))
     };
     for (name, code, failed) in [("monday", 0, 0.0), ("file/in/the/way", 2, 1.0)] {
@@ -61,7 +61,7 @@ fn a_backup_that_a_kill_ends_counts_as_failed() {
         });
         drop(server);
         let server = start();
-        let status = json(&["status", &server.address.to_string()], 0);
+        let status = server.status();
         status["backup"]["error"].as_str().unwrap().contains("server ended").then_some(server)
     });
     drop(held);

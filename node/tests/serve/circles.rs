@@ -1,6 +1,6 @@
 //! Servers that follow themselves or each other get an error.
 
-use crate::common::{Server, json, serve, wait_for};
+use crate::common::{Server, serve, wait_for};
 use crate::replicated::{await_answer, lead};
 
 #[test]
@@ -52,7 +52,7 @@ fn port(address: &str) -> &str {
 
 /// The replication address of a server.
 fn replicate(server: &Server) -> String {
-    json(&["status", &server.address.to_string()], 0)["replicate"].as_str().unwrap().to_owned()
+    server.status()["replicate"].as_str().unwrap().to_owned()
 }
 
 /// Starts a leader and a chain of followers, each following the previous server.
@@ -66,7 +66,7 @@ fn chain(dir: &tempfile::TempDir, followers: usize) -> Vec<Server> {
         let server = Server::start(&path(number), &options);
         await_answer(server.address, "GET a", "'1'");
         wait_for("the follower to be followed", || {
-            let status = json(&["status", &server.address.to_string()], 0);
+            let status = server.status();
             (status["state"] == "following" && status["replicate"].is_string()).then_some(())
         });
         address = replicate(&server);

@@ -97,8 +97,7 @@ fn a_member_without_a_majority_reports_that_and_sends_clients_away() {
         trio.servers[at].child.kill().unwrap();
     }
     assert_eq!(subscriber.receive(), None);
-    trio.servers[0].child.kill().unwrap();
-    trio.servers[0].ended();
+    trio.servers[0].kill();
     trio.servers[0] = trio.start(0, "127.0.0.1:0");
     let status = json(&["cluster", "status", &trio.servers[0].address.to_string()], 0);
     assert!(status["leader"].is_null() && status["members"][2].is_object(), "{status}");
@@ -125,8 +124,7 @@ fn the_data_of_a_killed_member_has_all_its_writes() {
     };
     wait_for("the last entry in each log", || synced(&trio).then_some(()));
     // The store syncs once a second, so only the Raft log has the last writes.
-    trio.servers[leader].child.kill().unwrap();
-    trio.servers[leader].ended();
+    trio.servers[leader].kill();
     let plain = format!("{}-plain", trio.db(leader));
     run(&["cluster", "leave", &trio.db(leader), &plain], 0);
     assert_eq!(run(&["get", &plain, "keys", "count"], 0).trim(), "50");
@@ -173,8 +171,7 @@ fn after_a_new_leader_watches_go_on_and_exec_answers_nil() {
         run(&["--json", "watch", &addresses[old], "keys", "--from", "oldest", "--count", "1"], 0);
     let last: serde_json::Value = serde_json::from_str(seen.lines().last().unwrap()).unwrap();
     assert_eq!(last["key"], "a");
-    trio.servers[old].child.kill().unwrap();
-    trio.servers[old].ended();
+    trio.servers[old].kill();
     assert_eq!(["MULTI", "SET a 3", "EXEC"].map(|command| client.ask(command))[2], "nil");
     assert_eq!(client.ask("DEL a"), ":1");
     let (other, position) = (&addresses[(old + 2) % 3], last["position"].as_str().unwrap());

@@ -107,8 +107,7 @@ fn fault(trio: &mut Trio, round: usize, shared: &Shared) {
             lasts();
         }
         2 => {
-            trio.servers[at].child.kill().unwrap();
-            trio.servers[at].ended();
+            trio.servers[at].kill();
             lasts();
             trio.servers[at] = trio.start(at, &trio.servers[at].address.to_string());
         }

@@ -5,14 +5,8 @@ use crate::common::{Client, Server, slotcask, wait_for};
 use crate::pages::{get, pages_of};
 use crate::relays::Link;
 use std::io::BufRead;
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::process::Command;
-
-/// Reads the output of a server up to the line that begins with `prefix`, and returns the address in it.
-fn address_after(server: &mut Server, prefix: &str) -> SocketAddr {
-    let mut lines = (&mut server.output).lines().map(Result::unwrap);
-    lines.find_map(|line| line.strip_prefix(prefix)?.parse().ok()).unwrap()
-}
 
 #[test]
 fn idle_clients_of_all_ports_leave_room_for_the_store_and_for_newcomers() {
@@ -25,8 +19,8 @@ fn idle_clients_of_all_ports_leave_room_for_the_store_and_for_newcomers() {
     limited.args(["-c", "ulimit -n 160 && exec \"$0\" \"$@\""]);
     let mut server = Server::of(limited.arg(serve.get_program()).args(serve.get_args()));
     let pages = pages_of(&mut server);
-    let sentinel = address_after(&mut server, "sentinel on ");
-    let etcd = address_after(&mut server, "etcd's API on ");
+    let sentinel = server.address_after("sentinel on ");
+    let etcd = server.address_after("etcd's API on ");
     let mut subscriber = Client::to(sentinel);
     subscriber.ask("SUBSCRIBE +sdown");
     let ports =
@@ -65,7 +59,7 @@ fn followers_say_that_they_are_replicas_and_wait_counts_them() {
         wait_for("two followers", || (client.ask("WAIT 2 0") == ":2").then_some(()));
     }
 
-    let address = address_after(&mut trio.servers[one], "sentinel on ");
+    let address = trio.servers[one].address_after("sentinel on ");
     let (mut sentinel, mut subscriber) = (Client::to(address), Client::to(address));
     let ports = [leader, other].map(|at| trio.servers[at].address.port());
     wait_for("two replicas that name their master", || {

@@ -361,8 +361,7 @@ fn a_store_becomes_a_first_member_and_a_member_a_store() {
     let mut client = follower.client();
     assert_eq!((client.ask("INCR n"), client.ask("READONLY")), (":1".to_owned(), "OK".to_owned()));
     wait_for("the copy of the follower", || (client.ask("GET n") == "'1'").then_some(()));
-    follower.signal("TERM");
-    assert!(follower.ended().success());
+    follower.stop();
     drop(leader);
     run(&["cluster", "leave", &second, &plain], 0);
     assert_eq!(run(&["export", &plain, "keys"], 0).lines().count(), 2);

@@ -26,8 +26,7 @@ impl Cold {
     }
 
     fn restart(&mut self) {
-        self.server.signal("TERM");
-        assert!(self.server.ended().success());
+        self.server.stop();
         self.server = Server::start(&self.place.db(), &["--value-cache", "16M"]);
         self.client = self.server.client();
     }

@@ -136,6 +136,36 @@ impl Server {
     pub fn ended(&mut self) -> ExitStatus {
         wait_for("the server to end", || self.child.try_wait().expect("it can be waited for"))
     }
+
+    /// Sends `TERM`, and waits for the end of the process.
+    pub fn terminate(&mut self) -> ExitStatus {
+        self.signal("TERM");
+        self.ended()
+    }
+
+    /// As `terminate`, and asserts exit code 0.
+    #[track_caller]
+    pub fn stop(&mut self) {
+        assert!(self.terminate().success());
+    }
+
+    /// Kills the process, and waits for its end.
+    pub fn kill(&mut self) {
+        self.child.kill().expect("the server can be killed");
+        self.ended();
+    }
+
+    /// Returns the output of `slotcask status`.
+    #[track_caller]
+    pub fn status(&self) -> serde_json::Value {
+        json(&["status", &self.address.to_string()], 0)
+    }
+
+    /// Reads the output up to the line that begins with `prefix`, and returns the address in it.
+    pub fn address_after(&mut self, prefix: &str) -> SocketAddr {
+        let mut lines = (&mut self.output).lines().map(Result::unwrap);
+        lines.find_map(|line| line.strip_prefix(prefix)?.parse().ok()).unwrap()
+    }
 }
 
 impl Drop for Server {
@@ -144,6 +174,12 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Stops a server as [`Server::stop`] does, and drops it.
+#[track_caller]
+pub fn stop(mut server: Server) {
+    server.stop();
 }
 
 /// Polls until a value is available. Fails after a timeout.

@@ -62,8 +62,7 @@ fn keys_return_through_any_member() {
     let mut server = Server::start(&place.db(), &PATIENT);
     eval(server.address, LONG);
     assert_eq!(server.client().ask("SET short old"), "OK");
-    server.signal("TERM");
-    assert!(server.ended().success());
+    server.stop();
     // An election ends a copy, and a busy machine misses the default heartbeats.
     let trio = Trio::steady();
     let follower = &trio.servers[(trio.leader(0) + 1) % 3];
@@ -81,8 +80,7 @@ fn a_refusal_names_a_rule_that_suffices() {
     for command in ["COPY long long2 DB 3", "EXPIRE long 100000", "SETNX little old"] {
         assert_eq!(old.client().ask(command), ":1");
     }
-    old.signal("TERM");
-    assert!(old.ended().success());
+    old.stop();
     let server = Server::start(&place.at("new"), &PATIENT);
     let (to, mut client) = (server.address.to_string(), server.client());
     // `Client::ask` turns each tilde into a space.

@@ -84,7 +84,7 @@ fn backups_and_copies_fail_only_while_the_damaged_record_is_live() {
     assert!(run(&["status", &address], 0).contains("1 damaged record found"));
     let follower = follow(&place.at("copy"), &replicate);
     wait_for("the follower to name the damage", || {
-        let status = json(&["status", &follower.address.to_string()], 0);
+        let status = follower.status();
         status["last_error"].as_str()?.contains("key17").then_some(())
     });
 

@@ -39,8 +39,7 @@ fn a_swap_survives_a_kill_and_ends_a_watch() {
     assert_eq!(ask_all(&mut client, "SET k 0,SELECT 7,SET other 7"), "OK OK OK");
     assert_eq!(ask_all(&mut watcher, "WATCH other,MULTI,SET new 1"), "OK OK QUEUED");
     assert_eq!([client.ask("SWAPDB 0 7"), watcher.ask("EXEC")], ["OK", "nil"]);
-    server.child.kill().unwrap();
-    server.ended();
+    server.kill();
     let server = Server::start(&place.db(), &[]);
     assert_eq!(ask_all(&mut server.client(), "KEYS *,SELECT 7,KEYS *"), "['other'] OK ['k']");
 }

@@ -1,7 +1,7 @@
 //! Servers and verbs with `--key-file`. No file shows what clients have written.
 
 use crate::clusters::Trio;
-use crate::common::{Place, Server, json, run, slotcask};
+use crate::common::{Place, Server, json, run, slotcask, stop};
 use crate::replicated::{await_answer, lead};
 use std::path::{Path, PathBuf};
 
@@ -45,11 +45,6 @@ fn refused(arguments: &[&str], words: &str) {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(2) && said.contains(words), "{arguments:?}: {said}");
     assert!(!said.contains("a1a1a1") && !said.contains("b2b2b2"), "{said}");
-}
-
-fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.ended().success());
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! covers clusters.
 
 use crate::addresses::free_address;
-use crate::common::{Client, Place, Server, encode, json, run, serve, slotcask};
+use crate::common::{Client, Place, Server, encode, json, run, serve, slotcask, stop};
 use crate::large_tables::refused;
 use slotcask_rdb::{Item, Kind, PayloadWriter, Version};
 use std::collections::BTreeSet;
@@ -20,11 +20,6 @@ const DATED: [&str; 7] = [
 
 fn now_ms() -> u64 {
     std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64
-}
-
-fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.ended().success());
 }
 
 /// Makes a store that has `k` and `h`, and has run under a clock that was an hour ahead.

@@ -2,9 +2,9 @@
 //! required feature beside earlier releases.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, leader_and_follower, run, wait_for};
+use crate::common::{Client, Place, Server, leader_and_follower, run, stop, wait_for};
 use crate::replicated::await_answer;
-use crate::sweeping::{read_at_rest, size, stop};
+use crate::sweeping::{read_at_rest, size};
 use slotcask::Store;
 use slotcask_format::feature::Feature;
 

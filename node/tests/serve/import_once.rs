@@ -33,8 +33,7 @@ fn a_second_import_is_refused_through_any_member() {
     }
     json(&words(&dump, &other, "--merge --strict"), 0);
     assert_eq!(source.ask("DECRBY balance 30"), ":70");
-    import.signal("TERM");
-    assert!(import.ended().success(), "{:?}", Vec::from_iter(notices));
+    assert!(import.terminate().success(), "{:?}", Vec::from_iter(notices));
     assert_eq!(trio.client(2).ask("MGET balance k"), "['70' 'v']");
 }
 

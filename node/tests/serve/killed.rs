@@ -108,12 +108,10 @@ fn either_is_killed_under_load() {
         for round in 0..times("SLOTCASK_TEST_KILLS", 2) {
             more(&all());
             if round % 2 == 0 {
-                leader.child.kill().unwrap();
-                leader.ended();
+                leader.kill();
                 leader = again(&first, address, &lead);
             } else {
-                follower.child.kill().unwrap();
-                follower.ended();
+                follower.kill();
                 follower = again(&second, copy, &follow);
             }
             let before = all();

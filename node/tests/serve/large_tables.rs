@@ -1,7 +1,7 @@
 //! A server replicates and archives the large tables of its store, and serves none of them.
 
 use crate::addresses::free_address;
-use crate::common::{PATIENCE, Place, Server, json, run, serve, slotcask};
+use crate::common::{PATIENCE, Place, Server, json, run, serve, slotcask, stop};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
 use slotcask::archive::{ArchiveOptions, Archiver};
@@ -22,11 +22,6 @@ pub fn refused(mut command: Command, words: &str) {
     let output = command.output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(2) && said.contains(words), "{said}");
-}
-
-fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.ended().success());
 }
 
 #[test]

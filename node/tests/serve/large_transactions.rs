@@ -104,15 +104,13 @@ fn values_of_all_types_end_as_without_a_transaction() {
     client.ask("SELECT 0");
     assert_eq!(client.ask("SET end 1"), "OK");
     await_answer(follower.address, "GET end", "'1'");
-    server.child.kill().unwrap();
-    server.ended();
+    server.kill();
     let mut server = Server::start(&place.db(), &[]);
     for mut client in [server.client(), follower.client()] {
         client.ask("SELECT 1");
         assert!(pipeline(&mut client, &reads) == expected);
     }
-    server.signal("TERM");
-    server.ended();
+    server.terminate();
     run(&["check", &place.db()], 0);
 }
 

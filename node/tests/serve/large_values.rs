@@ -82,8 +82,7 @@ fn values_survive_a_kill_and_a_sweep_goes_on_after_it() {
     fill(&mut client, 2000);
     let filled = size(&mut client);
     assert_eq!([client.ask("COPY z gone"), client.ask("SET gone text")], [":1", "OK"]);
-    server.child.kill().unwrap();
-    server.ended();
+    server.kill();
     let server = Server::start(&place.db(), &[]);
     await_size_below(&mut server.client(), filled + 100);
     assert_filled(&mut server.client(), 2000);

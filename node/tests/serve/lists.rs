@@ -18,8 +18,7 @@ fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
     {
         client.ask(command);
     }
-    server.child.kill().unwrap();
-    server.ended();
+    server.kill();
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
     assert_eq!(client.ask("LRANGE l 0 -1"), "['a' 'b' 'c']");
@@ -86,8 +85,7 @@ fn an_import_into_a_cluster_keeps_lists() {
     let (place, trio) = (Place::new(), Trio::steady());
     let mut server = Server::start(&place.db(), &[]);
     assert_eq!(server.client().ask("RPUSH l a b"), ":2");
-    server.signal("TERM");
-    server.ended();
+    server.terminate();
     run(&["cluster", "import", &trio.servers[0].address.to_string(), &place.db(), "keys"], 0);
     assert_eq!(trio.client(1).ask("LRANGE l 0 -1"), "['a' 'b']");
 }
@@ -99,8 +97,7 @@ fn an_import_into_a_cluster_warns_of_the_users_that_it_leaves() {
     for (line, warnings) in [("SET k v", 0), ("ACL SETUSER default >password", 1)] {
         let mut server = Server::start(&place.db(), &[]);
         assert_eq!(server.client().ask(line), "OK");
-        server.signal("TERM");
-        server.ended();
+        server.terminate();
         let import = ["--json", "cluster", "import", &address, &place.db(), "keys"];
         let output = slotcask(&import).output().unwrap();
         assert!(output.status.success());
@@ -124,8 +121,7 @@ fn an_import_into_a_cluster_writes_nothing_if_it_cannot_take_all_keys() {
         let mut server = Server::start(&place.db(), &["--script-time", "10m"]);
         assert_eq!(server.client().ask(&format!("EVAL {strings} 0")), "nil");
         assert!(!server.client().ask(last).starts_with('-'));
-        server.signal("TERM");
-        server.ended();
+        server.terminate();
         let output =
             slotcask(&["cluster", "import", &address, &place.db(), "keys"]).output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);

@@ -137,8 +137,7 @@ fn a_long_command_reads_its_collection_once_beside_a_writer() {
     let mut client = server.client();
     client.raw(&encode_line(&format!("RPUSH jobs {}", items.join(" "))));
     assert_eq!(client.text(), ":5000");
-    server.signal("TERM");
-    server.ended();
+    server.terminate();
     let server = start(&place);
     let mut client = server.client();
     // Without a cache, each push reads a few blocks too. A busy machine lets more of them run beside one command.

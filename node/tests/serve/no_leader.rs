@@ -12,8 +12,7 @@ fn servers_that_wait_for_each_other_are_not_ready_and_can_be_mended() {
     let mut follower = follow(&place.at("second"), &replicate);
     await_answer(follower.address, "GET a", "'1'");
     for server in [&mut leader, &mut follower] {
-        server.signal("TERM");
-        assert_eq!(server.ended().code(), Some(0));
+        server.stop();
     }
 
     let open = ["--replicate", "127.0.0.1:0", "--metrics", "127.0.0.1:0"];

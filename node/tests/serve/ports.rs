@@ -18,7 +18,7 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
     for (address, option) in [(clients.as_str(), "--listen"), (metrics, "--metrics")] {
         let follower = Server::start(&place.at(option), &["--leader-addr", address]);
         let error = wait_for("the follower to say why it has no leader", || {
-            let status = json(&["status", &follower.address.to_string()], 0);
+            let status = follower.status();
             status["last_error"].as_str().map(str::to_owned)
         });
         for part in [address, option, "--replicate"] {
@@ -52,7 +52,7 @@ fn a_follower_says_where_its_own_followers_connect() {
     follower.output.read_line(&mut line).unwrap();
     let address = line.trim().strip_prefix("followers connect to ").expect("the second line");
     await_answer(follower.address, "GET a", "'1'");
-    assert_eq!(json(&["status", &follower.address.to_string()], 0)["replicate"], address);
+    assert_eq!(follower.status()["replicate"], address);
 }
 
 /// `ROLE` and `INFO` report the client port, so Redis tools pass that port to `REPLICAOF`.
@@ -67,7 +67,7 @@ fn replicaof_takes_the_port_for_clients() {
     assert!(refused.starts_with("-ERR ") && refused.contains("--replicate"), "{refused}");
     let refused = leader.client().ask(&replicaof(&follower));
     assert!(refused.contains("follows this server"), "{refused}");
-    assert_eq!(json(&["status", &follower.address.to_string()], 0)["leader"], *replicate);
+    assert_eq!(follower.status()["leader"], *replicate);
 
     // Test both without and with an existing copy.
     let third = Server::start(&place.at("third"), &["--leader-addr", &alone.address.to_string()]);
@@ -77,6 +77,6 @@ fn replicaof_takes_the_port_for_clients() {
         await_answer(third.address, "GET b", &format!("'{number}'"));
     }
     wait_for("the third server to follow the leader", || {
-        (json(&["status", &third.address.to_string()], 0)["leader"] == *replicate).then_some(())
+        (third.status()["leader"] == *replicate).then_some(())
     });
 }

@@ -31,8 +31,7 @@ fn a_former_leader_heals_and_keeps_its_own_writes() {
     });
     let live = json(&["promote", &address, "--dry-run"], 0);
     assert_eq!(live["missing"], 0, "{live}");
-    follower.signal("TERM");
-    assert_eq!(follower.ended().code(), Some(0));
+    follower.stop();
     // These three writes reach no follower.
     for key in ["a", "b", "c"] {
         assert_eq!(client.ask(&format!("SET {key} alone")), "OK");
@@ -56,7 +55,7 @@ fn a_former_leader_heals_and_keeps_its_own_writes() {
     await_answer(old.address, "GET d", "'4'");
     let kept = aside(&first);
     assert_eq!(kept.len(), 1, "{kept:?}");
-    let status = json(&["status", &old.address.to_string()], 0);
+    let status = old.status();
     assert_eq!(status["aside"], kept[0].to_str().unwrap(), "{status}");
     // The store was not copied again, and the three records are listed.
     assert_eq!(status["shards"][0]["copied_bytes"], 0, "{status}");
@@ -88,8 +87,7 @@ fn a_served_follower_is_promoted_through_its_port() {
     run(&["promote", &address], 1);
     let (mut leader, _) = lead(&place.at("first"), &replicate, &[]);
     await_no_loss(&address);
-    leader.signal("TERM");
-    assert_eq!(leader.ended().code(), Some(0));
+    leader.stop();
     await_no_loss(&address);
     let promoted = json(&["promote", &address], 0);
     let replicate = promoted["replicate"].as_str().expect("others can follow it").to_owned();
@@ -151,8 +149,7 @@ fn a_promotion_takes_what_another_follower_has() {
     await_answer(late.address, "GET a", "'1'");
     let ahead = Server::start(&place.at("ahead"), &options);
     await_answer(ahead.address, "GET a", "'1'");
-    late.signal("TERM");
-    assert_eq!(late.ended().code(), Some(0));
+    late.stop();
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     await_answer(ahead.address, "GET a", "'2'");
     drop(leader);
@@ -160,7 +157,7 @@ fn a_promotion_takes_what_another_follower_has() {
     let late = Server::start(&place.at("late"), &options);
     await_answer(late.address, "GET a", "'1'");
     let address = late.address.to_string();
-    let status = json(&["status", &ahead.address.to_string()], 0);
+    let status = ahead.status();
     let sibling = status["replicate"].as_str().unwrap();
     let nobody = run(&["promote", &address, "--from", "127.0.0.1:1"], 6);
     assert_eq!(nobody, "", "what went wrong is on standard error");

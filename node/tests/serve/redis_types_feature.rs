@@ -31,8 +31,7 @@ fn the_feature_comes_with_the_first_new_type_and_reaches_every_copy() {
     let late = Server::start(&path("late"), &["--leader-addr", &replicate]);
     await_answer(follower.address, "HGET h f", "'v'");
     await_answer(late.address, "HGET h f", "'v'");
-    leader.signal("TERM");
-    leader.ended();
+    leader.terminate();
     run(&["backup", &path("first"), &path("backup")], 0);
     run(&["reshard", &path("first"), &path("resharded"), "--shards", "1"], 0);
     run(&["salvage", &path("first"), &path("salvaged")], 0);

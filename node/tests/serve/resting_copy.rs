@@ -9,8 +9,7 @@ fn copy(dir: &tempfile::TempDir) -> String {
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let mut follower = follow(&place.at("second"), &replicate);
     await_answer(follower.address, "GET a", "'1'");
-    follower.signal("TERM");
-    assert_eq!(follower.ended().code(), Some(0));
+    follower.stop();
     place.at("second")
 }
 

@@ -109,7 +109,7 @@ fn a_refused_follower_goes_on_once_its_leader_is_promoted() {
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     drop(leader);
     let (copy, _) = lead(&path("second"), "127.0.0.1:0", &[]);
-    let status = |server: &Server| json(&["status", &server.address.to_string()], 0);
+    let status = |server: &Server| server.status();
     await_answer(copy.address, "GET a", "'1'");
     let replicate = status(&copy)["replicate"].as_str().unwrap().to_owned();
     let former = Server::start(&path("first"), &["--leader-addr", &replicate]);

@@ -63,8 +63,7 @@ fn a_pipeline_has_the_answers_and_effects_of_single_commands_and_logs_less() {
         let expected: Vec<_> = pipeline(&mut apart, &singles).into_iter().step_by(2).collect();
         assert_eq!(pipeline(&mut together, chunk), expected, "{chunk:?}");
     }
-    servers[0].child.kill().unwrap();
-    servers[0].ended();
+    servers[0].kill();
     servers[0] = Server::start(&places[0].db(), &[]);
     assert_eq!(contents(&mut servers[0].client()), contents(&mut apart));
     drop(servers);

@@ -129,8 +129,7 @@ fn a_crash_keeps_whole_scripts() {
             .for_each(|number| send(&mut client, script, &[], &[&number.to_string()]));
         (0..100).for_each(|_| assert_eq!(client.text(), "nil"));
         last = from + 99;
-        server.child.kill().unwrap();
-        server.ended();
+        server.kill();
     }
 }
 

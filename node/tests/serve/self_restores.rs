@@ -73,8 +73,7 @@ fn a_restore_by_hand_ends_the_wait_and_the_replaced_store_never_serves() {
     let place = Place::new();
     let (url, new) = (orphaned(&place), place.at("new"));
     let mut waiting = loading(&new, &url, "last writer");
-    waiting.signal("TERM");
-    assert!(waiting.ended().success());
+    waiting.stop();
     assert!(run(&["restore", &url, &new, "--take-over"], 0).contains("--archive"));
     let server = Server::start(&new, &restoring(&url));
     assert_eq!(server.client().ask("GET name"), "'Ann'");
@@ -146,8 +145,7 @@ fn a_take_over_warns_of_a_writer_that_may_run() {
     let url = place.at("archive");
     let mut server = Server::start(&place.db(), &["--archive", &url, "--archive-interval", "1h"]);
     run(&["backup", &server.address.to_string(), &url], 0);
-    server.signal("TERM");
-    assert!(server.ended().success());
+    server.stop();
     let mut restore = slotcask(&["restore", &url, &place.at("new"), "--take-over"]);
     assert!(refusal(restore.env("RUST_LOG", "warn"), 0).contains("may still run"));
 }

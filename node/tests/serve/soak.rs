@@ -97,7 +97,7 @@ fn memory_and_disk_stay_within_their_limits() {
             next += Duration::from_secs(5);
             let rss = [memory(&leader), memory(&steady)];
             let disk = names.map(|name| size(Path::new(&place.at(name))));
-            let lag = json(&["status", &steady.address.to_string()], 0)["lag_records"].clone();
+            let lag = steady.status()["lag_records"].clone();
             eprintln!("{:?} memory {rss:?} disk {disk:?} lag {lag}", start.elapsed());
             let is_fine = disk.iter().all(|disk| *disk < DISK_MAX);
             let grown =
@@ -111,8 +111,7 @@ fn memory_and_disk_stay_within_their_limits() {
             if start.elapsed() < length / 3 {
                 warm = [0, 1].map(|at: usize| rss[at].max(warm[at]));
             }
-            killed.child.kill().unwrap();
-            killed.ended();
+            killed.kill();
             killed =
                 Server::start(&place.at("killed"), &["--leader-addr", &replicate, "--wait", "60"]);
         }

@@ -83,8 +83,7 @@ fn leader_and_follower_say_where_they_stand() {
     assert!(follower.client().ask("INFO replication").contains("master_link_status:down\r\n"));
 
     // When the server is stopped, the status comes from the files.
-    follower.signal("TERM");
-    assert_eq!(follower.ended().code(), Some(0));
+    follower.stop();
     let closed = json(&["status", &place.at("second")], 0);
     assert_eq!((&closed["role"], &closed["state"]), (&"follower".into(), &"closed".into()));
     assert_eq!(ends(&closed), ends(&status));

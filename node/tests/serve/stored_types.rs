@@ -7,8 +7,7 @@ fn with_server(db: &str, f: impl FnOnce(&mut Client)) {
     // `watch` reads the changes after the server has closed its store.
     let mut server = Server::start(db, &["--history-size", "256M"]);
     f(&mut server.client());
-    server.signal("TERM");
-    assert!(server.ended().success());
+    server.stop();
 }
 
 fn text() -> String {

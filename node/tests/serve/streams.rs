@@ -39,8 +39,7 @@ fn a_stream_with_parts_keeps_its_groups_after_a_kill_and_in_a_copy() {
     client.ask("XAUTOCLAIM s g b 0 101 COUNT 50");
     assert_eq!([client.ask("XACK s g 1 120"), client.ask("XTRIM s MINID 10")], [":2", ":9"]);
     let before = client.ask("XINFO STREAM s FULL COUNT 0");
-    server.child.kill().unwrap();
-    server.ended();
+    server.kill();
 
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();

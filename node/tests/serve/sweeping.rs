@@ -1,7 +1,7 @@
 //! The sweeper's list and bookmark: it reads nothing without a reason, and misses no removal.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, json, leader_and_follower, run, wait_for};
+use crate::common::{Client, Place, Server, json, leader_and_follower, run, stop, wait_for};
 use crate::replicated::await_answer;
 use std::path::Path;
 
@@ -60,11 +60,6 @@ pub fn size(client: &mut Client) -> usize {
 /// Waits until the parts of `count` lists are gone.
 fn await_sweeps(client: &mut Client, filled: usize, count: usize) {
     wait_for("the sweeps", || (size(client) <= filled - count * LIST_SIZE).then_some(()));
-}
-
-pub fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.ended().success());
 }
 
 /// Returns the bytes of the keys of a stopped store with lists.
@@ -198,8 +193,7 @@ fn a_new_leader_of_a_cluster_reads_nothing_and_sweeps() {
     });
     // A restart empties the heir's cache.
     let heir = (leader + 1) % 3;
-    trio.servers[heir].signal("TERM");
-    trio.servers[heir].ended();
+    trio.servers[heir].terminate();
     trio.servers[heir] = trio.start(heir, "127.0.0.1:0");
     run(&["switchover", &trio.servers[heir].address.to_string()], 0);
     assert_eq!(read_at_rest(&trio.servers[heir]) / 300_000, 0);

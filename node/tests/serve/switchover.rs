@@ -41,10 +41,6 @@ fn three() -> Three {
     three
 }
 
-fn status(server: &Server) -> serde_json::Value {
-    json(&["status", &server.address.to_string()], 0)
-}
-
 #[test]
 fn a_follower_takes_the_place_of_its_leader_under_load() {
     let three = three();
@@ -84,8 +80,8 @@ fn a_follower_takes_the_place_of_its_leader_under_load() {
     }
     for server in [&three.old, &three.other] {
         await_answer(server.address, "GET b", "'2'");
-        assert_eq!(status(server)["leader"], done["replicate"]);
-        assert!(status(server)["aside"].is_null(), "nothing was left behind");
+        assert_eq!(server.status()["leader"], done["replicate"]);
+        assert!(server.status()["aside"].is_null(), "nothing was left behind");
     }
     // The node already leads, so the command has nothing to do.
     json(&["switchover", &new.to_string()], 0);
@@ -164,7 +160,7 @@ fn a_switchover_may_be_killed_at_every_step() {
         }
         (old, new) = (new, old);
         wait_for("the former leader to follow", || {
-            let status = self::status(old);
+            let status = self::old.status();
             let mut followers = status["followers"].as_array()?.iter();
             let is_there = |one: &serde_json::Value| {
                 one["clients"] == new.address.to_string() && one["lag_records"] == 0
@@ -301,7 +297,7 @@ fn a_follower_of_a_follower_first_follows_the_leader() {
     let last = Server::start(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
     await_answer(last.address, "GET a", "'1'");
     wait_for("the last follower to know where the middle one answers", || {
-        status(&last)["leader_clients"].is_string().then_some(())
+        last.status()["leader_clients"].is_string().then_some(())
     });
     let (last, old) = (last.address.to_string(), three.old.address.to_string());
     let step = format!("REPLICAOF 127.0.0.1 {}", leader.rsplit_once(':').unwrap().1);
@@ -323,7 +319,7 @@ fn a_switchover_moves_the_middle_of_a_broken_chain() {
     let last = Server::start(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
     await_answer(last.address, "GET a", "'1'");
     wait_for("the last follower to know where the middle one answers", || {
-        status(&last)["leader_clients"].is_string().then_some(())
+        last.status()["leader_clients"].is_string().then_some(())
     });
     drop((three.old, three.other));
     let address = last.address.to_string();

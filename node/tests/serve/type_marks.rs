@@ -21,8 +21,7 @@ fn ask(client: &mut Client, words: &[&[u8]]) -> String {
 fn with_server(db: &str, options: &[&str], f: impl FnOnce(&mut Client)) {
     let mut server = Server::start(db, options);
     f(&mut server.client());
-    server.signal("TERM");
-    server.ended();
+    server.terminate();
 }
 
 #[test]

@@ -48,8 +48,7 @@ fn a_socket_serves_with_a_secret_and_is_removed_at_the_end() {
     assert_eq!(client.ask(&format!("CLIENT KILL LADDR {address}")), ":1");
     assert_eq!(other.receive(), None);
     assert_eq!(json(&["status", &socket, "--secret-file", &secret], 0)["role"], "leader");
-    server.signal("TERM");
-    assert!(server.ended().success());
+    server.stop();
     assert!(!place.path("a b.sock").exists());
 }
 

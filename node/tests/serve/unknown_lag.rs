@@ -17,8 +17,7 @@ fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     let mut follower = follow(&place.at("second"), &replicate);
     await_answer(follower.address, "GET a", "'1'");
-    follower.signal("TERM");
-    assert_eq!(follower.ended().code(), Some(0));
+    follower.stop();
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     drop(leader);
 
@@ -191,7 +190,7 @@ fn a_link_that_was_slow_from_the_start_hides_no_lag() {
     let sequence = |status: &serde_json::Value| status["shards"][0]["sequence"].as_u64().unwrap();
     let mut late = 0;
     while late < 30 {
-        let end = sequence(&json(&["status", &leader.address.to_string()], 0));
+        let end = sequence(&leader.status());
         let status = json(&["status", &address], 0);
         if sequence(&status) < end {
             assert!(status["lag_seconds"] != 0.0 && status["loss"].is_string(), "{end}: {status}");
@@ -245,7 +244,7 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let measured = ["--metrics", "127.0.0.1:0"];
     let mut middle = Server::start(&place.at("second"), &[&options[..], &measured].concat());
     await_answer(middle.address, "GET a", "'1'");
-    let status = |server: &Server| json(&["status", &server.address.to_string()], 0);
+    let status = |server: &Server| server.status();
     let replicate = status(&middle)["replicate"].as_str().unwrap().to_owned();
     let options = ["--leader-addr", &replicate];
     let mut last = Server::start(&place.at("third"), &[&options[..], &measured].concat());
@@ -307,7 +306,7 @@ fn a_full_link_hides_no_lag() {
     let follower = follow(&place.at("second"), &relay.address);
     await_answer(follower.address, "GET a", "'1'");
     let sequence = |server: &Server| {
-        let status = json(&["status", &server.address.to_string()], 0);
+        let status = server.status();
         (status["shards"][0]["sequence"].as_u64().unwrap(), status)
     };
     wait_for("the follower to be current", || {
@@ -347,7 +346,7 @@ fn pipeline(server: &Server, count: usize) {
 #[test]
 fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
     let place = Place::new();
-    let status = |server: &Server| json(&["status", &server.address.to_string()], 0);
+    let status = |server: &Server| server.status();
     let sequence = |status: &serde_json::Value| status["shards"][0]["sequence"].as_u64().unwrap();
     let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
@@ -410,8 +409,7 @@ fn records_on_their_way_count_as_missing() {
 fn the_announced_end_of_a_leader_is_no_proof_for_long() {
     let place = Place::new();
     let (mut leader, follower, _) = leader_and_follower(&place);
-    leader.signal("TERM");
-    assert_eq!(leader.ended().code(), Some(0));
+    leader.stop();
     let leader = Server::start(place.path("first").to_str().unwrap(), &[]);
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     let address = follower.address.to_string();

@@ -222,8 +222,7 @@ fn waiters_keep_their_order_and_their_timeout_when_the_leader_is_killed() {
     let on = |at: usize| &trio.servers[others[at % 2]];
     let mut waiters: Vec<_> = (0..6).map(|at| block(on(at), "BLPOP l 0")).collect();
     let mut timed = block(on(0), "BLPOP other 2");
-    trio.servers[leader].child.kill().unwrap();
-    trio.servers[leader].ended();
+    trio.servers[leader].kill();
     let mut pusher = trio.client(others[0]);
     wait_for("a new leader", || (trio.leader(others[0]) != leader).then_some(()));
     assert_eq!(pipeline(&mut pusher, &["RPUSH l 0 1 2 3 4 5 6", "BLPOP l 0"]), [":7", "['l' '6']"]);
@@ -276,8 +275,7 @@ fn the_waiters_of_a_dead_member_take_no_job() {
     let (dead, living) = ((leader + 1) % 3, (leader + 2) % 3);
     let _lost: Vec<_> = (0..3).map(|_| block(&trio.servers[dead], "BLPOP l 0")).collect();
     let mut waiter = block(&trio.servers[living], "BLPOP l 0");
-    trio.servers[dead].child.kill().unwrap();
-    trio.servers[dead].ended();
+    trio.servers[dead].kill();
     assert_eq!(trio.client(leader).ask("RPUSH l a b"), ":2");
     assert_eq!([answer(&mut waiter), waiter.ask("LRANGE l 0 -1")], ["['l' 'a']", "['b']"]);
 }

@@ -21,8 +21,7 @@ fn many_waiting_clients_delay_nobody() {
     });
     assert_eq!(leader.client().ask("GET a"), "'600'");
     // On shutdown, the server answers with the current number of followers instead of waiting.
-    leader.signal("TERM");
-    assert!(leader.ended().success());
+    leader.stop();
     waiting.iter_mut().for_each(|client| assert_eq!(client.text(), ":0"));
 }
 

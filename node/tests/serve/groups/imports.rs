@@ -108,8 +108,7 @@ fn a_move_during_an_import_fails_it() {
         .map(|(at, options)| following_with(&redis, &groups.servers[at], options));
     groups.shift(0, 1, (A, A));
     for (mut import, notices) in imports {
-        import.signal("TERM");
-        assert_eq!(import.ended().code(), Some(6));
+        assert_eq!(import.terminate().code(), Some(6));
         assert!(String::from_iter(notices).contains("import into each group again"));
     }
 }
@@ -154,8 +153,7 @@ fn a_move_during_a_copy_fails_it() {
     let copy = copy.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     wait_for("the question of the copy", || (calls() != before).then_some(()));
     groups.shift(0, 1, (A, A));
-    holder.signal("TERM");
-    assert!(holder.ended().success());
+    holder.stop();
     let output = copy.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(6), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("for each group again"));

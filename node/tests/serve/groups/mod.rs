@@ -10,7 +10,7 @@ mod starts;
 mod verbs;
 
 use crate::addresses::free_address;
-use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, serve, wait_for};
+use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, serve, stop, wait_for};
 
 /// The hash slots of the hash tags `{a}` and `{b}`.
 const A: u16 = 15_495;
@@ -58,8 +58,7 @@ impl Groups {
     }
 
     fn stop(&mut self, at: usize) {
-        self.servers[at].signal("TERM");
-        assert!(self.servers[at].ended().success());
+        self.servers[at].stop();
     }
 
     fn address(&self, at: usize) -> String {

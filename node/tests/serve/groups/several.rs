@@ -128,8 +128,7 @@ fn a_removed_group_leaves_its_keys_to_the_others() {
 fn a_database_that_was_selected_before_the_option_takes_no_keys() {
     let (mut trio, new) = (Trio::with(&["--redis-cluster"]), Groups::apart(1));
     let (leader, follower) = (trio.leader(0), (trio.leader(0) + 1) % 3);
-    trio.servers[follower].signal("TERM");
-    trio.servers[follower].ended();
+    trio.servers[follower].terminate();
     trio.options.clear();
     trio.servers[follower] = trio.start(follower, "127.0.0.1:0");
     let mut client = trio.client(follower);

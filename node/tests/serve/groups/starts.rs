@@ -125,8 +125,7 @@ fn a_member_that_restarts_trusts_its_leader() {
     first.await_move(0, "success");
     assert_eq!(trio.client(leader).ask("SET a 1"), "OK");
     first.stop(0);
-    trio.servers[follower].signal("TERM");
-    trio.servers[follower].ended();
+    trio.servers[follower].terminate();
     trio.servers[follower] = trio.start(follower, "127.0.0.1:0");
     wait_for("the follower", || (trio.client(follower).ask("GET a") == "'1'").then_some(()));
 }

@@ -1,9 +1,9 @@
 //! Clusters whose founder has a store with other features.
 
 use super::refusals::refused;
-use super::site::{Site, TABLES, add_users, assert_users, await_base, stop};
+use super::site::{Site, TABLES, add_users, assert_users, await_base};
 use crate::addresses::free_address;
-use crate::common::{PATIENCE, Place, json, run};
+use crate::common::{PATIENCE, Place, json, run, stop};
 use slotcask::{CaskOptions, Options, TableOptions};
 use slotcask_raft::Cluster;
 use slotcask_raft::as_store::{ClusterOptions, Secret};

@@ -1,7 +1,7 @@
 //! A follower that lacks writes of etcd's API gives out none of their revisions again.
 
-use super::site::{ETCD, Etcd, stop};
-use crate::common::{Place, Server, run};
+use super::site::{ETCD, Etcd};
+use crate::common::{Place, Server, run, stop};
 use crate::replicated::{await_answer, follow, lead};
 use serde_json::json;
 

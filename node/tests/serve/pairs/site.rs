@@ -164,8 +164,3 @@ pub fn await_base(server: &Server) {
         client.ask("INFO persistence").contains("archive_state:archiving").then_some(())
     });
 }
-
-pub fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.ended().success());
-}

@@ -1,9 +1,7 @@
 //! Users of both APIs, beside the other features of a single server.
 
-use super::site::{
-    ETCD, Etcd, Site, TABLES, USER, add_users, assert_users, await_base, log_in, stop,
-};
-use crate::common::{Place, Server, run};
+use super::site::{ETCD, Etcd, Site, TABLES, USER, add_users, assert_users, await_base, log_in};
+use crate::common::{Place, Server, run, stop};
 use crate::replicated::await_answer;
 use memchr::memmem;
 use serde_json::json;

@@ -1,8 +1,8 @@
 //! The verbs for closed stores, on each kind of table and on a follower's directory.
 
 use super::refusals::refused;
-use super::site::{Site, TABLES, stop};
-use crate::common::Server;
+use super::site::{Site, TABLES};
+use crate::common::{Server, stop};
 use crate::replicated::{await_answer, lead};
 use slotcask::CaskOptions;
 

@@ -54,8 +54,7 @@ fn followers_backups_and_resharded_stores_have_the_users() {
     check_app(follower.address);
     // The first process recovers the killed store.
     let mut restarted = Server::start(&path("first"), &[]);
-    restarted.signal("TERM");
-    restarted.ended();
+    restarted.terminate();
     run(&["backup", &path("first"), &path("backup")], 0);
     run(&["restore", &path("backup"), &path("restored")], 0);
     run(&["reshard", &path("first"), &path("resharded"), "--shards", "3"], 0);
@@ -181,8 +180,7 @@ fn a_lost_row_of_default_does_not_open_the_store() {
     let place = Place::new();
     let mut server = Server::start(&place.db(), &[]);
     server.client().ok("ACL SETUSER ops on >word +@all");
-    server.signal("TERM");
-    server.ended();
+    server.terminate();
     let store = slotcask::Store::open(place.db()).unwrap();
     let users = store.open_cask(slotcask_format::superblock::REDIS_USERS_TABLE).unwrap();
     users.delete("user default").unwrap();

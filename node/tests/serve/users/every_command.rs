@@ -1,6 +1,6 @@
 //! Tries each command of the server's table without permission, on each port and by each way to run it.
 
-use super::{Port, address_after, log_in};
+use super::{Port, log_in};
 use crate::certificates::Files;
 use crate::clusters::Trio;
 use crate::common::{Client, Place, leader_and_follower, wait_for};
@@ -206,7 +206,7 @@ fn through_the_members_of_a_cluster() {
     try_all(&mut trio.client(leader), &calls);
     assert_eq!(state(&mut admin), before);
 
-    let mut sentinel = Client::to(address_after(&mut trio.servers[other], "sentinel on "));
+    let mut sentinel = Client::to(trio.servers[other].address_after("sentinel on "));
     let all = [lines(&calls, "", |_| true), vec!["sentinel masters".to_owned()]].concat();
     sentinel.all_get(&all, "-NOAUTH ");
     sentinel.gets("AUTH nothing wrong", "-WRONGPASS ");

@@ -79,9 +79,3 @@ fn log_in(address: SocketAddr, user: &str) -> Client {
     client.ok(&format!("AUTH {user} word"));
     client
 }
-
-/// Reads lines of a server's output until one has this start, and returns the address after it.
-fn address_after(server: &mut crate::common::Server, start: &str) -> SocketAddr {
-    let mut lines = std::io::BufRead::lines(&mut server.output).map(Result::unwrap);
-    lines.find_map(|line| line.strip_prefix(start)?.parse().ok()).unwrap()
-}
