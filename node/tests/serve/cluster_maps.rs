@@ -124,8 +124,7 @@ fn a_new_member_is_listed_once_it_serves() {
     let (front, listen) = (hold_copies(back, Arc::clone(&release)).to_string(), free_address());
     let addresses =
         [&listen.to_string(), "--advertise", &front, "--cluster-listen", &back.to_string()];
-    let mut command =
-        serve(place.path("new").to_str().unwrap(), &[&["--listen"], &addresses[..]].concat());
+    let mut command = serve(&place.at("new"), &[&["--listen"], &addresses[..]].concat());
     let mut child = command.args(&options).stdout(Stdio::piped()).spawn().unwrap();
     let output = std::io::BufReader::new(child.stdout.take().unwrap());
     let _new = Server { child, address: listen, output, place: None };

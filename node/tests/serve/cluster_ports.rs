@@ -4,7 +4,6 @@ use crate::clusters::Trio;
 use crate::common::{Client, Server, slotcask, wait_for};
 use crate::pages::{get, pages_of};
 use crate::relays::Link;
-use std::io::BufRead;
 use std::net::TcpStream;
 use std::process::Command;
 

@@ -112,8 +112,5 @@ fn a_backup_reports_damage_in_dead_records() {
         run(&["backup", &address, name], 0);
         assert_eq!(json(&["status", &address], 0)["shards"][0]["damaged_records"], 1);
     }
-    assert_eq!(
-        run(&["get", place.path("to/second").to_str().unwrap(), "keys", "key2"], 0),
-        "value2\n"
-    );
+    assert_eq!(run(&["get", &place.at("to/second"), "keys", "key2"], 0), "value2\n");
 }

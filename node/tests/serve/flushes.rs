@@ -65,7 +65,7 @@ fn refill_beside(writer: &mut Client, others: &[(SocketAddr, &[(&str, &str)])]) 
 fn neither_leader_nor_follower_shows_the_flush_without_the_writes() {
     for place in [Place::new(), four_shards()] {
         let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-        let follower = follow(place.path("follower").to_str().unwrap(), &replicate);
+        let follower = follow(&place.at("follower"), &replicate);
         let mut writer = leader.client();
         assert_eq!(writer.ask(&fill(0)), "OK");
         await_answer(follower.address, "MGET a f", "['1' '1']");
@@ -149,7 +149,7 @@ fn deletes_that_nearly_fill_a_batch_send_no_events() {
 fn a_flush_of_the_leader_fails_no_read_of_a_follower() {
     let place = four_shards();
     let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    let follower = follow(place.path("follower").to_str().unwrap(), &replicate);
+    let follower = follow(&place.at("follower"), &replicate);
     let (mut writer, is_done) = (leader.client(), &AtomicBool::new(false));
     assert_eq!(writer.ask(FILL), "OK");
     await_answer(follower.address, "GET a", "'1'");

@@ -87,7 +87,7 @@ fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
     };
     lose(follower);
     // It returns at another address.
-    lose(crate::replicated::follow(place.path("second").to_str().unwrap(), &replicate));
+    lose(crate::replicated::follow(&place.at("second"), &replicate));
     run(&["health", &leader.address.to_string(), "--forget-lost"], 0);
 }
 
@@ -97,7 +97,7 @@ fn a_restarted_leader_misses_its_follower() {
     let replicate = crate::addresses::free_address().to_string();
     let lead = || Server::start(&place.db(), &["--replicate", &replicate]);
     let leader = lead();
-    let follower = crate::replicated::follow(place.path("copy").to_str().unwrap(), &replicate);
+    let follower = crate::replicated::follow(&place.at("copy"), &replicate);
     let roster = place.path("db").join("was-followed-by");
     let is_listed = || std::fs::read_to_string(&roster).is_ok_and(|text| !text.is_empty());
     wait_for("the list of followers", || is_listed().then_some(()));

@@ -38,7 +38,7 @@ fn values_of_all_types_end_as_without_a_transaction() {
     let place = Place::new();
     create_small(&place.db());
     let (mut server, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    let follower = follow(place.path("follower").to_str().unwrap(), &replicate);
+    let follower = follow(&place.at("follower"), &replicate);
     let mut client = server.client();
     let elements = |count, each: &str| -> String {
         (0..count).map(|at| format!(" {}{at:0100}", each.replace('%', &at.to_string()))).collect()

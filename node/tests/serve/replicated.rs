@@ -96,8 +96,8 @@ fn writes_are_answered_when_followers_have_them() {
 
 #[test]
 fn clears_and_writes_without_effect_are_answered_when_followers_have_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let db = dir.path().join("db").to_str().unwrap().to_owned();
+    let place = Place::new();
+    let db = place.db();
     let options = ["--sync-replicas", "1", "--replica-timeout", "20ms"];
     for commands in [
         &["FLUSHALL"][..],

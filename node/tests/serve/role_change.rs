@@ -9,8 +9,7 @@ fn a_client_of_a_follower_stays_when_it_is_promoted() {
     let place = Place::new();
     let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let copy = place.path("copy");
-    let follower = Server::start(copy.to_str().unwrap(), &["--leader-addr", &replicate]);
+    let follower = Server::start(&place.at("copy"), &["--leader-addr", &replicate]);
     await_answer(follower.address, "GET a", "'1'");
     let mut client = follower.client();
     assert!(client.ask("SET a 2").starts_with("-READONLY "));
@@ -34,8 +33,7 @@ fn sentinel_promotes_a_follower() {
     let place = Place::new();
     let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let copy = place.path("copy");
-    let follower = Server::start(copy.to_str().unwrap(), &["--leader-addr", &replicate]);
+    let follower = Server::start(&place.at("copy"), &["--leader-addr", &replicate]);
     await_answer(follower.address, "GET a", "'1'");
     let mut sentinel = follower.client();
     for command in ["MULTI", "SLAVEOF NO ONE", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "EXEC"]
@@ -102,23 +100,21 @@ fn a_promotion_beside_a_running_leader_names_it() {
 /// The former leader follows a copy that lacks its last write, before that copy is promoted.
 #[test]
 fn a_refused_follower_goes_on_once_its_leader_is_promoted() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, follower, _) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place);
     drop(follower);
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     drop(leader);
-    let (copy, _) = lead(&path("second"), "127.0.0.1:0", &[]);
-    let status = |server: &Server| server.status();
+    let (copy, _) = lead(&place.at("second"), "127.0.0.1:0", &[]);
     await_answer(copy.address, "GET a", "'1'");
-    let replicate = status(&copy)["replicate"].as_str().unwrap().to_owned();
-    let former = Server::start(&path("first"), &["--leader-addr", &replicate]);
+    let replicate = copy.status()["replicate"].as_str().unwrap().to_owned();
+    let former = Server::start(&place.at("first"), &["--leader-addr", &replicate]);
     await_answer(former.address, "GET a", "'2'");
-    wait_for("the former leader to fail", || (status(&former)["state"] == "failed").then_some(()));
+    wait_for("the former leader to fail", || (former.status()["state"] == "failed").then_some(()));
     let replicaof = format!("REPLICAOF {}", replicate.replace(':', " "));
     assert_eq!(former.client().ask(&replicaof), "OK");
     await_answer(former.address, "GET a", "'2'");
-    wait_for("the second refusal", || (status(&former)["state"] == "failed").then_some(()));
+    wait_for("the second refusal", || (former.status()["state"] == "failed").then_some(()));
     run(&["promote", &copy.address.to_string(), "--accept-loss"], 0);
     await_answer(former.address, "GET a", "'1'");
 }

@@ -69,7 +69,7 @@ fn a_reader_sees_a_write_to_several_shards_whole() {
 fn a_reader_never_sees_a_head_with_older_parts() {
     let place = four_shards();
     let (leader, address) = lead(&place.db(), "127.0.0.1:0", &[]);
-    let follower = follow(place.path("copy").to_str().unwrap(), &address);
+    let follower = follow(&place.at("copy"), &address);
     let set = |key: usize, number: usize| {
         let fields = (0..300).map(|field| format!(" {field} {number:0100}"));
         format!("HSET {key}{}", fields.collect::<String>())

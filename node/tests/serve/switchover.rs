@@ -14,25 +14,24 @@ struct Three {
     new: Server,
     other: Server,
     /// Declared last, so that it is removed after the servers have ended.
-    _dir: tempfile::TempDir,
+    place: Place,
 }
 
 /// Starts a leader and two followers that are up to date.
 fn three() -> Three {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (old, replicate) = lead(&path("old"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (old, replicate) = lead(&place.at("old"), "127.0.0.1:0", &[]);
     assert_eq!(old.client().ask("SET a 1"), "OK");
     let follow = |name| {
         let options = [&["--leader-addr", &replicate][..], &OPEN].concat();
-        let follower = Server::start(&path(name), &options);
+        let follower = Server::start(&place.at(name), &options);
         await_answer(follower.address, "GET a", "'1'");
         follower
     };
     let (new, other) = (follow("new"), follow("other"));
-    let three = Three { old, new, other, _dir: dir };
+    let three = Three { old, new, other, place };
     wait_for("the leader to know both", || {
-        let status = status(&three.old);
+        let status = three.old.status();
         let followers = status["followers"].as_array().unwrap();
         let is_known =
             |one: &serde_json::Value| one["clients"].is_string() && one["lag_records"] == 0;
@@ -160,7 +159,7 @@ fn a_switchover_may_be_killed_at_every_step() {
         }
         (old, new) = (new, old);
         wait_for("the former leader to follow", || {
-            let status = self::old.status();
+            let status = old.status();
             let mut followers = status["followers"].as_array()?.iter();
             let is_there = |one: &serde_json::Value| {
                 one["clients"] == new.address.to_string() && one["lag_records"] == 0
@@ -174,9 +173,9 @@ fn a_switchover_may_be_killed_at_every_step() {
 #[test]
 fn a_follower_that_missed_the_handover_is_told_again() {
     let three = three();
-    let (id, to) = (status(&three.new)["id"].clone(), status(&three.new)["replicate"].clone());
+    let (id, to) = (three.new.status()["id"].clone(), three.new.status()["replicate"].clone());
     let (id, to) = (id.as_str().unwrap(), to.as_str().unwrap());
-    let leader = status(&three.new)["leader"].as_str().unwrap().to_owned();
+    let leader = three.new.status()["leader"].as_str().unwrap().to_owned();
     three.new.signal("STOP");
     let order = format!("SLOTCASK HANDOVER {id} {to} 10000");
     assert_eq!(three.old.client().ask(&order), "OK");
@@ -185,7 +184,7 @@ fn a_follower_that_missed_the_handover_is_told_again() {
         let status: serde_json::Value = serde_json::from_slice(&output.unwrap().stdout).ok()?;
         (status["role"] == "follower").then_some(())
     });
-    let Three { old, new, other, _dir: dir } = three;
+    let Three { old, new, other, place } = three;
     drop(new);
     assert!(old.client().ask("SET a 2").starts_with("-READONLY "));
     // Until the follower is back, no server leads, and another switchover explains how to promote one.
@@ -195,7 +194,7 @@ fn a_follower_that_missed_the_handover_is_told_again() {
     });
     let step = format!("slotcask promote {} --accept-loss", old.address);
     assert!(error["help"].as_str().unwrap().contains(&step), "{error}");
-    let db = dir.path().join("new").to_str().unwrap().to_owned();
+    let db = place.at("new");
     let new = Server::start(&db, &["--leader-addr", &leader, "--replicate", to]);
     await_answer(new.address, "SET a 2", "OK");
     for follower in [&old, &other] {
@@ -207,7 +206,7 @@ fn a_follower_that_missed_the_handover_is_told_again() {
 #[test]
 fn a_repeated_switchover_knows_the_other_followers() {
     let three = three();
-    let (id, to) = (status(&three.new)["id"].clone(), status(&three.new)["replicate"].clone());
+    let (id, to) = (three.new.status()["id"].clone(), three.new.status()["replicate"].clone());
     let order =
         format!("SLOTCASK HANDOVER {} {} 10000", id.as_str().unwrap(), to.as_str().unwrap());
     assert_eq!(three.old.client().ask(&order), "OK");
@@ -216,7 +215,7 @@ fn a_repeated_switchover_knows_the_other_followers() {
     let done = json(&["switchover", &new], 0);
     let other = three.other.address.to_string();
     assert_eq!(done["moved"], serde_json::json!([other]), "{done}");
-    assert_eq!(status(&three.other)["leader"], to);
+    assert_eq!(three.other.status()["leader"], to);
     await_answer(three.other.address, "GET a", "'2'");
     // The output names a follower that is unreachable.
     drop(three.other);
@@ -229,18 +228,18 @@ fn a_repeated_switchover_knows_the_other_followers() {
 #[test]
 fn a_leader_leads_on_when_the_follower_does_not_keep_up() {
     let three = three();
-    let id = status(&three.new)["id"].as_str().unwrap().to_owned();
+    let id = three.new.status()["id"].as_str().unwrap().to_owned();
     three.new.signal("STOP");
     assert_eq!(three.old.client().ask("SET a 2"), "OK");
     wait_for("the stopped follower to lack a record", || {
-        let status = status(&three.old);
+        let status = three.old.status();
         let mut followers = status["followers"].as_array()?.iter();
         followers.any(|one| one["id"] == id.as_str() && one["lag_records"] != 0).then_some(())
     });
     let order = format!("SLOTCASK HANDOVER {id} 127.0.0.1:1 100");
     assert_eq!(three.old.client().ask(&order), "OK");
     await_answer(three.old.address, "SET a 3", "OK");
-    let error = status(&three.old)["last_error"].clone();
+    let error = three.old.status()["last_error"].clone();
     assert!(error.as_str().unwrap().contains("not handed over"), "{error}");
     three.new.signal("CONT");
     await_answer(three.new.address, "GET a", "'3'");
@@ -249,7 +248,7 @@ fn a_leader_leads_on_when_the_follower_does_not_keep_up() {
 #[test]
 fn reads_go_on_and_writes_wait_until_the_follower_has_caught_up() {
     let three = three();
-    let (new, mut reader) = (status(&three.new), three.old.client());
+    let (new, mut reader) = (three.new.status(), three.old.client());
     let (id, to) = (new["id"].as_str().unwrap(), new["replicate"].as_str().unwrap());
     three.new.signal("STOP");
     assert_eq!(reader.ask("SET a 2"), "OK");
@@ -258,7 +257,7 @@ fn reads_go_on_and_writes_wait_until_the_follower_has_caught_up() {
         assert_eq!([reader.ask("GET a"), three.old.client().ask("GET a")], ["'2'"; 2]);
         reader.ask("SLOTCASK HEALTH").contains(r#""code":"paused""#).then_some(())
     });
-    let other = status(&three.other)["id"].as_str().unwrap().to_owned();
+    let other = three.other.status()["id"].as_str().unwrap().to_owned();
     let refused = reader.ask(&format!("SLOTCASK HANDOVER {other} 127.0.0.1:1 100"));
     assert!(refused.contains("another follower"), "{refused}");
     let mut writer = three.old.client();
@@ -291,9 +290,9 @@ fn a_switchover_does_not_drop_sync_replicas_in_silence() {
 #[test]
 fn a_follower_of_a_follower_first_follows_the_leader() {
     let three = three();
-    let middle = status(&three.new)["replicate"].as_str().unwrap().to_owned();
-    let leader = status(&three.new)["leader"].as_str().unwrap().to_owned();
-    let db = three._dir.path().join("last").to_str().unwrap().to_owned();
+    let middle = three.new.status()["replicate"].as_str().unwrap().to_owned();
+    let leader = three.new.status()["leader"].as_str().unwrap().to_owned();
+    let db = three.place.at("last");
     let last = Server::start(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
     await_answer(last.address, "GET a", "'1'");
     wait_for("the last follower to know where the middle one answers", || {
@@ -314,8 +313,8 @@ fn a_follower_of_a_follower_first_follows_the_leader() {
 #[test]
 fn a_switchover_moves_the_middle_of_a_broken_chain() {
     let three = three();
-    let middle = status(&three.new)["replicate"].as_str().unwrap().to_owned();
-    let db = three._dir.path().join("last").to_str().unwrap().to_owned();
+    let middle = three.new.status()["replicate"].as_str().unwrap().to_owned();
+    let db = three.place.at("last");
     let last = Server::start(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
     await_answer(last.address, "GET a", "'1'");
     wait_for("the last follower to know where the middle one answers", || {
@@ -327,7 +326,7 @@ fn a_switchover_moves_the_middle_of_a_broken_chain() {
     let done = json(&["switchover", &address], 0);
     assert_eq!(done["former"], three.new.address.to_string(), "{done}");
     assert_eq!(done["left"], serde_json::json!([]), "{done}");
-    assert_eq!(status(&three.new)["leader"], done["replicate"]);
+    assert_eq!(three.new.status()["leader"], done["replicate"]);
     assert_eq!(last.client().ask("SET a 2"), "OK");
     await_answer(three.new.address, "GET a", "'2'");
 }

@@ -259,7 +259,7 @@ async fn each_maker_meets_each_target() {
     let (mut site, etcd) = (Site::new(), free_address().to_string());
     site.prepare("cluster reset db member PEER");
     site.prepare("redis export db dump.rdb");
-    let _server = Server::start(site.place.path("etcd").to_str().unwrap(), &["--etcd", &etcd]);
+    let _server = Server::start(&site.place.at("etcd"), &["--etcd", &etcd]);
     fs::write(site.place.path("snapshot"), snapshot_of(&etcd).await).unwrap();
     site.words.push(("ETCD", etcd));
     for line in MAKERS {
@@ -345,8 +345,7 @@ fn a_file_beside_a_partial_store_does_not_remove_the_mark() {
 #[test]
 fn each_opener_refuses_what_a_kill_leaves() {
     let mut site = Site::new();
-    let (server, leader) =
-        crate::replicated::lead(site.place.path("leader").to_str().unwrap(), "127.0.0.1:0", &[]);
+    let (server, leader) = crate::replicated::lead(&site.place.at("leader"), "127.0.0.1:0", &[]);
     site.words.extend([("SERVER", server.address.to_string()), ("LEADER", leader)]);
     let refuse = |site: &mut Site, dir| {
         OPENERS.iter().for_each(|line| site.refuses(line, dir, &[2], "not complete"));
@@ -400,7 +399,7 @@ fn a_follower_and_a_backup_use_whole_volumes() {
     site.reset("from/lost+found/orphan");
     fs::create_dir_all(site.place.path("t/copy/lost+found")).unwrap();
     let (_leader, address) = crate::replicated::lead(&site.place.db(), "127.0.0.1:0", &[]);
-    let follower = crate::replicated::follow(site.place.path("t/copy").to_str().unwrap(), &address);
+    let follower = crate::replicated::follow(&site.place.at("t/copy"), &address);
     crate::replicated::await_answer(follower.address, "GET k299", "'v'");
     assert!(site.place.path("t/copy/lost+found").exists());
     site.prepare("backup backup t/from");

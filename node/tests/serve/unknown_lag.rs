@@ -57,7 +57,7 @@ fn a_follower_without_news_is_no_master_and_becomes_unready() {
     let (leader, follower, replicate) = leader_and_follower(&place);
     drop((follower, leader));
     let options = ["--leader-addr", &replicate, "--metrics", "127.0.0.1:0", "--redis-cluster"];
-    let mut follower = Server::start(place.path("second").to_str().unwrap(), &options);
+    let mut follower = Server::start(&place.at("second"), &options);
     await_answer(follower.address, "DBSIZE", ":1");
     let nodes = follower.client().ask("CLUSTER NODES");
     assert!(nodes.contains("myself,slave") && nodes.contains("master,fail"), "{nodes}");
@@ -244,13 +244,12 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let measured = ["--metrics", "127.0.0.1:0"];
     let mut middle = Server::start(&place.at("second"), &[&options[..], &measured].concat());
     await_answer(middle.address, "GET a", "'1'");
-    let status = |server: &Server| server.status();
-    let replicate = status(&middle)["replicate"].as_str().unwrap().to_owned();
+    let replicate = middle.status()["replicate"].as_str().unwrap().to_owned();
     let options = ["--leader-addr", &replicate];
     let mut last = Server::start(&place.at("third"), &[&options[..], &measured].concat());
     await_answer(last.address, "GET a", "'1'");
     wait_for("the last follower to be current", || {
-        let status = status(&last);
+        let status = last.status();
         (status["lag_seconds"] == 0.0 && status["loss"].is_null()).then_some(())
     });
     let counted = metrics(&mut middle);
@@ -258,8 +257,8 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
 
     relay.is_silent.store(true, Ordering::Release);
     let late = wait_for("the lag to reach the last follower", || {
-        let before = status(&middle)["lag_seconds"].as_f64()?;
-        let status = status(&last);
+        let before = middle.status()["lag_seconds"].as_f64()?;
+        let status = last.status();
         // Both lags grow with time, so the one read later must be at least as high. The middle follower trusts
         // the leader's last answer for 1.25 s and a round trip, and passes on its doubt with its next heartbeat.
         (before > 3.5 && status["lag_seconds"].as_f64()? >= before).then_some(status)
@@ -280,7 +279,7 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let middle = Server::start(&db, &options);
     await_answer(middle.address, "GET a", "'1'");
     wait_for("the end of the leader to be unknown", || {
-        let status = status(&last);
+        let status = last.status();
         let link = &status["shards"][0];
         (link["connected"] == true && link["leader_sequence"].is_null()).then_some(())
     });
@@ -290,7 +289,7 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     await_answer(last.address, "GET a", "'2'");
     wait_for("the last follower to be current again", || {
-        let status = status(&last);
+        let status = last.status();
         (status["lag_seconds"] == 0.0 && status["loss"].is_null()).then_some(())
     });
 }
@@ -346,7 +345,6 @@ fn pipeline(server: &Server, count: usize) {
 #[test]
 fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
     let place = Place::new();
-    let status = |server: &Server| server.status();
     let sequence = |status: &serde_json::Value| status["shards"][0]["sequence"].as_u64().unwrap();
     let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
@@ -356,24 +354,24 @@ fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
     await_answer(middle.address, "GET a", "'1'");
     let lower = Relay::to(&replicate);
     let last = follow(&place.at("third"), &lower.address);
-    wait_for("the chain to be current", || (status(&last)["lag_seconds"] == 0.0).then_some(()));
+    wait_for("the chain to be current", || (last.status()["lag_seconds"] == 0.0).then_some(()));
 
     upper.budget.store(0, Ordering::Release);
     // A heartbeat is held in the link, so the next answer has all writes. The last follower learns of the stall one
     // heartbeat after the middle one.
     let await_lag = |least: f64| {
         wait_for("the lag to grow", || {
-            status(&last)["lag_seconds"].as_f64().filter(|lag| *lag > least)
+            last.status()["lag_seconds"].as_f64().filter(|lag| *lag > least)
         })
     };
     await_lag(1.5);
     pipeline(&leader, 900);
-    let (written, end) = (Instant::now(), sequence(&status(&leader)));
+    let (written, end) = (Instant::now(), sequence(&leader.status()));
     await_lag(await_lag(0.0) + 0.5);
     lower.pace.store(4, Ordering::Release);
     upper.budget.store(i64::MAX, Ordering::Release);
     wait_for("the last follower to have everything", || {
-        let (age, status) = (written.elapsed().as_secs_f64(), status(&last));
+        let (age, status) = (written.elapsed().as_secs_f64(), last.status());
         let is_whole = sequence(&status) == end;
         // Times in frames are whole milliseconds.
         let lag = status["lag_seconds"].as_f64().map(|lag| lag + 0.01);
@@ -410,7 +408,7 @@ fn the_announced_end_of_a_leader_is_no_proof_for_long() {
     let place = Place::new();
     let (mut leader, follower, _) = leader_and_follower(&place);
     leader.stop();
-    let leader = Server::start(place.path("first").to_str().unwrap(), &[]);
+    let leader = Server::start(&place.at("first"), &[]);
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     let address = follower.address.to_string();
     let status = wait_for("the announcement to expire", || {
