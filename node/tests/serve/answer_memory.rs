@@ -1,7 +1,7 @@
 //! Clients that request large answers and do not read them. The memory for answers stays near its limit, and every client
 //! that reads gets its answer.
 
-use crate::common::{Client, Place, Server, wait_for};
+use crate::common::{Client, Place, Server, wait_until};
 
 const VALUE: usize = 8 << 20;
 
@@ -18,10 +18,10 @@ fn request(server: &Server, count: usize) -> Vec<Client> {
     let mut clients: Vec<Client> = (0..count).map(|_| server.client()).collect();
     clients.iter_mut().for_each(|client| client.raw(b"GET k\r\n"));
     let mut watcher = server.client();
-    wait_for("all commands to be received", || {
+    wait_until("all commands to be received", || {
         let list = watcher.ask("CLIENT LIST");
         let holds = |line: &&str| !line.contains(" qbuf=0 ") || !line.contains(" omem=0 ");
-        (list.lines().filter(holds).count() >= count).then_some(())
+        list.lines().filter(holds).count() >= count
     });
     clients
 }

@@ -3,7 +3,7 @@
 use crate::addresses::free_address;
 use crate::archives::{options, refusal, status, uploaded};
 use crate::clusters::Trio;
-use crate::common::{FOUND_AT_ONCE, Place, Server, run, serve, wait_for};
+use crate::common::{FOUND_AT_ONCE, Place, Server, run, serve, wait_for, wait_until};
 use std::fs::{File, create_dir, read_to_string, remove_dir, rename};
 
 const RESTORE: &str = "--restore-if-empty";
@@ -14,7 +14,7 @@ fn with<'a>(url: &'a str, more: &[&'a str]) -> Vec<&'a str> {
 }
 
 fn await_problem(server: &Server, code: &str) {
-    wait_for(code, || server.client().ask("SLOTCASK HEALTH").contains(code).then_some(()));
+    wait_until(code, || server.client().ask("SLOTCASK HEALTH").contains(code));
 }
 
 /// Archives the store `db`, and leaves a bare mount point in place of its archive. Returns the URL.

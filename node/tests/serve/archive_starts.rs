@@ -1,7 +1,7 @@
 //! A server that its archive would refuse says so before it does harm.
 
 use crate::archives::{options, refusal, status, uploaded};
-use crate::common::{Place, Server, json, run, serve, slotcask, wait_for};
+use crate::common::{Place, Server, json, run, serve, slotcask, wait_until};
 use crate::replicated::{await_answer, lead};
 
 #[test]
@@ -26,7 +26,7 @@ fn a_refusal_that_follows_an_outage_at_the_start_ends_the_server() {
     // A link to itself makes each listing fail.
     std::os::unix::fs::symlink(&lines, &lines).unwrap();
     let mut server = Server::start(&place.at("new"), &options(&url));
-    wait_for("a stall", || (status(&server)["state"] == "stalled").then_some(()));
+    wait_until("a stall", || status(&server)["state"] == "stalled");
     std::os::unix::fs::symlink(place.path("lines"), place.path("link")).unwrap();
     std::fs::rename(place.path("link"), &lines).unwrap();
     assert_eq!(server.ended().code(), Some(2));
@@ -47,7 +47,7 @@ fn a_switchover_that_stops_the_archive_is_announced() {
         let address = follower.address.to_string();
         let cause = if has_option { "is encrypted" } else { "has no --archive" };
         if has_option {
-            wait_for("the check", || run(&["status", &address], 0).contains(cause).then_some(()));
+            wait_until("the check", || run(&["status", &address], 0).contains(cause));
             assert_eq!(status(&follower)["state"], "standby");
         }
         let warning = refusal(&mut slotcask(&["switchover", &address]), 0);

@@ -1,7 +1,7 @@
 //! Servers with an archive in a directory, and the verbs that read it. `tests/scenarios/archive` does the same with S3.
 
 use crate::clusters::Trio;
-use crate::common::{Place, Server, json, run, serve, slotcask, wait_for};
+use crate::common::{Place, Server, json, run, serve, slotcask, wait_for, wait_until};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, lead};
 use serde_json::Value;
@@ -22,10 +22,10 @@ pub fn status(server: &Server) -> Value {
 /// Waits until the server's archive has a base, and all that was written so far.
 pub fn uploaded(server: &Server) {
     let now = Time::from(SystemTime::now()).to_string();
-    wait_for("the archive", || {
+    wait_until("the archive", || {
         // An idle store uploads only once a minute.
         assert_eq!(server.client().ask("SET tick 1"), "OK");
-        status(server)["restorable"].as_str().is_some_and(|time| *time > *now).then_some(())
+        status(server)["restorable"].as_str().is_some_and(|time| *time > *now)
     });
 }
 
@@ -219,7 +219,7 @@ fn nothing_is_written_below_a_lost_mount() {
     uploaded(&server);
     std::fs::rename(&url, &away).unwrap();
     assert_eq!(server.client().ask("SET a 1"), "OK");
-    wait_for("a stall", || (status(&server)["state"] == "stalled").then_some(()));
+    wait_until("a stall", || status(&server)["state"] == "stalled");
     std::fs::rename(&away, &url).unwrap();
     uploaded(&server);
     run(&["archive", "verify", &url], 0);

@@ -1,6 +1,6 @@
 //! Servers that follow themselves or each other get an error.
 
-use crate::common::{Server, serve, wait_for};
+use crate::common::{Server, serve, wait_until};
 use crate::replicated::{await_answer, lead};
 
 #[test]
@@ -65,9 +65,8 @@ fn chain(dir: &tempfile::TempDir, followers: usize) -> Vec<Server> {
         let options = ["--leader-addr", &address, "--replicate", "127.0.0.1:0"];
         let server = Server::start(&path(number), &options);
         await_answer(server.address, "GET a", "'1'");
-        wait_for("the follower to be followed", || {
-            let status = server.status();
-            (status["state"] == "following" && status["replicate"].is_string()).then_some(())
+        server.await_status("the follower to be followed", |status| {
+            status["state"] == "following" && status["replicate"].is_string()
         });
         address = replicate(&server);
         servers.push(server);
@@ -82,9 +81,9 @@ fn a_leader_does_not_follow_its_followers() {
         let servers = chain(&dir, followers);
         let last = replicate(&servers[followers]);
         let order = format!("REPLICAOF 127.0.0.1 {}", port(&last));
-        wait_for("the last one to know whom it follows", || {
+        wait_until("the last one to know whom it follows", || {
             let refused = servers[0].client().ask(&order);
-            refused.contains("slotcask switchover").then_some(())
+            refused.contains("slotcask switchover")
         });
         assert_eq!(servers[0].client().ask("SET a 2"), "OK", "{followers}");
         await_answer(servers[followers].address, "GET a", "'2'");
@@ -124,12 +123,8 @@ fn a_circle_that_nobody_saw_coming_is_named_by_both() {
     let leader = Server::start(&path("0"), &["--leader-addr", &second, "--replicate", &first]);
     let follower = Server::start(&path("1"), &options);
     for server in [&leader, &follower] {
-        wait_for("the circle to be named", || {
-            server
-                .client()
-                .ask_or_end("INFO replication")
-                .contains("follow each other")
-                .then_some(())
+        wait_until("the circle to be named", || {
+            server.client().ask_or_end("INFO replication").contains("follow each other")
         });
     }
     // Either of them can lead.

@@ -1,13 +1,13 @@
 //! `CLIENT PAUSE`, `REPLY` and other modes, and `SLOWLOG`.
 
-use crate::common::{Client, Place, Server, encode_line, wait_for};
+use crate::common::{Client, Place, Server, encode_line, wait_until};
 use std::net::Shutdown;
 
 /// Waits until this number of clients is blocked.
 #[track_caller]
 fn await_blocked(client: &mut Client, count: usize) {
     let expected = format!("blocked_clients:{count}\r\n");
-    wait_for("blocked clients", || client.ask("INFO clients").contains(&expected).then_some(()));
+    wait_until("blocked clients", || client.ask("INFO clients").contains(&expected));
 }
 
 #[test]

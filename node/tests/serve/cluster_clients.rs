@@ -1,7 +1,7 @@
 //! Clients of a cluster whose leader changes: Sentinel, watches, messages and transactions.
 
 use crate::clusters::Trio;
-use crate::common::{Client, json, run, slotcask, wait_for};
+use crate::common::{Client, json, run, slotcask, wait_until};
 use std::collections::BTreeSet;
 use std::io::BufRead;
 
@@ -17,7 +17,7 @@ fn sentinel_names_the_leader_and_tells_of_the_next_one() {
         (Client::to(address.unwrap()), Client::to(address.unwrap()));
     let ports: Vec<u16> = trio.servers.iter().map(|server| server.address.port()).collect();
     let mut has = |command: &str, text: &str| {
-        wait_for(text, || sentinel.ask(command).contains(text).then_some(()));
+        wait_until(text, || sentinel.ask(command).contains(text));
     };
     let name = "SENTINEL get-master-addr-by-name mymaster";
     has(name, &format!("['127.0.0.1' '{}']", ports[old]));
@@ -122,7 +122,7 @@ fn the_data_of_a_killed_member_has_all_its_writes() {
         let status = json(&["cluster", "status", &trio.servers[leader].address.to_string()], 0);
         status["members"].as_array().unwrap().iter().all(|member| member["lag"] == 0)
     };
-    wait_for("the last entry in each log", || synced(&trio).then_some(()));
+    wait_until("the last entry in each log", || synced(&trio));
     // The store syncs once a second, so only the Raft log has the last writes.
     trio.servers[leader].kill();
     let plain = format!("{}-plain", trio.db(leader));
@@ -196,7 +196,7 @@ fn a_backup_names_its_entry_and_its_restored_cluster_has_a_new_id() {
     trio.start_all();
     let (mut client, address) = (trio.client(2), trio.servers[2].address.to_string());
     assert_eq!(["INCR old", "READONLY"].map(|command| client.ask(command)), [":2", "OK"]);
-    wait_for("the copy of this member", || (client.ask("GET old") == "'2'").then_some(()));
+    wait_until("the copy of this member", || client.ask("GET old") == "'2'");
     run(&["backup", &address, "one"], 0);
     let first = json(&["cluster", "status", &address], 0);
     trio.servers.clear();

@@ -4,7 +4,7 @@
 //! `SLOTCASK_TEST_FAULTS=N` sets the number of faults, and `SLOTCASK_TEST_FAULT_MS=N` the minimum duration of each.
 
 use crate::clusters::{Stop, Trio};
-use crate::common::{Client, times, wait_for};
+use crate::common::{Client, times, wait_until};
 use crate::relays::Link;
 use slotcask_testing::history::{Action, Event, is_linearizable};
 use std::net::{SocketAddr, TcpStream};
@@ -35,9 +35,9 @@ impl Shared {
     fn progress(&self, members: impl Iterator<Item = usize>) {
         let count = |at: usize| self.writes[at].load(Ordering::Relaxed);
         for (at, before) in members.map(|at| (at, count(at))).collect::<Vec<_>>() {
-            wait_for("writes", || {
+            wait_until("writes", || {
                 std::thread::sleep(PAUSE);
-                (count(at) > before + 5).then_some(())
+                count(at) > before + 5
             });
         }
     }

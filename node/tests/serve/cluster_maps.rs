@@ -3,7 +3,7 @@
 use crate::addresses::free_address;
 use crate::certificates::Files;
 use crate::clusters::Trio;
-use crate::common::{FOUND_AT_ONCE, Place, Server, encode, run, serve, wait_for};
+use crate::common::{FOUND_AT_ONCE, Place, Server, encode, run, serve, wait_for, wait_until};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, lead};
 use std::io::Read;
@@ -31,18 +31,16 @@ fn cut_off(leads: bool) -> (Trio, usize) {
     let at = (trio.leader(0) + usize::from(!leads)) % 3;
     await_answer(trio.servers[at].address, "SET k old", "OK");
     let mut client = trio.client(at);
-    wait_for("all members", || (ports_in(&client.ask("CLUSTER SLOTS")).len() == 3).then_some(()));
-    wait_for("their offsets", || {
-        (!client.ask("CLUSTER SHARDS").contains("offset' :0")).then_some(())
-    });
+    wait_until("all members", || ports_in(&client.ask("CLUSTER SLOTS")).len() == 3);
+    wait_until("their offsets", || !client.ask("CLUSTER SHARDS").contains("offset' :0"));
     assert_eq!([client.ask("READONLY"), client.ask("GET k")], ["OK", "'old'"]);
     (0..3).filter(|other| *other != at).for_each(|other| trio.servers[other].signal("STOP"));
     let refusal = wait_for("a refusal", || Some(client.ask("GET k")).filter(|it| it != "'old'"));
     assert!(refusal.starts_with("-TRYAGAIN "), "{refusal}");
 
     let (mut client, own) = (trio.client(at), trio.servers[at].address.port());
-    wait_for("another master", || (ports_in(&client.ask("CLUSTER SLOTS"))[0] != own).then_some(()));
-    wait_for("the failure", || client.ask("CLUSTER INFO").contains("state:fail\r").then_some(()));
+    wait_until("another master", || ports_in(&client.ask("CLUSTER SLOTS"))[0] != own);
+    wait_until("the failure", || client.ask("CLUSTER INFO").contains("state:fail\r"));
     assert!(client.ask("CLUSTER INFO").contains("cluster_slots_fail:16384\r"));
     assert_eq!(ports_in(&client.ask("CLUSTER SLOTS")).len(), 3);
     let nodes = client.ask("CLUSTER NODES");
@@ -82,8 +80,8 @@ fn a_follower_is_not_ready_while_its_leader_lacks_a_majority() {
         [("STOP", "state:fail\r", " 503 "), ("CONT", "state:ok\r", " 200 ")]
     {
         (2..5).for_each(|next| five.servers[(leader + next) % 5].signal(signal));
-        wait_for(state, || five.client(follower).ask("CLUSTER INFO").contains(state).then_some(()));
-        wait_for(code, || get(&pages, "/readyz").contains(code).then_some(()));
+        wait_until(state, || five.client(follower).ask("CLUSTER INFO").contains(state));
+        wait_until(code, || get(&pages, "/readyz").contains(code));
     }
 }
 
@@ -132,13 +130,11 @@ fn a_new_member_is_listed_once_it_serves() {
     wait_for("the new member", || TcpStream::connect(back).ok());
     adding.send(&format!("SLOTCASK CLUSTER LEARN {front}"));
     let loading = format!("'health' 'loading' 'port' :{} ", listen.port());
-    wait_for("its address", || client.ask("CLUSTER SHARDS").contains(&loading).then_some(()));
+    wait_until("its address", || client.ask("CLUSTER SHARDS").contains(&loading));
     assert_eq!(ports_in(&client.ask("CLUSTER SLOTS")), [first.address.port()]);
 
     release.get_or_init(|| ());
-    wait_for("its copy", || {
-        ports_in(&client.ask("CLUSTER SLOTS")).contains(&listen.port()).then_some(())
-    });
+    wait_until("its copy", || ports_in(&client.ask("CLUSTER SLOTS")).contains(&listen.port()));
     assert_eq!(crate::common::Client::to(listen).ask("GET k"), "'v'");
 }
 
@@ -179,7 +175,7 @@ fn each_client_gets_the_ports_of_its_kind_in_all_groups() {
     });
     run(&["group", "add", &first.address.to_string(), &second.address.to_string()], 0);
     let (mut secure, moved) = (files.client(second_tls), format!("-MOVED 15495 {first_tls}"));
-    wait_for("the other group's port", || (secure.ask("GET a") == moved).then_some(()));
+    wait_until("the other group's port", || secure.ask("GET a") == moved);
     for line in ["SET a 1", "BLPOP a 0", "SSUBSCRIBE a"] {
         assert_eq!(secure.ask(line), moved, "{line}");
         assert_eq!(second.client().ask(line), format!("-MOVED 15495 {}", first.address), "{line}");

@@ -1,7 +1,7 @@
 //! Over slow links, a cluster's leader runs commands on top of batches that are not committed yet.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Server, wait_for};
+use crate::common::{Client, Server, wait_until};
 use crate::relays::Link;
 use std::time::Duration;
 
@@ -14,9 +14,7 @@ fn on_distant_leader<T: Send>(work: impl Fn(u64, Client) -> Vec<T> + Sync) -> Ve
     trio.options = ["--cluster-heartbeat", "500ms"].map(str::to_owned).into();
     let trio = trio.started_with_relays();
     let leader = trio.leader(0);
-    wait_for("all types", || {
-        (trio.client(leader).ask("HSETEX ready EX 900 FIELDS 1 f v") == ":1").then_some(())
-    });
+    wait_until("all types", || trio.client(leader).ask("HSETEX ready EX 900 FIELDS 1 f v") == ":1");
     assert_eq!(trio.client(leader).ask("DEL ready"), ":1");
     trio.relays.as_ref().unwrap().set(Link::Slow(Duration::from_millis(10)), |_, _| true);
     let results = std::thread::scope(|scope| {

@@ -1,7 +1,7 @@
 //! The ports of a member: their common budget of descriptors, and what they say about roles, followers and secrets.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Server, slotcask, wait_for};
+use crate::common::{Client, Server, slotcask, wait_for, wait_until};
 use crate::pages::{get, pages_of};
 use crate::relays::Link;
 use std::net::TcpStream;
@@ -55,16 +55,16 @@ fn followers_say_that_they_are_replicas_and_wait_counts_them() {
     for at in [leader, one] {
         let mut client = trio.client(at);
         assert_eq!(client.ask("SET key value"), "OK");
-        wait_for("two followers", || (client.ask("WAIT 2 0") == ":2").then_some(()));
+        wait_until("two followers", || client.ask("WAIT 2 0") == ":2");
     }
 
     let address = trio.servers[one].address_after("sentinel on ");
     let (mut sentinel, mut subscriber) = (Client::to(address), Client::to(address));
     let ports = [leader, other].map(|at| trio.servers[at].address.port());
-    wait_for("two replicas that name their master", || {
+    wait_until("two replicas that name their master", || {
         let replicas = sentinel.ask("SENTINEL REPLICAS slotcask");
         let link = format!("'ok' 'master-host' '127.0.0.1' 'master-port' '{}'", ports[0]);
-        (replicas.matches(&link).count() == 2).then_some(())
+        replicas.matches(&link).count() == 2
     });
     subscriber.ask("PSUBSCRIBE [-+]sdown");
     trio.servers[other].child.kill().unwrap();

@@ -1,7 +1,7 @@
 //! Reads of a cluster run beside the leader's batches, and a write with an unknown outcome gets an error.
 
 use crate::clusters::{Stop, Trio};
-use crate::common::{Client, encode_line, wait_for};
+use crate::common::{Client, encode_line, wait_until};
 use crate::relays::Link;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,7 +15,7 @@ fn pipeline(client: &mut Client, commands: &[&str]) -> Vec<String> {
 
 fn kill_script(trio: &Trio, running: &mut Client) {
     let mut killer = trio.client(0);
-    wait_for("a running script", || (killer.ask("SCRIPT KILL") == "OK").then_some(()));
+    wait_until("a running script", || killer.ask("SCRIPT KILL") == "OK");
     assert!(running.text().contains("Script killed"));
 }
 
@@ -75,7 +75,7 @@ fn reads_see_transactions_whole_and_no_expired_value() {
         let mut client = trio.client(at);
         assert_eq!(client.ask("PSETEX soon 1 x"), "OK");
         let answered = std::time::Instant::now();
-        wait_for("the expiry time", || (answered.elapsed().as_millis() > 2).then_some(()));
+        wait_until("the expiry time", || answered.elapsed().as_millis() > 2);
         assert_eq!(client.ask(read), expected);
     }
 }

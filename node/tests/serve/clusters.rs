@@ -1,7 +1,9 @@
 //! Three members of a cluster. For a long run, use `SLOTCASK_TEST_KILLS=20` and `SLOTCASK_TEST_RESTARTS=20`.
 
 use crate::addresses::free_address;
-use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, slotcask, times, wait_for};
+use crate::common::{
+    Client, FOUND_AT_ONCE, Place, Server, json, run, slotcask, times, wait_for, wait_until,
+};
 use crate::pages::{get, pages_of};
 use crate::relays::Relays;
 use std::sync::Arc;
@@ -117,12 +119,12 @@ impl Trio {
 
     /// Waits until all members have applied the same entries, stops them, and returns the sorted rows of each.
     fn rows(mut self) -> Vec<Vec<String>> {
-        wait_for("members that agree", || {
+        wait_until("members that agree", || {
             let applied = |server: &Server| {
                 json(&["cluster", "status", &server.address.to_string()], 0)["applied"].clone()
             };
             let all: Vec<_> = self.servers.iter().map(applied).collect();
-            (all[0] == all[1] && all[1] == all[2]).then_some(())
+            all[0] == all[1] && all[1] == all[2]
         });
         for server in &mut self.servers {
             server.signal("TERM");
@@ -193,7 +195,7 @@ fn the_leader_and_the_members_change_by_command() {
     let mut client = trio.client((next + 2) % 3);
     assert_eq!(client.ask("INCR key"), ":2");
     assert_eq!(client.ask("READONLY"), "OK");
-    wait_for("the copy of this member", || (client.ask("GET key") == "'2'").then_some(()));
+    wait_until("the copy of this member", || client.ask("GET key") == "'2'");
     assert!(client.ask("INFO cluster").contains("raft_members:2"));
     let old = trio.place.path("old");
     let old = old.to_str().unwrap();
@@ -293,9 +295,9 @@ fn add_through_restarts(rounds: usize, signal: &str, choose: fn(&Trio, usize) ->
             }
             let more = || {
                 let before = done.load(Ordering::Relaxed);
-                wait_for("additions", || {
+                wait_until("additions", || {
                     std::thread::sleep(Duration::from_millis(5));
-                    (done.load(Ordering::Relaxed) > before + 50).then_some(())
+                    done.load(Ordering::Relaxed) > before + 50
                 });
             };
             more();
@@ -352,15 +354,15 @@ fn a_store_becomes_a_first_member_and_a_member_a_store() {
     let mut follower = std::thread::scope(|scope| {
         let follower = scope.spawn(|| trio.start(1, "127.0.0.1:0"));
         let address = leader.address.to_string();
-        wait_for("the second member", || {
+        wait_until("the second member", || {
             let mut add = slotcask(&["cluster", "add", &address, &trio.members[1]]);
-            add.output().unwrap().status.success().then_some(())
+            add.output().unwrap().status.success()
         });
         follower.join().unwrap()
     });
     let mut client = follower.client();
     assert_eq!((client.ask("INCR n"), client.ask("READONLY")), (":1".to_owned(), "OK".to_owned()));
-    wait_for("the copy of the follower", || (client.ask("GET n") == "'1'").then_some(()));
+    wait_until("the copy of the follower", || client.ask("GET n") == "'1'");
     follower.stop();
     drop(leader);
     run(&["cluster", "leave", &second, &plain], 0);

@@ -1,5 +1,6 @@
 //! Starts servers for tests, and provides a client.
 
+use serde_json::Value;
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
@@ -47,7 +48,7 @@ pub fn run(arguments: &[&str], code: i32) -> String {
 
 /// As `run`, with `--json`. Returns the parsed output.
 #[track_caller]
-pub fn json(arguments: &[&str], code: i32) -> serde_json::Value {
+pub fn json(arguments: &[&str], code: i32) -> Value {
     let text = run(&[&["--json"], arguments].concat(), code);
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
@@ -119,7 +120,7 @@ impl Server {
         let sent = Command::new("kill").args([&format!("-{name}"), &pid]).status();
         assert!(sent.expect("there is kill").success());
         if name == "STOP" {
-            wait_for("all threads to stop", || self.has_stopped().then_some(()));
+            wait_until("all threads to stop", || self.has_stopped());
         }
     }
 
@@ -157,7 +158,7 @@ impl Server {
 
     /// Returns the output of `slotcask status`.
     #[track_caller]
-    pub fn status(&self) -> serde_json::Value {
+    pub fn status(&self) -> Value {
         json(&["status", &self.address.to_string()], 0)
     }
 
@@ -165,6 +166,18 @@ impl Server {
     pub fn address_after(&mut self, prefix: &str) -> SocketAddr {
         let mut lines = (&mut self.output).lines().map(Result::unwrap);
         lines.find_map(|line| line.strip_prefix(prefix)?.parse().ok()).unwrap()
+    }
+
+    /// Waits for a status that meets a condition, and returns it.
+    #[track_caller]
+    pub fn await_status(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+        wait_for(what, || Some(self.status()).filter(&holds))
+    }
+
+    /// Waits until the answer to a command contains `part`. Each try has a new connection.
+    #[track_caller]
+    pub fn await_part(&self, what: &str, command: &str, part: &str) {
+        wait_until(what, || self.client().ask(command).contains(part));
     }
 }
 
@@ -193,6 +206,12 @@ pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         assert!(start.elapsed() < PATIENCE, "waited too long for {what}");
         std::thread::sleep(Duration::from_millis(2));
     }
+}
+
+/// Polls until a condition holds. Fails after a timeout.
+#[track_caller]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_for(what, || holds().then_some(()));
 }
 
 /// A connection to a server.

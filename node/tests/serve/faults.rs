@@ -1,15 +1,14 @@
 //! Faults between leader and follower. The status names the cause, retries are delayed, and other nodes are not
 //! affected.
 
-use crate::common::{Place, Server, json, run, serve, slotcask, wait_for};
+use crate::common::{Place, Server, json, run, serve, slotcask, wait_for, wait_until};
 use crate::replicated::{await_answer, follow, lead};
 use std::process::Command;
 
 /// Waits until the follower's status reports an error that contains `part`.
 fn complaint(server: &Server, part: &str) -> serde_json::Value {
-    let address = server.address.to_string();
     wait_for(part, || {
-        let status = json(&["status", &address], 0);
+        let status = server.status();
         let is_said = status["last_error"].as_str().is_some_and(|error| error.contains(part));
         is_said.then_some(status)
     })
@@ -79,10 +78,10 @@ fn a_wrong_secret_is_named_on_both_sides_and_never_shown() {
     // A follower with the correct secret can connect.
     let options = ["--leader-addr", &replicate, "--secret-file", &place.at("right")];
     let good = Server::start(&place.at("good"), &options);
-    wait_for("a follower with the right secret", || {
+    wait_until("a follower with the right secret", || {
         let address = good.address.to_string();
         let status = json(&["status", &address, secret[0], secret[1]], 0);
-        (status["state"] == "following").then_some(())
+        status["state"] == "following"
     });
     drop(leader);
 }

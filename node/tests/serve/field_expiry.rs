@@ -2,7 +2,7 @@
 //! required feature beside earlier releases.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, leader_and_follower, run, stop, wait_for};
+use crate::common::{Client, Place, Server, leader_and_follower, run, stop, wait_until};
 use crate::replicated::await_answer;
 use crate::sweeping::{read_at_rest, size};
 use slotcask::Store;
@@ -89,7 +89,7 @@ fn fields_expire(writer: &Server, reader: &Server) {
     play(&mut client, "HSET large stays 1 => :1");
     fill(&mut client, "large", "PX 300", 1100);
     play(&mut client, "RENAME large moved => OK \n MOVE moved 1 => :1 \n SWAPDB 1 2 => OK");
-    wait_for("the space", || (size(&mut client) < 500).then_some(()));
+    wait_until("the space", || size(&mut client) < 500);
     play(&mut client, "SELECT 2 => OK \n HKEYS moved => ['stays']");
 }
 

@@ -1,6 +1,6 @@
 //! A Redis or etcd server in the place of a leader is named, and so are the options of these servers.
 
-use crate::common::{Place, Server, run, serve, wait_for};
+use crate::common::{Place, Server, run, serve, wait_until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 
@@ -51,7 +51,7 @@ fn replicaof_names_the_other_product_and_keeps_leading() {
 #[test]
 fn the_status_of_a_follower_names_the_other_product() {
     let (server, mut client) = Server::with_client(&["--leader-addr", &imitate(redis).to_string()]);
-    wait_for("the explanation", || client.ask("INFO").contains("is a Redis server").then_some(()));
+    wait_until("the explanation", || client.ask("INFO").contains("is a Redis server"));
     assert!(run(&["status", &server.address.to_string()], 0).contains("is a Redis server"));
 }
 

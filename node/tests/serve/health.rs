@@ -4,6 +4,7 @@ use crate::addresses::free_address;
 use crate::clusters::Trio;
 use crate::common::{
     FOUND_AT_ONCE, Place, Server, json, leader_and_follower, run, serve, slotcask, wait_for,
+    wait_until,
 };
 use crate::pages::{get, pages_of};
 use serde_json::Value;
@@ -80,7 +81,7 @@ fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
             await_verdict(&leader, "healthy")["servers"][1]["address"]
                 == follower.address.to_string()
         };
-        wait_for("the follower", || is_listed().then_some(()));
+        wait_until("the follower", || is_listed());
         await_verdict(&follower, "healthy");
         drop(follower);
         await_verdict(&leader, "degraded unreachable");
@@ -100,12 +101,12 @@ fn a_restarted_leader_misses_its_follower() {
     let follower = crate::replicated::follow(&place.at("copy"), &replicate);
     let roster = place.path("db").join("was-followed-by");
     let is_listed = || std::fs::read_to_string(&roster).is_ok_and(|text| !text.is_empty());
-    wait_for("the list of followers", || is_listed().then_some(()));
+    wait_until("the list of followers", || is_listed());
     drop((leader, follower));
     let leader = lead();
     await_verdict(&leader, "degraded unreachable");
     run(&["health", &leader.address.to_string(), "--forget-lost"], 0);
-    wait_for("an empty list", || (!is_listed()).then_some(()));
+    wait_until("an empty list", || !is_listed());
 }
 
 #[test]
@@ -138,7 +139,7 @@ fn a_cluster_that_has_shrunk_is_degraded_until_its_list_agrees() {
     let address = trio.servers[0].address.to_string();
     for at in [2, 1] {
         let remove = || slotcask(&["cluster", "remove", &address, &trio.members[at]]).output();
-        wait_for("the removal", || remove().unwrap().status.success().then_some(()));
+        wait_until("the removal", || remove().unwrap().status.success());
         await_verdict(&trio.servers[0], "degraded too_few_voters");
     }
     let text = run(&["health", &address], 1);
@@ -157,14 +158,14 @@ fn a_group_without_a_majority_names_no_leader() {
     command.args(FOUND_AT_ONCE).arg("--cluster-secret-file").arg(trio.place.path("secret"));
     let (other, address) = (Server::of(&mut command), trio.servers[0].address.to_string());
     let add = || slotcask(&["group", "add", &address, &other.address.to_string()]).output();
-    wait_for("the second group", || add().unwrap().status.success().then_some(()));
+    wait_until("the second group", || add().unwrap().status.success());
     wait_for("its report", || {
         await_verdict(&trio.servers[0], "healthy")["groups"].get(1).map(drop)
     });
     trio.servers.truncate(1);
-    wait_for("the loss of the leader", || {
+    wait_until("the loss of the leader", || {
         let report = await_verdict(&trio.servers[0], "failing no_majority unreachable unreachable");
-        (report["groups"][0]["leaderless"] == true).then_some(())
+        report["groups"][0]["leaderless"] == true
     });
     let text = run(&["health", &address], 1);
     assert!(text.contains("  no leader  -  "), "{text}");

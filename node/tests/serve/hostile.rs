@@ -1,7 +1,7 @@
 //! Clients that send invalid, oversized or slow requests, or do not read answers. Each gets an error, and other clients
 //! are not affected.
 
-use crate::common::{Client, Server, encode, wait_for};
+use crate::common::{Client, Server, encode, wait_for, wait_until};
 use std::io::Write;
 
 #[test]
@@ -84,8 +84,8 @@ fn clients_wait_for_each_other_when_the_buffers_are_full() {
     std::thread::scope(|scope| (0..8).for_each(|at| drop(scope.spawn(move || work(at)))));
     // The server subtracts an answer after sending it, so a client can have the last one while it still counts.
     let mut other = server.client();
-    wait_for("the buffers to be empty", || {
-        other.ask("INFO memory").contains("client_buffers_bytes:0\r").then_some(())
+    wait_until("the buffers to be empty", || {
+        other.ask("INFO memory").contains("client_buffers_bytes:0\r")
     });
 }
 
@@ -143,9 +143,9 @@ fn a_client_that_does_not_read_is_cut_off() {
         let get = encode(&[b"GET", b"k"]);
         while writer.write_all(&get).is_ok() {}
     });
-    wait_for("the connection to end", || {
+    wait_until("the connection to end", || {
         let info = other.ask("INFO clients");
-        info.contains("connected_clients:1\r").then_some(())
+        info.contains("connected_clients:1\r")
     });
     greedy.join().unwrap();
     drop(client);
@@ -181,6 +181,6 @@ fn too_many_clients() {
     assert_eq!(third.text(), "-ERR max number of clients reached");
     assert!(third.receive().is_none());
     drop(second);
-    wait_for("a place", || (server.client().ask_or_end("PING") == "PONG").then_some(()));
+    wait_until("a place", || server.client().ask_or_end("PING") == "PONG");
     assert_eq!(first.ask("PING"), "PONG");
 }

@@ -1,6 +1,6 @@
 //! An import lists, skips and chooses keys, reads append-only files, and shares its target with other imports.
 
-use crate::common::{Client, Place, Server, encode, json, slotcask, wait_for};
+use crate::common::{Client, Place, Server, encode, json, slotcask, wait_for, wait_until};
 use crate::migration::{complaint, dump_with, following_with};
 use crate::replies::Redis;
 use std::time::Duration;
@@ -298,7 +298,7 @@ fn imports_that_share_a_target_touch_only_their_own_keys() {
         Client::to(one.address),
         "MSET late 1 x 1,DEL x kept,FLUSHALL,INCR counter,SADD own y,SUNIONSTORE union own set",
     );
-    wait_for("the writes", || (server.client().ask("SMEMBERS union") == "['y']").then_some(()));
+    wait_until("the writes", || server.client().ask("SMEMBERS union") == "['y']");
     for (mut import, notices) in imports {
         assert_ne!(server.client().ask("PEXPIRETIME second"), ":4000000000000");
         import.signal("INT");

@@ -1,7 +1,7 @@
 //! An import or export does its work once, where it was told, and fails with `--strict` if it has a doubt.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode, json, serve, slotcask, wait_for};
+use crate::common::{Client, Place, Server, encode, json, serve, slotcask, wait_for, wait_until};
 use crate::migration::{complaint, dump_with, following_with};
 use crate::replicated::await_answer;
 use crate::replies::Redis;
@@ -50,7 +50,7 @@ fn other_choices_run_side_by_side_and_a_killed_import_is_logged() {
     assert!(complaint(&words(&from, &to, "--merge --match b*"), 0).contains("each write twice"));
     assert!(!is_logged());
     drop(first);
-    wait_for("the warning", || is_logged().then_some(()));
+    wait_until("the warning", || is_logged());
     json(&words(&from, &to, "--flush --strict"), 0);
 }
 
@@ -60,10 +60,10 @@ fn health_reports_an_unfinished_import_until_its_keys_are_replaced() {
     let Some(redis) = Redis::start(&place) else { return };
     assert_eq!(Client::to(redis.address).ask("SET session 1 EX 600"), "OK");
     let await_problem = |server: &Server, expected: bool| {
-        wait_for("the verdict", || {
+        wait_until("the verdict", || {
             let report = server.client().ask("SLOTCASK HEALTH");
             let is_measured = report.contains("\"keys\":1");
-            (is_measured && report.contains("\"code\":\"import\"") == expected).then_some(())
+            is_measured && report.contains("\"code\":\"import\"") == expected
         });
     };
     let from = redis.address.to_string();
@@ -104,8 +104,8 @@ fn a_cut_over_notices_a_client_that_still_writes() {
         import.signal("INT");
         // The client's pause is the input. An import that does not watch the source ends within it.
         let pause_end = Instant::now() + Duration::from_millis(200);
-        wait_for("the end of the import, or of the pause", || {
-            (import.child.try_wait().unwrap().is_some() || Instant::now() > pause_end).then_some(())
+        wait_until("the end of the import, or of the pause", || {
+            import.child.try_wait().unwrap().is_some() || Instant::now() > pause_end
         });
         source.ask("INCR count");
         let is_stalled = began.elapsed() > Duration::from_millis(700);

@@ -2,7 +2,7 @@
 //! each time. For a long run, use `SLOTCASK_TEST_KILLS=10` and `SLOTCASK_TEST_ROWS=1000000`.
 
 use crate::common::{
-    Client, PATIENCE, Place, Server, encode, json, run, slotcask, times, wait_for,
+    Client, PATIENCE, Place, Server, encode, json, run, slotcask, times, wait_until,
 };
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -100,9 +100,9 @@ fn either_is_killed_under_load() {
             scope.spawn(move || write(address, writer, acknowledged, stop));
         }
         let more = |than: &[u64]| {
-            wait_for("writes of all", || {
+            wait_until("writes of all", || {
                 let is_more = all().iter().zip(than).all(|(now, before)| *now > before + 50);
-                is_more.then_some(())
+                is_more
             });
         };
         for round in 0..times("SLOTCASK_TEST_KILLS", 2) {

@@ -2,7 +2,7 @@
 //! answers with Redis.
 
 use crate::clusters::{Stop, Trio};
-use crate::common::{Client, Place, Server, leader_and_follower, run, wait_for};
+use crate::common::{Client, Place, Server, leader_and_follower, run, wait_until};
 use crate::power_cuts::{Running, open};
 use crate::replicated::await_answer;
 use slotcask_io::{SimDisk, SimOptions};
@@ -48,7 +48,7 @@ fn size(client: &mut Client) -> usize {
 }
 
 fn await_size_below(client: &mut Client, max: usize) {
-    wait_for("the sweep", || (size(client) < max).then_some(()));
+    wait_until("the sweep", || size(client) < max);
 }
 
 /// A server whose transactions have at most 256 KiB.
@@ -169,7 +169,7 @@ fn readers_see_whole_commands_beside_writers() {
             });
         }
         let (mut client, _stop) = (server.client(), Stop(&is_over));
-        wait_for("the first write", || client.ask("HGET h f000000").contains('-').then_some(()));
+        wait_until("the first write", || client.ask("HGET h f000000").contains('-'));
         for question in ["HVALS h", "EVAL_RO return~redis.call('hvals','h') 0"].repeat(50) {
             let values = client.ask(question);
             let values: Vec<_> = values.trim_matches(['[', ']']).split(' ').collect();
@@ -203,10 +203,10 @@ fn a_lone_list_does_not_outgrow_maxmemory() {
         assert!(!client.ask(command).starts_with('-'), "{command}");
     }
     let mut accepted = (0..30).filter(|_| !client.ask(&push).starts_with("-OOM")).count();
-    wait_for("a refusal", || {
+    wait_until("a refusal", || {
         let is_refused = client.ask("RPUSH queue x").starts_with("-OOM");
         accepted += usize::from(!is_refused);
-        is_refused.then_some(())
+        is_refused
     });
     assert!(!client.ask("INFO keyspace").contains("db1"));
     subscriber.ask("SUBSCRIBE __keyevent@0__:evicted");
@@ -230,10 +230,10 @@ fn an_idle_database_yields_to_a_growing_one() {
     fill(&mut idle, 0..300);
     let len = |client: &mut Client| client.ask("DBSIZE")[1..].parse::<usize>().unwrap();
     let mut next = 100;
-    wait_for("the idle database to shrink", || {
+    wait_until("the idle database to shrink", || {
         next += 1;
         fill(&mut busy, next..next + 1);
-        (len(&mut idle) < 230).then_some(())
+        len(&mut idle) < 230
     });
 }
 

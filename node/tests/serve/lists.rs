@@ -1,7 +1,7 @@
 //! Lists: their type, and clients that wait for items. `random_commands` compares the answers with Redis.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, run, slotcask, wait_for};
+use crate::common::{Client, Place, Server, run, slotcask, wait_until};
 
 /// Sends a blocking pop, and returns when the server has run the commands before it.
 fn begin_pop(client: &mut Client, command: &str) {
@@ -55,8 +55,8 @@ fn waiters_get_items_in_the_order_of_their_arrival() {
     begin_pop(&mut first, "BLPOP other l 0");
     begin_pop(&mut second, "BLPOP l 0\r\nLLEN l");
     drop(gone);
-    wait_for("a closed connection", || {
-        pusher.ask("INFO clients").contains("connected_clients:3").then_some(())
+    wait_until("a closed connection", || {
+        pusher.ask("INFO clients").contains("connected_clients:3")
     });
     assert_eq!(pusher.ask("RPUSH l a b c"), ":3");
     let items = [first.receive().unwrap(), second.receive().unwrap()];

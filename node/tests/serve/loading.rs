@@ -2,7 +2,7 @@
 //! opening waits.
 
 use crate::addresses::free_address;
-use crate::common::{Client, Place, Server, encode, slotcask, wait_for};
+use crate::common::{Client, Place, Server, encode, slotcask, wait_for, wait_until};
 use crate::replicated::lead;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Child;
@@ -86,9 +86,7 @@ fn a_signal_ends_the_server_and_the_store_opens_afterwards() {
     let server = Opening::start(&place.db(), &[]);
     assert!(Client::to(server.address).ask("GET a").starts_with("-LOADING "));
     drop(holder);
-    wait_for("the store", || {
-        (Client::to(server.address).ask_or_end("GET a") == "'1'").then_some(())
-    });
+    wait_until("the store", || Client::to(server.address).ask_or_end("GET a") == "'1'");
 }
 
 #[test]
@@ -97,9 +95,9 @@ fn a_follower_without_a_copy_takes_orders() {
     assert!(client.ask("PING").starts_with("-LOADING "));
     assert!(client.ask("REPLICAOF NO ONE").starts_with("-ERR "));
     assert_eq!(client.ask("REPLICAOF 127.0.0.1 2"), "OK");
-    wait_for("the other leader", || {
+    wait_until("the other leader", || {
         let role = Client::to(server.address).ask_or_end("ROLE");
-        role.starts_with("['slave' '127.0.0.1' :2 ").then_some(())
+        role.starts_with("['slave' '127.0.0.1' :2 ")
     });
     server.client().send("SHUTDOWN");
     assert!(server.ended().success());
@@ -108,10 +106,10 @@ fn a_follower_without_a_copy_takes_orders() {
 /// Repeats `GET` on one connection until the server returns the key.
 #[track_caller]
 fn ask_until_served(client: &mut Client, key: &str) {
-    wait_for("the store", || {
+    wait_until("the store", || {
         let answer = client.ask(&format!("GET {key}"));
         assert!(answer == "'1'" || answer.starts_with("-LOADING "), "{answer}");
-        (answer == "'1'").then_some(())
+        answer == "'1'"
     });
 }
 

@@ -1,6 +1,6 @@
 //! Log lines of a server: the first has its version and addresses, and the last has the reason why it stopped.
 
-use crate::common::{Place, Server, json, run, serve, wait_for};
+use crate::common::{Place, Server, json, run, serve, wait_until};
 use crate::replicated::{await_answer, lead};
 use serde_json::Value;
 use slotcask::archive::Time;
@@ -107,11 +107,11 @@ fn a_full_disk_of_a_leader_is_in_its_log_and_its_status() {
         Server::of(command.env_remove("RUST_LOG").stderr(std::fs::File::create(&log).unwrap()));
     let (mut client, address) = (server.client(), server.address.to_string());
     let write = format!("SET a {}", "x".repeat(3 << 20));
-    wait_for("the log and the status to name the disk", || {
+    wait_until("the log and the status to name the disk", || {
         let refused = client.ask(&write);
         assert!(refused.starts_with("-MISCONF "), "{refused}");
         let is_logged = std::fs::read_to_string(&log).unwrap().contains("WARN the disk is full");
-        (is_logged && json(&["status", &address], 0)["disk_full"] == true).then_some(())
+        is_logged && json(&["status", &address], 0)["disk_full"] == true
     });
     assert!(run(&["status", &address], 0).starts_with("leader: the disk is full"));
 }

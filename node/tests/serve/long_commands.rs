@@ -1,6 +1,6 @@
 //! A long command locks its keys. It runs once, and only the writers of these keys wait for it.
 
-use crate::common::{Client, Place, Server, encode, encode_line, wait_for};
+use crate::common::{Client, Place, Server, encode, encode_line, wait_until};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 fn start(place: &Place) -> Server {
@@ -31,7 +31,7 @@ pub fn while_locked(server: &Server, end: &str, during: impl FnOnce(&mut Client)
                 assert_eq!(prober.ask("SET probe 1"), "OK");
             }
         });
-        wait_for("the lock", || (blocked(&mut client) == 1).then_some(()));
+        wait_until("the lock", || blocked(&mut client) == 1);
         is_locked.store(true, Ordering::SeqCst);
         during(&mut client);
         client.ask("PSUBSCRIBE end");
@@ -46,7 +46,7 @@ fn send_waiting(server: &Server, client: &mut Client, commands: &[&str]) -> Vec<
         all.push(server.client());
         all.last_mut().unwrap().send(command);
     }
-    wait_for("the writers", || (blocked(client) == before + all.len()).then_some(()));
+    wait_until("the writers", || blocked(client) == before + all.len());
     all
 }
 

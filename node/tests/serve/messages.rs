@@ -1,6 +1,6 @@
 //! Published messages: their receivers, their order, and the handling of subscribers that do not read.
 
-use crate::common::{Client, Server, encode, wait_for};
+use crate::common::{Client, Server, encode, wait_until};
 
 #[test]
 fn messages_reach_channels_patterns_and_shard_channels() {
@@ -44,8 +44,8 @@ fn messages_reach_channels_patterns_and_shard_channels() {
     assert_eq!(one.ask("SUNSUBSCRIBE"), "['sunsubscribe' 'news' :0]");
     assert_eq!(one.ask("PUBLISH news x"), ":2");
     drop(all);
-    wait_for("the end of the subscriptions", || {
-        (one.ask("PUBSUB CHANNELS") == "[]" && one.ask("PUBSUB NUMPAT") == ":0").then_some(())
+    wait_until("the end of the subscriptions", || {
+        one.ask("PUBSUB CHANNELS") == "[]" && one.ask("PUBSUB NUMPAT") == ":0"
     });
 }
 
@@ -118,10 +118,10 @@ fn a_subscriber_that_does_not_read_is_disconnected_and_others_are_not() {
     slow.ask("SUBSCRIBE c");
     quick.ask("SUBSCRIBE c");
     let message = encode(&[b"PUBLISH", b"c", &vec![b'x'; 1 << 20]]);
-    wait_for("the server to disconnect the slow subscriber", || {
+    wait_until("the server to disconnect the slow subscriber", || {
         publisher.raw(&message);
         assert!(quick.text().len() > 1 << 20);
-        (publisher.text() == ":1").then_some(())
+        publisher.text() == ":1"
     });
     while slow.receive().is_some() {}
     assert_eq!(quick.ask("PING"), "['pong' '']");

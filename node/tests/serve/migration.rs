@@ -1,7 +1,7 @@
 //! Keys move from the machine's Redis to slotcask and back, and bad dumps leave nothing behind.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_for};
+use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_until};
 use crate::replies::Redis;
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
@@ -117,9 +117,7 @@ fn a_dump_goes_into_a_directory_and_back_to_redis() {
     );
     assert!(complaint(&["redis", "export", &place.db(), &dump], 2).contains("not overwritten"));
     let second = Redis::start(&other).unwrap();
-    wait_for("the dump to load", || {
-        (Client::to(second.address).ask("PING") == "PONG").then_some(())
-    });
+    wait_until("the dump to load", || Client::to(second.address).ask("PING") == "PONG");
     assert_eq!(eval(second.address, DESCRIBE), expected);
 }
 
@@ -186,7 +184,7 @@ fn the_target_gets_pings_while_the_source_is_quiet() {
     let (server, mut source) = (Server::start(&place.db(), &[]), Client::to(redis.address));
     let mut client = server.client();
     let mut wait_for_ping = || {
-        wait_for("a ping", || client.ask("CLIENT LIST").contains("cmd=ping").then_some(()));
+        wait_until("a ping", || client.ask("CLIENT LIST").contains("cmd=ping"));
     };
     for line in ["SET key 1 PXAT 4000000000000", "CONFIG SET repl-diskless-sync-delay 1000"] {
         assert_eq!(source.ask(line), "OK");
@@ -198,7 +196,7 @@ fn the_target_gets_pings_while_the_source_is_quiet() {
     let mut import = Server { child, address: server.address, output, place: None };
     wait_for_ping();
     assert_eq!(source.ask("CONFIG SET repl-diskless-sync-delay 0"), "OK");
-    wait_for("the key", || (server.client().ask("EXISTS key") == ":1").then_some(()));
+    wait_until("the key", || server.client().ask("EXISTS key") == ":1");
     wait_for_ping();
     import.signal("INT");
     assert!(import.ended().success());
@@ -274,13 +272,11 @@ fn a_cut_over_fails_after_a_restart_unless_the_source_continues_its_stream() {
         let (mut import, notices) = following(&redis, &server);
         let mut source = Client::to(redis.address);
         // `SAVE` is refused until Redis has noticed the end of the import's dump.
-        wait_for(line, || (!source.ask(line).starts_with('-')).then_some(()));
+        wait_until(line, || !source.ask(line).starts_with('-'));
         assert_eq!(source.ask(&format!("SET before {}", "x".repeat(500))), "OK");
-        wait_for("the write", || (server.client().ask("EXISTS before") == ":1").then_some(()));
+        wait_until("the write", || server.client().ask("EXISTS before") == ":1");
         redis = redis.restart(&place);
-        wait_for("the load", || {
-            (Client::to(redis.address).ask("SET after 1") == "OK").then_some(())
-        });
+        wait_until("the load", || Client::to(redis.address).ask("SET after 1") == "OK");
         import.signal("INT");
         let (code, text) = (import.ended().code(), notices.collect::<String>());
         assert!(code == Some(6) && text.contains("has restarted"), "{code:?}: {text}");
@@ -435,7 +431,7 @@ fn an_import_names_the_writes_that_it_lacks() {
     assert!(!import("redis/dump.rdb", 0).contains("warning"));
     assert_eq!(client.ask("CONFIG SET appendonly yes"), "OK");
     let base = "redis/appendonlydir/appendonly.aof.1.base.rdb";
-    wait_for("the rewrite", || place.path(base).exists().then_some(()));
+    wait_until("the rewrite", || place.path(base).exists());
     assert!(import(base, 0).contains("warning: this is the base of an append-only directory"));
     assert_eq!(client.ask("SET a new"), "OK");
     assert!(import(base, 2).contains(".incr.aof"));

@@ -1,7 +1,7 @@
 //! `MONITOR`, `LATENCY`, and the descriptions of commands.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, wait_for};
+use crate::common::{Client, Place, Server, wait_until};
 
 /// A script that outlasts its first attempt, and so runs twice.
 const SLOW: &str = "EVAL redis.call('incr','n')~for~i=1,3e6~do~end 0";
@@ -68,7 +68,7 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
     assert_eq!(lines(&mut watcher, &mut client), expected);
     assert!(client.ask("CLIENT LIST").contains(" flags=O "));
     watcher.send("RESET");
-    wait_for("the answer", || (watcher.text() == "RESET").then_some(()));
+    wait_until("the answer", || watcher.text() == "RESET");
     assert!(!client.ask("CLIENT LIST").contains(" flags=O "));
     assert_eq!(watcher.ask("AUTH hidden"), "OK");
 }

@@ -1,7 +1,7 @@
 //! The commands and options that came after Redis 7.2.
 
 use crate::clusters::Trio;
-use crate::common::{Place, Server, wait_for};
+use crate::common::{Place, Server, wait_until};
 use crate::streams::check_table;
 
 const TABLE: &str = include_str!("newer_commands.tsv");
@@ -24,9 +24,7 @@ fn a_read_of_the_last_entry_waits_for_one() {
     let (mut reader, mut writer) = (server.client(), server.client());
     writer.ask("XADD old 1 a b");
     reader.send("XREAD BLOCK 0 STREAMS old new $ +");
-    wait_for("the reader", || {
-        writer.ask("INFO clients").contains("blocked_clients:1").then_some(())
-    });
+    wait_until("the reader", || writer.ask("INFO clients").contains("blocked_clients:1"));
     writer.ask("EVAL for~i=1,3~do~redis.call('xadd','new',i,'a',i)~end 0");
     assert_eq!(reader.text(), "[['new' [['3-0' ['a' '3']]]]]");
 }

@@ -1,6 +1,6 @@
 //! One server has a copy but no leader, and the other follows that copy. Neither accepts writes, and both report why.
 
-use crate::common::{Place, Server, json, run, wait_for};
+use crate::common::{Place, Server, json, run, wait_until};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
 
@@ -25,9 +25,9 @@ fn servers_that_wait_for_each_other_are_not_ready_and_can_be_mended() {
         [(&mut copy, "without a leader"), (&mut former, "has no leader, or has not reached it")]
     {
         let pages = pages_of(server);
-        wait_for("the server to say that it is not ready", || {
+        wait_until("the server to say that it is not ready", || {
             let ready = get(&pages, "/readyz");
-            (ready.starts_with("HTTP/1.1 503 ") && ready.contains(reason)).then_some(())
+            ready.starts_with("HTTP/1.1 503 ") && ready.contains(reason)
         });
         assert!(get(&pages, "/metrics").contains("\nslotcask_replication_leading 0\n"));
     }

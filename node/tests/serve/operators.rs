@@ -1,6 +1,6 @@
 //! The settings and commands that tools for Redis's operators use.
 
-use crate::common::{Place, Server, run, wait_for};
+use crate::common::{Place, Server, run, wait_until};
 
 #[test]
 fn options_set_the_name_and_the_keyspace_events() {
@@ -34,7 +34,7 @@ fn old_and_idle_connections_can_be_closed() {
     let server = Server::fresh(&[]);
     let (mut old, mut admin) = (server.client(), server.client());
     assert_eq!([old.ask("PING"), admin.ask("CLIENT KILL MAXAGE 100000")], ["PONG", ":0"]);
-    wait_for("the kill", || (admin.ask("CLIENT KILL MAXAGE 1") == ":1").then_some(()));
+    wait_until("the kill", || admin.ask("CLIENT KILL MAXAGE 1") == ":1");
     assert_eq!(old.receive(), None);
     admin.raw(b"CONFIG SET timeout 1\r\nCONFIG GET timeout\r\n");
     assert_eq!([admin.text(), admin.text()], ["OK", "['timeout' '1']"]);

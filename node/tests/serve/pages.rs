@@ -1,6 +1,6 @@
 //! HTTP pages for health checks and Prometheus.
 
-use crate::common::{Place, Server, serve, wait_for};
+use crate::common::{Place, Server, serve, wait_for, wait_until};
 use crate::replicated::{await_answer, lead};
 use std::io::{BufRead, Read, Write};
 use std::net::TcpStream;
@@ -68,7 +68,7 @@ fn the_pages_are_ready_before_the_server_announces_itself() {
     let mut command = serve(&place.db(), &["--metrics", address]);
     let mut server = command.stdout(OwnedFd::from(output)).spawn().unwrap();
     wait_for("the pages", || TcpStream::connect(address).ok());
-    wait_for("readiness", || get(address, "/readyz").ends_with("\nready\n").then_some(()));
+    wait_until("readiness", || get(address, "/readyz").ends_with("\nready\n"));
     let keys = sample(address, "slotcask_server_keys");
     server.kill().unwrap();
     server.wait().unwrap();

@@ -1,6 +1,6 @@
 //! A server has three ports. A connection to the wrong one gets an error that identifies the port.
 
-use crate::common::{Place, Server, json, leader_and_follower, wait_for};
+use crate::common::{Place, Server, json, leader_and_follower, wait_for, wait_until};
 use crate::replicated::{await_answer, lead};
 use std::io::BufRead;
 
@@ -29,10 +29,10 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
     let turned = Server::start(&place.at("turned"), &[]);
     let (host, port) = metrics.rsplit_once(':').unwrap();
     await_answer(turned.address, &format!("REPLICAOF {host} {port}"), "OK");
-    wait_for("the cause to be named", || {
+    wait_until("the cause to be named", || {
         let info = turned.client().ask_or_end("INFO replication");
         let is_named = info.contains("slotcask_last_error:") && info.contains("--replicate");
-        (is_named && info.contains("master_link_status:down\r\n")).then_some(())
+        is_named && info.contains("master_link_status:down\r\n")
     });
     for (address, option) in [(replicate.as_str(), "--replicate"), (metrics, "--metrics")] {
         let error = &json(&["status", address], 2)["error"];
@@ -76,7 +76,5 @@ fn replicaof_takes_the_port_for_clients() {
         assert_eq!(leader.client().ask(&format!("SET b {number}")), "OK");
         await_answer(third.address, "GET b", &format!("'{number}'"));
     }
-    wait_for("the third server to follow the leader", || {
-        (third.status()["leader"] == *replicate).then_some(())
-    });
+    wait_until("the third server to follow the leader", || third.status()["leader"] == *replicate);
 }

@@ -3,7 +3,7 @@
 //!
 //! For a long run, use `SLOTCASK_TEST_CUTS=100000` and several values of `SLOTCASK_SEED`.
 
-use crate::common::{parse_answer, times, wait_for};
+use crate::common::{parse_answer, times, wait_until};
 use crate::planted;
 use slotcask::watch::Watch;
 use slotcask::{Durability, Options, Store};
@@ -198,9 +198,7 @@ fn explore(seed: u64, cuts_max: usize) -> Result<(), String> {
                 Running::start(&store, Backend::Local(None), &runtime),
                 store.open_cask("keys.parts").unwrap(),
             );
-            wait_for("the sweeper", || {
-                (parts.len() <= report.parts - report.parts_to_sweep).then_some(())
-            });
+            wait_until("the sweeper", || parts.len() <= report.parts - report.parts_to_sweep);
             drop(server);
             let swept = check(&store);
             assert_eq!(

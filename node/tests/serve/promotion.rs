@@ -1,7 +1,7 @@
 //! A leader fails, and its follower is promoted. The former leader returns as a follower, and keeps the records that
 //! only it had in a separate store.
 
-use crate::common::{Place, Server, json, leader_and_follower, run, wait_for};
+use crate::common::{Place, Server, json, leader_and_follower, run, wait_until};
 use crate::replicated::{await_answer, follow, lead};
 use crate::unknown_lag::Relay;
 use std::path::{Path, PathBuf};
@@ -26,8 +26,8 @@ fn a_former_leader_heals_and_keeps_its_own_writes() {
     await_answer(follower.address, "GET shared", "'1'");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
     let address = follower.address.to_string();
-    wait_for("the follower to hear that it has all", || {
-        (json(&["status", &address], 0)["state"] == "following").then_some(())
+    wait_until("the follower to hear that it has all", || {
+        json(&["status", &address], 0)["state"] == "following"
     });
     let live = json(&["promote", &address, "--dry-run"], 0);
     assert_eq!(live["missing"], 0, "{live}");
@@ -95,15 +95,13 @@ fn a_served_follower_is_promoted_through_its_port() {
     // The former leader returns as a follower of the new one.
     let old = follow(&place.at("first"), &replicate);
     await_answer(old.address, "GET a", "'2'");
-    wait_for("the leader to see it", || {
-        let status = json(&["status", &address], 0);
-        (status["followers"][0]["copying"] == false).then_some(())
-    });
+    follower
+        .await_status("the leader to see it", |status| status["followers"][0]["copying"] == false);
 }
 
 fn await_no_loss(address: &str) {
-    wait_for("the follower to have everything", || {
-        json(&["status", address], 0)["loss"].is_null().then_some(())
+    wait_until("the follower to have everything", || {
+        json(&["status", address], 0)["loss"].is_null()
     });
 }
 
@@ -122,10 +120,8 @@ fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
     await_no_loss(&address);
     relay.cut();
     assert_eq!(leader.client().ask("SET a 2"), "OK");
-    let status = wait_for("the follower to miss its leader", || {
-        let status = json(&["status", &address], 0);
-        (status["state"] == "connecting").then_some(status)
-    });
+    let status = follower
+        .await_status("the follower to miss its leader", |status| status["state"] == "connecting");
     assert!(status["loss"].as_str().unwrap().contains("has not announced its end"), "{status}");
     run(&["promote", &address], 1);
     assert!(follower.client().ask("SLOTCASK PROMOTE").starts_with("-LOSS "));

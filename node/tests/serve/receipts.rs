@@ -1,7 +1,7 @@
 //! Blocking pops of a cluster return their elements if the answer does not reach the client, and only then.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Server, encode, run, wait_for};
+use crate::common::{Client, Server, encode, run, wait_for, wait_until};
 use socket2::SockRef;
 use std::net::Shutdown;
 use std::time::Duration;
@@ -14,7 +14,7 @@ fn cluster() -> (Trio, [usize; 3]) {
     let trio = Trio::new();
     let mut client = trio.client(trio.leader(0));
     // The first hash waits until all members are known to have this release.
-    wait_for("the new types", || (client.ask("HSET hash f v") == ":1").then_some(()));
+    wait_until("the new types", || client.ask("HSET hash f v") == ":1");
     // Members that are short of processor time may elect another leader during so large a write.
     let answer = wait_for("the outcome of the filler", || {
         client.raw(&encode(&[b"SET", b"filler", &vec![b'x'; FILLER]]));
@@ -27,9 +27,9 @@ fn cluster() -> (Trio, [usize; 3]) {
 
 #[track_caller]
 fn await_answer(client: &mut Client, command: &str, expected: &str) {
-    wait_for(&format!("{command} to answer {expected}"), || {
+    wait_until(&format!("{command} to answer {expected}"), || {
         std::thread::park_timeout(Duration::from_millis(10));
-        (client.ask(command) == expected).then_some(())
+        client.ask(command) == expected
     });
 }
 
@@ -41,7 +41,7 @@ fn stall(server: &Server, commands: &[&str], last: &str) -> Client {
     // A member can apply a pop before it gets the leader's answer. The next command runs only after that answer.
     client.send(&format!("CLIENT SETNAME {last}"));
     let (mut other, name) = (server.client(), format!(" name={last} "));
-    wait_for("the answers", || other.ask("CLIENT LIST").contains(&name).then_some(()));
+    wait_until("the answers", || other.ask("CLIENT LIST").contains(&name));
     await_answer(&mut other, &format!("EXISTS {last}"), ":0");
     client
 }

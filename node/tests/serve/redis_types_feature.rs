@@ -2,7 +2,7 @@
 //! `tests/scenarios/upgrade` checks the same with the binary of an earlier release.
 
 use crate::clusters::Trio;
-use crate::common::{PATIENCE, Place, Server, leader_and_follower, run, wait_for};
+use crate::common::{PATIENCE, Place, Server, leader_and_follower, run, wait_until};
 use crate::replicated::{await_answer, lead};
 use slotcask_format::file_name::SUPERBLOCK;
 use slotcask_format::superblock::{FEATURE_REDIS_TYPES, Superblock};
@@ -68,9 +68,7 @@ fn a_follower_of_protocol_5_delays_the_feature_and_is_then_refused() {
     let mut client = leader.client();
     let connect = || follower_of_protocol(5, &replicate);
     let older = connect();
-    wait_for("the follower", || {
-        client.ask("INFO replication").contains("connected_slaves:1").then_some(())
-    });
+    wait_until("the follower", || client.ask("INFO replication").contains("connected_slaves:1"));
     assert!(client.ask("HSET h f v").contains("upgrade"));
     assert_eq!([client.ask("MULTI"), client.ask("SET h v")], ["OK", "QUEUED"]);
     assert!(client.ask("SADD s m").contains("upgrade"));
@@ -96,7 +94,7 @@ fn a_member_that_is_down_delays_the_feature_only_if_its_release_is_unknown() {
     let mut trio = Trio::new();
     let upgraded = |trio: &Trio, at| Path::new(&trio.db(at)).join("upgraded");
     let knows_both = |at| std::fs::read(upgraded(&trio, at)).is_ok_and(|list| list[0] == 2);
-    wait_for("the first probes", || (0..2).all(knows_both).then_some(()));
+    wait_until("the first probes", || (0..2).all(knows_both));
     let stop_all = |trio: &mut Trio| trio.servers.clear();
     let start_two = |trio: &mut Trio| {
         trio.servers = std::thread::scope(|scope| {
@@ -131,5 +129,5 @@ fn a_member_that_is_down_delays_the_feature_only_if_its_release_is_unknown() {
     start_two(&mut trio);
     assert_eq!([trio.client(0).ask("SADD s m"), trio.client(1).ask("SCARD s")], [":1", ":1"]);
     let store = |at| Path::new(&trio.db(at)).join("data/store-0");
-    wait_for("both stores", || (0..2).all(|at| has_feature(store(at))).then_some(()));
+    wait_until("both stores", || (0..2).all(|at| has_feature(store(at))));
 }

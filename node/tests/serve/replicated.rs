@@ -1,6 +1,6 @@
 //! A leader and its follower in two processes.
 
-use crate::common::{Client, PATIENCE, Place, Server, serve, wait_for};
+use crate::common::{Client, PATIENCE, Place, Server, serve};
 use std::io::BufRead;
 use std::net::SocketAddr;
 
@@ -134,10 +134,7 @@ fn a_backup_is_a_store() {
     let server = Server::start(&place.at("db"), &["--backups", &place.at("backups")]);
     assert_eq!(server.client().ask("SET a 1"), "OK");
     assert_eq!(server.client().ask("BGSAVE"), "Background saving started");
-    wait_for("the backup", || {
-        let info = server.client().ask("INFO persistence");
-        info.contains("rdb_bgsave_in_progress:0\r").then_some(())
-    });
+    server.await_part("the backup", "INFO persistence", "rdb_bgsave_in_progress:0\r");
     assert_eq!(server.client().ask("SET a 2"), "OK");
     let mut made = std::fs::read_dir(place.at("backups")).unwrap();
     let backup = made.next().expect("there is one").unwrap().path();

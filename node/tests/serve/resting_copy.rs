@@ -22,7 +22,7 @@ fn a_copy_without_a_leader_is_no_master_and_can_be_promoted() {
     let info = server.client().ask("INFO replication");
     assert!(info.contains("role:slave\r\n"), "{info}");
     assert!(info.contains("master_link_status:down\r\n"), "{info}");
-    let status = json(&["status", &address], 0);
+    let status = server.status();
     assert_eq!((&status["role"], &status["state"]), (&"follower".into(), &"stopped".into()));
     assert!(run(&["status", &address], 0).starts_with("a copy that follows no leader"));
     assert!(server.client().ask("SET a 2").starts_with("-READONLY "));

@@ -1,7 +1,7 @@
 //! Clients stay connected or keep sending while a server changes its role. Each command either gets its answer or does
 //! not run.
 
-use crate::common::{Place, Server, json, leader_and_follower, run, wait_for};
+use crate::common::{Place, Server, json, leader_and_follower, run, wait_until};
 use crate::replicated::{await_answer, lead};
 
 #[test]
@@ -22,7 +22,7 @@ fn a_client_of_a_follower_stays_when_it_is_promoted() {
     assert!(client.ask("EXEC").starts_with("-EXECABORT "));
     assert_eq!((client.ask("MULTI"), client.ask("GET a")), ("OK".into(), "QUEUED".into()));
     assert_eq!(follower.client().ask("REPLICAOF NO ONE"), "OK");
-    wait_for("the follower to lead", || (follower.client().ask("SET b 1") == "OK").then_some(()));
+    wait_until("the follower to lead", || follower.client().ask("SET b 1") == "OK");
     assert_eq!(client.ask("EXEC"), "['1']", "the transaction is not forgotten");
     assert_eq!(client.ask("SET a 2"), "OK");
 }
@@ -69,13 +69,10 @@ fn a_client_that_reads_late_gets_its_answers_from_the_next_role() {
     let mut client = server.client();
     assert_eq!(client.ask(&format!("SET k {value}")), "OK");
     client.raw(&b"GET k\r\n".repeat(30));
-    wait_for("all answers to be written", || {
-        let stats = server.client().ask("INFO commandstats");
-        stats.contains("cmdstat_get:calls=30,").then_some(())
-    });
+    server.await_part("all answers to be written", "INFO commandstats", "cmdstat_get:calls=30,");
     assert_eq!(server.client().ask("REPLICAOF 127.0.0.1 1"), "OK");
-    wait_for("the server to follow", || {
-        (server.client().ask_or_end("ROLE").starts_with("['slave' ")).then_some(())
+    wait_until("the server to follow", || {
+        server.client().ask_or_end("ROLE").starts_with("['slave' ")
     });
     let mut count = 0;
     while let Some(answer) = client.receive() {
@@ -90,8 +87,8 @@ fn a_promotion_beside_a_running_leader_names_it() {
     let place = Place::new();
     let (leader, follower, _) = leader_and_follower(&place);
     let address = follower.address.to_string();
-    wait_for("the follower to know its leader", || {
-        json(&["status", &address], 0)["leader_clients"].is_string().then_some(())
+    wait_until("the follower to know its leader", || {
+        json(&["status", &address], 0)["leader_clients"].is_string()
     });
     let said = run(&["promote", &address, "--accept-loss"], 0);
     assert!(said.contains(&format!("former leader {} still runs", leader.address)), "{said}");
@@ -110,11 +107,11 @@ fn a_refused_follower_goes_on_once_its_leader_is_promoted() {
     let replicate = copy.status()["replicate"].as_str().unwrap().to_owned();
     let former = Server::start(&place.at("first"), &["--leader-addr", &replicate]);
     await_answer(former.address, "GET a", "'2'");
-    wait_for("the former leader to fail", || (former.status()["state"] == "failed").then_some(()));
+    wait_until("the former leader to fail", || former.status()["state"] == "failed");
     let replicaof = format!("REPLICAOF {}", replicate.replace(':', " "));
     assert_eq!(former.client().ask(&replicaof), "OK");
     await_answer(former.address, "GET a", "'2'");
-    wait_for("the second refusal", || (former.status()["state"] == "failed").then_some(()));
+    wait_until("the second refusal", || former.status()["state"] == "failed");
     run(&["promote", &copy.address.to_string(), "--accept-loss"], 0);
     await_answer(former.address, "GET a", "'1'");
 }
@@ -127,9 +124,8 @@ fn a_switchover_takes_any_name_of_the_follower() {
     let names =
         [format!("localhost:{}", follower.address.port()), leader.address.port().to_string()];
     for (name, server) in names.iter().zip([&follower, &leader]) {
-        wait_for("it to follow", || {
-            (server.client().ask_or_end("INFO replication").contains("master_link_status:up"))
-                .then_some(())
+        wait_until("it to follow", || {
+            server.client().ask_or_end("INFO replication").contains("master_link_status:up")
         });
         let said = json(&["switchover", name], 0);
         assert_eq!(said["left"], serde_json::json!([]), "{said}");

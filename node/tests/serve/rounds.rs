@@ -1,6 +1,6 @@
 //! Consecutive writes of a pipeline share one commit, and have the same effects as if each came alone.
 
-use crate::common::{Client, Place, Server, encode_line, json, run, wait_for};
+use crate::common::{Client, Place, Server, encode_line, json, run, wait_until};
 
 fn pipeline(client: &mut Client, lines: &[String]) -> Vec<String> {
     client.raw(&lines.iter().flat_map(|line| encode_line(line)).collect::<Vec<_>>());
@@ -113,9 +113,7 @@ fn a_waiter_is_served_before_the_next_command_of_a_pipeline() {
     let server = Server::fresh(&[]);
     let (mut waiter, mut client) = (server.client(), server.client());
     waiter.send("BLPOP jobs 0");
-    wait_for("the waiter", || {
-        client.ask("INFO clients").contains("blocked_clients:1\r").then_some(())
-    });
+    wait_until("the waiter", || client.ask("INFO clients").contains("blocked_clients:1\r"));
     let answers =
         pipeline(&mut client, &lines("INCR n; RPUSH jobs a; LPOP jobs; RPUSH jobs b; LPOP jobs"));
     assert_eq!(answers, [":1", ":1", "nil", ":1", "'b'"]);

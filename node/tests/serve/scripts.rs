@@ -1,6 +1,6 @@
 //! Scripts: their answers, their limits, and that each is one transaction.
 
-use crate::common::{Client, Place, Server, encode, wait_for};
+use crate::common::{Client, Place, Server, encode, wait_until};
 
 /// Sends `EVAL` with keys and arguments.
 fn send(client: &mut Client, script: &str, keys: &[&str], arguments: &[&str]) {
@@ -197,7 +197,7 @@ fn clients_end_a_long_script() {
     let (mut busy, mut client) = (server.client(), server.client());
     assert_eq!(client.ask("SCRIPT KILL"), "-NOTBUSY No scripts in execution right now.");
     send(&mut busy, "redis.call('set', 'a', 1) while true do end", &[], &[]);
-    wait_for("the script to run", || (client.ask("SCRIPT KILL") == "OK").then_some(()));
+    wait_until("the script to run", || client.ask("SCRIPT KILL") == "OK");
     assert!(busy.text().contains("Script killed by user with SCRIPT KILL"));
     assert_eq!(client.ask("GET a"), "nil");
 }
@@ -231,7 +231,7 @@ fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
     client.send("EXEC");
     // The server keeps the script from its first run on, which follows the check of the watched keys.
     let exists = format!("SCRIPT EXISTS {}", sha.trim_matches('\''));
-    wait_for("the script to run", || (other.ask(&exists) == "[:1]").then_some(()));
+    wait_until("the script to run", || other.ask(&exists) == "[:1]");
     assert_eq!(other.ask("SET k second"), "OK");
     other.ask("PSUBSCRIBE end");
     assert_eq!(client.text(), "nil");

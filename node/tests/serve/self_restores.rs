@@ -3,7 +3,9 @@
 use crate::addresses::free_address;
 use crate::archives::{options, refusal, uploaded};
 use crate::clusters::Trio;
-use crate::common::{Client, FOUND_AT_ONCE, Place, Server, run, serve, slotcask, wait_for};
+use crate::common::{
+    Client, FOUND_AT_ONCE, Place, Server, run, serve, slotcask, wait_for, wait_until,
+};
 use crate::pages::get;
 use crate::replicated::{await_answer, lead};
 use std::io::BufReader;
@@ -35,10 +37,10 @@ fn loading(db: &str, url: &str, words: &str) -> Server {
         place: None,
     };
     let mut client = Client::over(wait_for("the port", || TcpStream::connect(address).ok()));
-    wait_for(words, || {
+    wait_until(words, || {
         let answer = client.ask("GET name");
         assert!(answer.starts_with("-LOADING"), "{answer}");
-        answer.contains(words).then_some(())
+        answer.contains(words)
     });
     assert!(get(&pages, "/livez").contains("200 OK"));
     let ready = get(&pages, "/readyz");

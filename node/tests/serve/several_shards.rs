@@ -1,6 +1,6 @@
 //! Commands whose keys lie on several shards.
 
-use crate::common::{Client, Place, Server, encode_line, json, run, wait_for};
+use crate::common::{Client, Place, Server, encode_line, json, run, wait_until};
 use crate::redis_types_feature::follower_of_protocol;
 use crate::replicated::{await_answer, follow, lead};
 use std::net::TcpStream;
@@ -19,7 +19,7 @@ pub fn beside_older_follower(db: &str) -> (Server, TcpStream) {
     let (server, replicate) = lead(db, "127.0.0.1:0", &[]);
     let follower = follower_of_protocol(11, &replicate);
     let is_connected = || server.client().ask("INFO replication").contains("connected_slaves:1");
-    wait_for("the follower", || is_connected().then_some(()));
+    wait_until("the follower", || is_connected());
     (server, follower)
 }
 

@@ -1,7 +1,7 @@
 //! Rounds of several connections, on a simulated disk. The loop stands still while the clients send, so that their commands
 //! meet in one round.
 
-use crate::common::{Client, encode, encode_line, times, wait_for};
+use crate::common::{Client, encode, encode_line, times, wait_until};
 use crate::planted;
 use crate::power_cuts::{NoHost, Running, check};
 use slotcask::{Durability, Options, Store};
@@ -115,10 +115,10 @@ fn a_collection_of_many_writers_is_logged_once() {
     let records =
         || (0..).map_while(|shard| Some(served.server.last_sequence(shard)?.1)).sum::<u64>();
     // The kernel may deliver a command late.
-    wait_for("a round with all writers", || {
+    wait_until("a round with all writers", || {
         let before = records();
         served.together(&mut clients, &["HINCRBY h n 1"; 20]);
-        (records() == before + 1).then_some(())
+        records() == before + 1
     });
 }
 

@@ -1,6 +1,6 @@
 //! A leader that is stopped waits until its followers have received all records.
 
-use crate::common::{Server, json, wait_for};
+use crate::common::{Server, json, wait_until};
 use crate::replicated::{await_answer, follow, lead};
 
 /// Creates a leader with a stopped follower that lacks a record.
@@ -27,9 +27,8 @@ fn shutdown_waits_for_followers_and_tells_them_where_it_ended() {
     assert_eq!(leader.ended().code(), Some(0));
     assert_eq!(follower.client().ask("GET a"), "'2'");
     let address = follower.address.to_string();
-    let told = wait_for("the follower to hear that the leader ended", || {
-        let status = json(&["status", &address], 0);
-        (status["state"] == "connecting").then_some(status)
+    let told = follower.await_status("the follower to hear that the leader ended", |status| {
+        status["state"] == "connecting"
     });
     assert_eq!(
         (&told["shards"][0]["leader_ended"], &told["loss"]),
@@ -83,7 +82,7 @@ fn a_transaction_that_ends_without_a_store_forgets_its_watched_keys() {
 
 /// Waits until the connections of clients have ended, and the server waits for its follower.
 fn await_loading(leader: &Server) {
-    wait_for("clients to be told to come back", || {
-        leader.client().ask_or_end("GET a").starts_with("-LOADING the server ends").then_some(())
+    wait_until("clients to be told to come back", || {
+        leader.client().ask_or_end("GET a").starts_with("-LOADING the server ends")
     });
 }

@@ -1,6 +1,6 @@
 //! `slotcask status`, `INFO replication` and the metrics show the state of leader and follower.
 
-use crate::common::{Place, Server, json, leader_and_follower, run, wait_for};
+use crate::common::{Place, Server, json, leader_and_follower, run, wait_for, wait_until};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
 use std::net::TcpListener;
@@ -70,7 +70,7 @@ fn leader_and_follower_say_where_they_stand() {
         "\nslotcask_replication_lag_seconds{shard=\"0\"} 0\n",
         "\nslotcask_replication_copying 0\n",
     ] {
-        wait_for(line, || get(&pages, "/metrics").contains(line).then_some(()));
+        wait_until(line, || get(&pages, "/metrics").contains(line));
     }
 
     // Without its leader, the follower continues to answer, and reports the error.
@@ -138,8 +138,8 @@ fn a_server_that_hangs_is_named() {
     let place = Place::new();
     let (leader, follower, _) = leader_and_follower(&place);
     let (first, second) = (leader.address.to_string(), follower.address.to_string());
-    wait_for("the follower to know where its leader answers", || {
-        (json(&["status", &second], 0)["leader_clients"] == first.as_str()).then_some(())
+    wait_until("the follower to know where its leader answers", || {
+        json(&["status", &second], 0)["leader_clients"] == first.as_str()
     });
     leader.signal("STOP");
     for (verb, within) in

@@ -1,7 +1,9 @@
 //! The sweeper's list and bookmark: it reads nothing without a reason, and misses no removal.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, json, leader_and_follower, run, stop, wait_for};
+use crate::common::{
+    Client, Place, Server, json, leader_and_follower, run, stop, wait_for, wait_until,
+};
 use crate::replicated::await_answer;
 use std::path::Path;
 
@@ -59,7 +61,7 @@ pub fn size(client: &mut Client) -> usize {
 
 /// Waits until the parts of `count` lists are gone.
 fn await_sweeps(client: &mut Client, filled: usize, count: usize) {
-    wait_for("the sweeps", || (size(client) <= filled - count * LIST_SIZE).then_some(()));
+    wait_until("the sweeps", || size(client) <= filled - count * LIST_SIZE);
 }
 
 /// Returns the bytes of the keys of a stopped store with lists.
@@ -104,7 +106,7 @@ fn a_string_of_any_size_frees_the_parts_of_its_key() {
     for key in 1..=LISTS {
         assert_eq!(client.ask(&format!("SET {key} {}", "s".repeat(key))), "OK");
     }
-    wait_for("the sweeps", || (size(&mut client) < LISTS * 250).then_some(()));
+    wait_until("the sweeps", || size(&mut client) < LISTS * 250);
 }
 
 #[test]
@@ -157,7 +159,7 @@ fn a_key_that_expires_between_two_servers_is_swept() {
     stop(server);
     let store = slotcask::Options::new().read_only(true).open(place.db()).unwrap();
     let keys = store.open_cask("keys").unwrap();
-    wait_for("the expiry", || keys.get("1").unwrap().is_none().then_some(()));
+    wait_until("the expiry", || keys.get("1").unwrap().is_none());
     drop((keys, store));
     await_sweeps(&mut Server::start(&place.db(), &[]).client(), filled, 1);
 }
@@ -182,14 +184,14 @@ fn a_promoted_follower_sweeps_for_its_killed_leader() {
 fn a_new_leader_of_a_cluster_reads_nothing_and_sweeps() {
     let mut trio = Trio::with(&["--cluster-heartbeat", "500ms"]);
     let leader = trio.leader(0);
-    wait_for("the new types", || (trio.client(leader).ask("HSET hash f v") == ":1").then_some(()));
+    wait_until("the new types", || trio.client(leader).ask("HSET hash f v") == ":1");
     fill(&mut trio.client(leader));
     let filled = size(&mut trio.client(leader));
     let mut applied = (0, 0);
-    wait_for("a log at rest", || {
+    wait_until("a log at rest", || {
         read_at_rest(&trio.servers[leader]);
         applied = (applied.1, info(&mut trio.client(leader), "raft_applied"));
-        (applied.0 == applied.1).then_some(())
+        applied.0 == applied.1
     });
     // A restart empties the heir's cache.
     let heir = (leader + 1) % 3;
@@ -211,7 +213,7 @@ fn the_parts_of_a_removed_key_cause_no_refusal_and_no_eviction() {
         for removal in ["DEL big", "SET big text"] {
             assert_eq!(client.ask("CONFIG SET maxmemory 0"), "OK");
             client.ask("DEL big other");
-            wait_for("the sweep", || (size(&mut client) < 1000).then_some(()));
+            wait_until("the sweep", || size(&mut client) < 1000);
             assert_eq!(client.ask(&push), ":2000");
             let max = size(&mut client) + 1000;
             assert_eq!(client.ask(&format!("CONFIG SET maxmemory {max}")), "OK");

@@ -1,6 +1,6 @@
 //! The sweeper goes on beside busy keys, locked keys and flushes, and spares the live parts.
 
-use crate::common::{Client, Server, encode_line, wait_for};
+use crate::common::{Client, Server, encode_line, wait_until};
 use crate::long_commands::while_locked;
 use crate::sweeping::{info, size};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ fn push(client: &mut Client, key: &str, count: usize) {
 }
 
 fn await_size(client: &mut Client, max: usize) {
-    wait_for("the sweeps", || (size(client) <= max).then_some(()));
+    wait_until("the sweeps", || size(client) <= max);
 }
 
 fn assert_intact(client: &mut Client, key: &str, count: usize) {
@@ -54,7 +54,7 @@ fn a_locked_key_delays_only_the_sweep_of_its_own_parts() {
     push(&mut client, "other", 1000);
     assert_eq!(client.ask("PEXPIRE k 1000"), ":1");
     let answer = while_locked(&server, "return 1", |client| {
-        wait_for("the expiry", || (info(client, "expired_keys") == 1).then_some(()));
+        wait_until("the expiry", || info(client, "expired_keys") == 1);
         assert_eq!(client.ask("DEL other"), ":1");
         await_size(client, 500_000);
     });

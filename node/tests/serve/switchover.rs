@@ -1,6 +1,6 @@
 //! A planned change of the leader loses no write, and can be repeated after an interruption at any point.
 
-use crate::common::{Place, Server, json, run, slotcask, wait_for};
+use crate::common::{Place, Server, json, run, slotcask, wait_for, wait_until};
 use crate::replicated::{await_answer, lead};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Stdio};
@@ -30,12 +30,12 @@ fn three() -> Three {
     };
     let (new, other) = (follow("new"), follow("other"));
     let three = Three { old, new, other, place };
-    wait_for("the leader to know both", || {
+    wait_until("the leader to know both", || {
         let status = three.old.status();
         let followers = status["followers"].as_array().unwrap();
         let is_known =
             |one: &serde_json::Value| one["clients"].is_string() && one["lag_records"] == 0;
-        (followers.len() == 2 && followers.iter().all(is_known)).then_some(())
+        followers.len() == 2 && followers.iter().all(is_known)
     });
     three
 }
@@ -141,13 +141,13 @@ fn a_switchover_may_be_killed_at_every_step() {
             killer.victim.lock().unwrap().as_mut().unwrap().try_wait().unwrap()
         });
         let value = connections.to_string();
-        wait_for("one server to take writes", || {
+        wait_until("one server to take writes", || {
             let mut took = 0;
             for server in [old, new] {
                 took += usize::from(server.client().ask_or_end(&format!("SET k {value}")) == "OK");
             }
             assert!(took < 2, "two servers lead after {connections} connections");
-            (took == 1).then_some(())
+            took == 1
         });
         let words = ["switchover", &new.address.to_string(), "--leader", &old.address.to_string()];
         json(&words, 0);
@@ -253,9 +253,9 @@ fn reads_go_on_and_writes_wait_until_the_follower_has_caught_up() {
     three.new.signal("STOP");
     assert_eq!(reader.ask("SET a 2"), "OK");
     assert_eq!(three.old.client().ask(&format!("SLOTCASK HANDOVER {id} {to} 600000")), "OK");
-    wait_for("the pause of writes", || {
+    wait_until("the pause of writes", || {
         assert_eq!([reader.ask("GET a"), three.old.client().ask("GET a")], ["'2'"; 2]);
-        reader.ask("SLOTCASK HEALTH").contains(r#""code":"paused""#).then_some(())
+        reader.ask("SLOTCASK HEALTH").contains(r#""code":"paused""#)
     });
     let other = three.other.status()["id"].as_str().unwrap().to_owned();
     let refused = reader.ask(&format!("SLOTCASK HANDOVER {other} 127.0.0.1:1 100"));
@@ -295,8 +295,8 @@ fn a_follower_of_a_follower_first_follows_the_leader() {
     let db = three.place.at("last");
     let last = Server::start(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
     await_answer(last.address, "GET a", "'1'");
-    wait_for("the last follower to know where the middle one answers", || {
-        last.status()["leader_clients"].is_string().then_some(())
+    wait_until("the last follower to know where the middle one answers", || {
+        last.status()["leader_clients"].is_string()
     });
     let (last, old) = (last.address.to_string(), three.old.address.to_string());
     let step = format!("REPLICAOF 127.0.0.1 {}", leader.rsplit_once(':').unwrap().1);
@@ -317,8 +317,8 @@ fn a_switchover_moves_the_middle_of_a_broken_chain() {
     let db = three.place.at("last");
     let last = Server::start(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
     await_answer(last.address, "GET a", "'1'");
-    wait_for("the last follower to know where the middle one answers", || {
-        last.status()["leader_clients"].is_string().then_some(())
+    wait_until("the last follower to know where the middle one answers", || {
+        last.status()["leader_clients"].is_string()
     });
     drop((three.old, three.other));
     let address = last.address.to_string();

@@ -1,7 +1,7 @@
 //! A store that is made from other data is whole, or nothing opens it. Each verb of `--help` needs a row here.
 
 use crate::addresses::free_address;
-use crate::common::{PATIENCE, Place, Server, run, slotcask, wait_for};
+use crate::common::{PATIENCE, Place, Server, run, slotcask, wait_for, wait_until};
 use slotcask::Options;
 use slotcask_directory::Target;
 use slotcask_etcd::wire::{Empty, PutRequest, PutResponse, SnapshotResponse};
@@ -214,7 +214,7 @@ impl Site {
 
     /// Kills a command when its store has a log. Repeats this if the store already has all `rows`.
     fn kill(&self, line: &str, dir: &str, dirs: &str, rows: u64) {
-        wait_for("a kill in time", || {
+        wait_until("a kill in time", || {
             self.reset(dirs);
             let mut child = self.spawn(line, dir);
             wait_for(line, || {
@@ -223,7 +223,7 @@ impl Site {
             });
             child.kill().unwrap();
             child.wait().unwrap();
-            (self.rows(dir) != Some(rows)).then_some(())
+            self.rows(dir) != Some(rows)
         });
     }
 

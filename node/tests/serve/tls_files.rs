@@ -1,7 +1,7 @@
 //! Certificates and keys: bad files at the start, and new ones while the server runs.
 
 use crate::certificates::{Authority, Files};
-use crate::common::{Place, Server, serve, slotcask, wait_for};
+use crate::common::{Place, Server, serve, slotcask, wait_until};
 use rcgen::date_time_ymd;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -75,9 +75,7 @@ fn a_hangup_reads_the_files_again() {
 
     place.file("key.pem", &renewed.key);
     server.signal("HUP");
-    wait_for("the new certificate", || {
-        (files.client(server.address).certificate() != before).then_some(())
-    });
+    wait_until("the new certificate", || files.client(server.address).certificate() != before);
     assert_eq!(old.ask("PING"), "PONG");
 }
 

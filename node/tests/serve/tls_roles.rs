@@ -2,7 +2,7 @@
 
 use crate::addresses::free_address;
 use crate::certificates::{Files, Secure};
-use crate::common::{Place, Server, encode, wait_for};
+use crate::common::{Place, Server, encode, wait_for, wait_until};
 use crate::loading::Opening;
 use crate::replicated::lead;
 use std::net::TcpStream;
@@ -10,11 +10,11 @@ use std::net::TcpStream;
 /// Asks over one connection until the answer is `expected`.
 #[track_caller]
 fn ask_until(client: &mut Secure, command: &str, expected: &str) {
-    wait_for(expected, || {
+    wait_until(expected, || {
         let answer = client.ask(command);
         let is_early = ["-LOADING ", "-READONLY "].iter().any(|code| answer.starts_with(code));
         assert!(answer == expected || is_early, "{answer}");
-        (answer == expected).then_some(())
+        answer == expected
     });
 }
 

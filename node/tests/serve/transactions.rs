@@ -1,6 +1,6 @@
 //! Transactions: queued commands run as one, or not at all.
 
-use crate::common::{Client, Place, Server, wait_for};
+use crate::common::{Client, Place, Server, wait_until};
 use std::process::Command;
 
 /// Sends commands and compares their answers.
@@ -93,13 +93,13 @@ fn exec_runs_nothing_after_a_watched_key_changed() {
     check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
     // An expiry is a change, too, if it comes after the WATCH.
     let mut ttl_ms = 50;
-    wait_for("a watch of a living key", || {
+    wait_until("a watch of a living key", || {
         ttl_ms *= 2;
         let set = format!("SET k 1 PX {ttl_ms}");
         check(&mut client, &[("UNWATCH", "OK"), (&set, "OK"), ("WATCH k", "OK")]);
-        (other.ask("GET k") == "'1'").then_some(())
+        other.ask("GET k") == "'1'"
     });
-    wait_for("the key to expire", || (other.ask("GET k") == "nil").then_some(()));
+    wait_until("the key to expire", || other.ask("GET k") == "nil");
     check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
     // Changes to other keys, or to keys that are no longer watched, do not abort the transaction.
     check(&mut client, &[("WATCH k", "OK"), ("SET x 1", "OK"), ("MULTI", "OK"), ("EXEC", "[]")]);

@@ -1,7 +1,7 @@
 //! `--unixsocket`: the life of its file, and its clients over changes of role.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, json, serve, wait_for};
+use crate::common::{Client, Place, Server, json, serve, wait_until};
 use crate::replicated::lead;
 use std::io::{BufRead, BufReader};
 use std::os::fd::OwnedFd;
@@ -84,9 +84,9 @@ fn a_client_stays_through_a_copy_and_a_promotion() {
     let socket = place.at("socket");
     let _follower = start(&place.at("copy"), &socket, &["--leader-addr", &replicate]);
     let mut client = connect(&socket);
-    wait_for("the copy", || (client.ask("GET a") == "'1'").then_some(()));
+    wait_until("the copy", || client.ask("GET a") == "'1'");
     assert_eq!(connect(&socket).ask("REPLICAOF NO ONE"), "OK");
-    wait_for("the promotion", || (client.ask("INCR a") == ":2").then_some(()));
+    wait_until("the promotion", || client.ask("INCR a") == ":2");
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_member_forwards_the_commands_of_its_socket() {
     drop(trio.servers.remove(2));
     trio.options = vec!["--unixsocket".to_owned(), socket.clone()];
     let _member = trio.start(2, "127.0.0.1:0");
-    wait_for("a leader", || (connect(&socket).ask_or_end("SET a 1") == "OK").then_some(()));
+    wait_until("a leader", || connect(&socket).ask_or_end("SET a 1") == "OK");
     assert_eq!(trio.client(0).ask("GET a"), "'1'");
 }
 
@@ -112,10 +112,10 @@ fn a_command_that_waits_for_the_backlog_outlasts_a_suspension() {
     let child = command.stderr(Stdio::piped()).spawn().unwrap();
     let id = child.id().to_string();
     for (state, signal) in [(") S ", "-STOP"), (") T ", "-CONT")] {
-        wait_for("the state of the command", || {
+        wait_until("the state of the command", || {
             let stat = std::fs::read_to_string(format!("/proc/{id}/stat")).unwrap();
             // On a busy machine, the command may have timed out.
-            (stat.contains(state) || stat.contains(") Z ")).then_some(())
+            stat.contains(state) || stat.contains(") Z ")
         });
         std::process::Command::new("kill").args([signal, &id]).status().unwrap();
     }

@@ -1,6 +1,8 @@
 //! A follower that cannot know how many records it lacks reports this, and is not promoted by default.
 
-use crate::common::{Place, Server, json, leader_and_follower, run, slotcask, wait_for};
+use crate::common::{
+    Place, Server, json, leader_and_follower, run, slotcask, wait_for, wait_until,
+};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
 use std::io::{Read, Write};
@@ -25,7 +27,7 @@ fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
     let mut follower = Server::start(&place.at("second"), &options);
     await_answer(follower.address, "GET a", "'1'");
     let address = follower.address.to_string();
-    let status = json(&["status", &address], 0);
+    let status = follower.status();
     for key in ["lag_records", "lag_bytes", "lag_seconds"] {
         assert!(status[key].is_null() && status["shards"][0][key].is_null(), "{key}: {status}");
     }
@@ -63,9 +65,9 @@ fn a_follower_without_news_is_no_master_and_becomes_unready() {
     assert!(nodes.contains("myself,slave") && nodes.contains("master,fail"), "{nodes}");
     assert!(follower.client().ask("SET a 2").starts_with("-READONLY "));
     let pages = pages_of(&mut follower);
-    wait_for("the lag to count", || {
+    wait_until("the lag to count", || {
         let ready = get(&pages, "/readyz");
-        (ready.starts_with("HTTP/1.1 503 ") && ready.contains("s behind its leader")).then_some(())
+        ready.starts_with("HTTP/1.1 503 ") && ready.contains("s behind its leader")
     });
 }
 
@@ -202,8 +204,8 @@ fn a_link_that_was_slow_from_the_start_hides_no_lag() {
     run(&["promote", &address], 1);
     is_over.store(true, Ordering::Release);
     writer.join().unwrap();
-    wait_for("the leader to confirm that it has no more", || {
-        json(&["status", &address], 0)["loss"].is_null().then_some(())
+    wait_until("the leader to confirm that it has no more", || {
+        json(&["status", &address], 0)["loss"].is_null()
     });
     run(&["promote", &address], 0);
     assert_eq!(follower.client().ask("GET n"), leader.client().ask("GET n"));
@@ -218,15 +220,15 @@ fn lag_grows_while_the_link_is_silent() {
     let follower = follow(&place.at("second"), &relay.address);
     await_answer(follower.address, "GET a", "'1'");
     let address = follower.address.to_string();
-    let status = || json(&["status", &address], 0);
-    wait_for("the follower to be current", || (status()["lag_seconds"] == 0.0).then_some(()));
+    let status = || follower.status();
+    wait_until("the follower to be current", || status()["lag_seconds"] == 0.0);
     relay.is_silent.store(true, Ordering::Release);
     let late = wait_for("the lag to grow while the session stands", || {
         let status = status();
         (status["lag_seconds"].as_f64() > Some(2.0)).then_some(status)
     });
     assert_eq!(late["shards"][0]["reconnects"], status()["shards"][0]["reconnects"]);
-    wait_for("the link to count as down", || (status()["state"] == "connecting").then_some(()));
+    wait_until("the link to count as down", || status()["state"] == "connecting");
     let info = follower.client().ask("INFO replication");
     assert!(info.contains("master_link_status:down\r\n"), "{info}");
     let refused = run(&["promote", &address], 1);
@@ -248,9 +250,8 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let options = ["--leader-addr", &replicate];
     let mut last = Server::start(&place.at("third"), &[&options[..], &measured].concat());
     await_answer(last.address, "GET a", "'1'");
-    wait_for("the last follower to be current", || {
-        let status = last.status();
-        (status["lag_seconds"] == 0.0 && status["loss"].is_null()).then_some(())
+    last.await_status("the last follower to be current", |status| {
+        status["lag_seconds"] == 0.0 && status["loss"].is_null()
     });
     let counted = metrics(&mut middle);
     assert!(!counted.contains("\nslotcask_replication_followers 0\n"), "{counted}");
@@ -278,19 +279,18 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     drop(middle);
     let middle = Server::start(&db, &options);
     await_answer(middle.address, "GET a", "'1'");
-    wait_for("the end of the leader to be unknown", || {
+    wait_until("the end of the leader to be unknown", || {
         let status = last.status();
         let link = &status["shards"][0];
-        (link["connected"] == true && link["leader_sequence"].is_null()).then_some(())
+        link["connected"] == true && link["leader_sequence"].is_null()
     });
     assert!(last.client().ask("SLOTCASK PROMOTE").starts_with("-LOSS "));
 
     relay.is_silent.store(false, Ordering::Release);
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     await_answer(last.address, "GET a", "'2'");
-    wait_for("the last follower to be current again", || {
-        let status = last.status();
-        (status["lag_seconds"] == 0.0 && status["loss"].is_null()).then_some(())
+    last.await_status("the last follower to be current again", |status| {
+        status["lag_seconds"] == 0.0 && status["loss"].is_null()
     });
 }
 
@@ -308,9 +308,9 @@ fn a_full_link_hides_no_lag() {
         let status = server.status();
         (status["shards"][0]["sequence"].as_u64().unwrap(), status)
     };
-    wait_for("the follower to be current", || {
+    wait_until("the follower to be current", || {
         let status = sequence(&follower).1;
-        (status["lag_records"] == 0 && status["lag_at_least"] == false).then_some(())
+        status["lag_records"] == 0 && status["lag_at_least"] == false
     });
     let (before, _) = sequence(&follower);
     relay.pace.store(4, Ordering::Release);
@@ -318,7 +318,7 @@ fn a_full_link_hides_no_lag() {
         assert_eq!(client.ask(&format!("SET n{number} {}", "x".repeat(100_000))), "OK");
     }
     let (end, _) = sequence(&leader);
-    wait_for("the first of them to arrive", || (sequence(&follower).0 > before).then_some(()));
+    wait_until("the first of them to arrive", || sequence(&follower).0 > before);
     let mut has_said_least = false;
     wait_for("the follower to have everything", || {
         let (here, status) = sequence(&follower);
@@ -354,7 +354,7 @@ fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
     await_answer(middle.address, "GET a", "'1'");
     let lower = Relay::to(&replicate);
     let last = follow(&place.at("third"), &lower.address);
-    wait_for("the chain to be current", || (last.status()["lag_seconds"] == 0.0).then_some(()));
+    wait_until("the chain to be current", || last.status()["lag_seconds"] == 0.0);
 
     upper.budget.store(0, Ordering::Release);
     // A heartbeat is held in the link, so the next answer has all writes. The last follower learns of the stall one
@@ -370,13 +370,13 @@ fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
     await_lag(await_lag(0.0) + 0.5);
     lower.pace.store(4, Ordering::Release);
     upper.budget.store(i64::MAX, Ordering::Release);
-    wait_for("the last follower to have everything", || {
+    wait_until("the last follower to have everything", || {
         let (age, status) = (written.elapsed().as_secs_f64(), last.status());
         let is_whole = sequence(&status) == end;
         // Times in frames are whole milliseconds.
         let lag = status["lag_seconds"].as_f64().map(|lag| lag + 0.01);
         assert!(is_whole || lag.is_none_or(|lag| lag >= age), "{age} s: {status}");
-        is_whole.then_some(())
+        is_whole
     });
 }
 
@@ -390,8 +390,8 @@ fn records_on_their_way_count_as_missing() {
     let relay = Relay::to(&replicate);
     let follower = follow(&place.at("second"), &relay.address);
     let address = follower.address.to_string();
-    let status = || json(&["status", &address], 0);
-    wait_for("the follower to be current", || (status()["lag_seconds"] == 0.0).then_some(()));
+    let status = || follower.status();
+    wait_until("the follower to be current", || status()["lag_seconds"] == 0.0);
     relay.budget.store(50_000, Ordering::Release);
     let pairs = (0..300).map(|number| format!(" n{number} {}", "x".repeat(1000)));
     assert_eq!(client.ask(&format!("MSET{}", pairs.collect::<String>())), "OK");
@@ -414,7 +414,7 @@ fn the_announced_end_of_a_leader_is_no_proof_for_long() {
     let status = wait_for("the announcement to expire", || {
         // Sleep between checks, to leave the processor to other tests.
         std::thread::sleep(Duration::from_millis(200));
-        Some(json(&["status", &address], 0)).filter(|status| status["loss"].is_string())
+        Some(follower.status()).filter(|status| status["loss"].is_string())
     });
     assert!(status["lag_records"].is_null(), "{status}");
     run(&["promote", &address], 1);

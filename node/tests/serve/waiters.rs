@@ -1,7 +1,7 @@
 //! Blocking commands: the order of waiters on one server and in a cluster, and the ends of a wait.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run, wait_for};
+use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run, wait_until};
 use crate::relays::Link;
 use std::thread::sleep;
 use std::time::Duration;
@@ -13,7 +13,7 @@ fn blocked(server: &Server) -> usize {
 }
 
 fn await_blocked(server: &Server, count: usize) {
-    wait_for("the number of waiters", || (blocked(server) == count).then_some(()));
+    wait_until("the number of waiters", || blocked(server) == count);
 }
 
 /// Sends a blocking command, and returns once the client has its place.
@@ -224,7 +224,7 @@ fn waiters_keep_their_order_and_their_timeout_when_the_leader_is_killed() {
     let mut timed = block(on(0), "BLPOP other 2");
     trio.servers[leader].kill();
     let mut pusher = trio.client(others[0]);
-    wait_for("a new leader", || (trio.leader(others[0]) != leader).then_some(()));
+    wait_until("a new leader", || trio.leader(others[0]) != leader);
     assert_eq!(pipeline(&mut pusher, &["RPUSH l 0 1 2 3 4 5 6", "BLPOP l 0"]), [":7", "['l' '6']"]);
     for (at, waiter) in waiters.iter_mut().enumerate() {
         assert_eq!(answer(waiter), format!("['l' '{at}']"));

@@ -1,6 +1,6 @@
 //! Clients that wait for followers need no thread, and each write gets its own answer.
 
-use crate::common::{Client, Place, Server, wait_for};
+use crate::common::{Client, Place, Server, wait_until};
 use crate::replicated::{await_answer, follow, lead};
 
 #[test]
@@ -16,9 +16,7 @@ fn many_waiting_clients_delay_nobody() {
     }
     waiting.iter_mut().for_each(|client| assert!(client.text().starts_with(':')));
     assert_eq!(leader.client().ask("PING"), "PONG");
-    wait_for("all to be counted", || {
-        leader.client().ask("INFO clients").contains("blocked_clients:600\r").then_some(())
-    });
+    leader.await_part("all to be counted", "INFO clients", "blocked_clients:600\r");
     assert_eq!(leader.client().ask("GET a"), "'600'");
     // On shutdown, the server answers with the current number of followers instead of waiting.
     leader.stop();
@@ -31,9 +29,7 @@ fn without_followers_wait_lasts_until_its_timeout() {
     let (server, mut client) = Server::with_client(&[]);
     assert_eq!(client.ask("WAIT 0 0"), ":0");
     client.send("WAIT 1 0");
-    wait_for("the client to wait", || {
-        server.client().ask("INFO clients").contains("blocked_clients:1\r").then_some(())
-    });
+    server.await_part("the client to wait", "INFO clients", "blocked_clients:1\r");
     assert_eq!(server.client().ask("WAIT 1 1"), ":0");
 }
 
@@ -56,7 +52,7 @@ fn each_write_that_followers_lack_has_an_error_of_its_own() {
     // The same connection can be used when a follower is there.
     let follower = follow(&place.at("copy"), &address);
     await_answer(follower.address, "GET a", "'3'");
-    wait_for("a confirmed write", || (client.ask("SET b 1") == "OK").then_some(()));
+    wait_until("a confirmed write", || client.ask("SET b 1") == "OK");
     assert_eq!(follower.client().ask("GET b"), "'1'");
 }
 
@@ -92,5 +88,5 @@ fn wait_counts_followers_that_are_connected() {
     let follower = follow(&place.at("copy"), &address);
     assert_eq!(client.ask("WAIT 1 0"), ":1");
     drop(follower);
-    wait_for("the leader to notice", || (client.ask("WAIT 1 1") == ":0").then_some(()));
+    wait_until("the leader to notice", || client.ask("WAIT 1 1") == ":0");
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::certificates::Files;
-use crate::common::wait_for;
+use crate::common::{wait_for, wait_until};
 use slotcask_etcd::wire::{AlarmMember, AlarmRequest, AlarmResponse};
 use std::io::{Read, Write};
 
@@ -32,7 +32,7 @@ async fn both_ports_have_etcds_probes_and_metrics() {
         let version: serde_json::Value = serde_json::from_str(&fetch(port, "/version").1).unwrap();
         let numbers = version["etcdserver"].as_str().unwrap().split('.');
         assert!(numbers.map(|it| it.parse::<u32>().unwrap()).ge([3, 5, 24]), "kubeadm needs this");
-        wait_for("readiness", || (fetch(port, "/readyz").0 == 200).then_some(()));
+        wait_until("readiness", || fetch(port, "/readyz").0 == 200);
         for path in ["/livez", "/health?serializable=true", "/readyz/linearizable_read"] {
             assert_eq!(fetch(port, path).0, 200, "{path}");
         }
@@ -105,8 +105,6 @@ async fn members_count_a_lost_member_and_a_new_leader() {
     );
     let before = [read(changes), read(silence)];
     servers.kill(leader);
-    wait_for("the counts", || {
-        (read(changes) > before[0] && read(silence) > before[1]).then_some(())
-    });
+    wait_until("the counts", || read(changes) > before[0] && read(silence) > before[1]);
     assert!(read("etcd_disk_wal_fsync_duration_seconds_count ") > 0.0);
 }

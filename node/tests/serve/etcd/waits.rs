@@ -1,7 +1,7 @@
 //! Deadlines end calls, a script delays no renewal, and a burst of small messages ends no connection.
 
 use super::*;
-use crate::common::{Client as Redis, wait_for};
+use crate::common::{Client as Redis, wait_until};
 use slotcask_etcd::Code;
 use slotcask_etcd::wire::{CampaignRequest, HeaderResponse, LeaseId, LockResponse};
 use std::io::{BufReader, Read, Write};
@@ -53,7 +53,7 @@ async fn a_cluster_renews_leases_while_a_script_holds_up_its_writes() {
         let ttls = tokio::time::timeout(PATIENCE, renewed).await;
         assert_eq!(ttls.expect("renewals do not wait for the script"), (0, 100));
     }
-    wait_for("a running script", || (redis().ask("SCRIPT KILL") == "OK").then_some(()));
+    wait_until("a running script", || redis().ask("SCRIPT KILL") == "OK");
     assert!(script.text().contains("Script killed"));
     assert!(get(&leader, "held").await.is_some());
 }

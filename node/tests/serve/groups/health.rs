@@ -1,7 +1,7 @@
 //! The verdict and the probes of groups.
 
 use super::Groups;
-use crate::common::{FOUND_AT_ONCE, run, slotcask, wait_for};
+use crate::common::{FOUND_AT_ONCE, run, slotcask, wait_for, wait_until};
 use crate::pages::{get, pages_of};
 
 impl Groups {
@@ -49,7 +49,7 @@ fn a_restored_group_is_not_ready_until_its_recovery() {
     });
     assert!(answer.contains("slotcask group recover"), "{answer}");
     run(&["group", "recover", &groups.address(0)], 0);
-    wait_for("readiness", || get(&pages, "/readyz").ends_with("\nready\n").then_some(()));
+    wait_until("readiness", || get(&pages, "/readyz").ends_with("\nready\n"));
     assert_eq!(groups.ask(0, "GET a"), "'1'");
 }
 

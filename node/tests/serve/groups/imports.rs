@@ -1,7 +1,7 @@
 //! An import obeys the rules of Redis Cluster: one database, and one hash slot for each command.
 
 use super::{A, Groups};
-use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_for};
+use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_until};
 use crate::migration::{PATIENT, complaint, eval, following_with};
 use crate::replies::Redis;
 use std::process::Stdio;
@@ -151,7 +151,7 @@ fn a_move_during_a_copy_fails_it() {
     let (this_group, before, to) = (groups.this_group(1), calls(), groups.address(1));
     let mut copy = slotcask(&["redis", "copy", &from.db(), &to, "a", &this_group, "--wait=120"]);
     let copy = copy.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    wait_for("the question of the copy", || (calls() != before).then_some(()));
+    wait_until("the question of the copy", || calls() != before);
     groups.shift(0, 1, (A, A));
     holder.stop();
     let output = copy.wait_with_output().unwrap();

@@ -10,7 +10,9 @@ mod starts;
 mod verbs;
 
 use crate::addresses::free_address;
-use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, serve, stop, wait_for};
+use crate::common::{
+    Client, FOUND_AT_ONCE, Place, Server, json, run, serve, stop, wait_for, wait_until,
+};
 
 /// The hash slots of the hash tags `{a}` and `{b}`.
 const A: u16 = 15_495;
@@ -83,7 +85,7 @@ impl Groups {
 
     fn await_answer(&self, at: usize, line: &str, answer: &str) {
         let mut client = self.client(at);
-        wait_for(&format!("{answer} to {line}"), || (client.ask(line) == answer).then_some(()));
+        wait_until(&format!("{answer} to {line}"), || client.ask(line) == answer);
     }
 
     /// The redirection to a group.

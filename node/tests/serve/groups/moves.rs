@@ -1,7 +1,7 @@
 //! The rules of a move, for rows and for clients.
 
 use super::{A, B, Groups};
-use crate::common::{Client, wait_for};
+use crate::common::{Client, wait_for, wait_until};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -78,9 +78,7 @@ fn clients_with_state_turn_to_the_new_owner() {
     assert_eq!([tracker.ask("CLIENT TRACKING ON"), tracker.ask("GET {a}cached")], ["OK", "nil"]);
     assert_eq!([queuer.ask("MULTI"), queuer.ask("SET {a}queued 1")], ["OK", "QUEUED"]);
     assert_eq!(watcher.ask("WATCH {a}watched"), "OK");
-    wait_for("two waiters", || {
-        groups.ask(0, "INFO clients").contains("blocked_clients:2").then_some(())
-    });
+    wait_until("two waiters", || groups.ask(0, "INFO clients").contains("blocked_clients:2"));
     groups.shift(0, 1, (A, A));
     let moved = groups.moved(A, 1);
     assert_eq!([waiter.text(), reader.text(), queuer.ask("EXEC")], [&*moved; 3]);

@@ -3,7 +3,7 @@
 use super::{A, B, Groups};
 use crate::addresses::free_address;
 use crate::clusters::Trio;
-use crate::common::{Server, json, run, serve, slotcask, wait_for};
+use crate::common::{Server, json, run, serve, slotcask, wait_until};
 
 #[test]
 fn each_way_to_a_key_of_another_group_is_refused() {
@@ -149,7 +149,7 @@ fn a_group_learns_the_new_members_of_another_from_its_requests() {
     let successor = std::thread::scope(|scope| {
         let starting = scope.spawn(|| Server::of(command.arg(groups.place.path("secret"))));
         let add = || slotcask(&["cluster", "add", &first, &new]).output().unwrap().status;
-        wait_for("the new member", || add().success().then_some(()));
+        wait_until("the new member", || add().success());
         starting.join().unwrap()
     });
     run(&["cluster", "remove", &successor.address.to_string(), &old], 0);

@@ -3,7 +3,7 @@
 use super::{A, Groups};
 use crate::addresses::free_address;
 use crate::clusters::Trio;
-use crate::common::{FOUND_AT_ONCE, Server, run, slotcask, wait_for};
+use crate::common::{FOUND_AT_ONCE, Server, run, slotcask, wait_until};
 use crate::pages::get;
 
 /// No test lasts until such a group has listened.
@@ -127,7 +127,7 @@ fn a_member_that_restarts_trusts_its_leader() {
     first.stop(0);
     trio.servers[follower].terminate();
     trio.servers[follower] = trio.start(follower, "127.0.0.1:0");
-    wait_for("the follower", || (trio.client(follower).ask("GET a") == "'1'").then_some(()));
+    wait_until("the follower", || trio.client(follower).ask("GET a") == "'1'");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! An encrypted store with three shards, tables of a program, and users and keys of both APIs.
 
-use crate::common::{Client, PATIENCE, Place, Server, encode, json, run, wait_for};
+use crate::common::{Client, PATIENCE, Place, Server, encode, json, run, wait_until};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use std::io::{BufRead, Read, Write};
@@ -160,7 +160,5 @@ pub fn assert_users(server: &Server, etcd: &Etcd) {
 /// Waits for the first base of a server's archive, so that later writes reach the archive as log.
 pub fn await_base(server: &Server) {
     let mut client = server.client();
-    wait_for("a base", || {
-        client.ask("INFO persistence").contains("archive_state:archiving").then_some(())
-    });
+    wait_until("a base", || client.ask("INFO persistence").contains("archive_state:archiving"));
 }

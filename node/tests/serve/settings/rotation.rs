@@ -3,7 +3,7 @@
 
 use super::{SECRET, logged};
 use crate::clusters::Trio;
-use crate::common::{Place, Server, serve, wait_for};
+use crate::common::{Place, Server, serve, wait_for, wait_until};
 use crate::replicated::await_answer;
 use std::process::Command;
 
@@ -86,7 +86,7 @@ pub fn await_copy(leader: &Server, secret: &str) {
     let mut client = leader.client();
     client.raw(&crate::common::encode(&[b"AUTH", secret.as_bytes()]));
     assert_eq!([client.text(), client.ask("SET a 1")], ["OK", "OK"]);
-    wait_for("a follower", || (client.ask("WAIT 1 100") == ":1").then_some(()));
+    wait_until("a follower", || client.ask("WAIT 1 100") == ":1");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{Port, log_in};
 use crate::clusters::Trio;
-use crate::common::{Client, PATIENCE, Place, Server, leader_and_follower, run, wait_for};
+use crate::common::{Client, PATIENCE, Place, Server, leader_and_follower, run, wait_until};
 use crate::replicated::{await_answer, lead};
 use slotcask_replication::position::{EpochId, FollowerId, Position};
 use slotcask_replication::wire::{Ack, Frame, SyncRequest};
@@ -91,7 +91,7 @@ fn a_follower_of_protocol_7_delays_the_first_user_and_is_then_refused() {
         stream
     };
     let (older, mut admin) = (connect(), leader.client());
-    wait_for("the follower", || admin.say("INFO").contains("connected_slaves:1").then_some(()));
+    wait_until("the follower", || admin.say("INFO").contains("connected_slaves:1"));
     admin.gets(APP, "-ERR users need this release on all followers");
     assert!(!has_feature(&place.db()));
     drop(older);
@@ -165,7 +165,7 @@ fn a_member_that_missed_the_closing_of_default_admits_nobody_for_good() {
     early.write(&super::words("SET k anonymous"));
     trio.servers[away].signal("CONT");
     assert!(early.read().starts_with("-NOAUTH"));
-    wait_for("the change", || early.say("PING").starts_with("-NOAUTH").then_some(()));
+    wait_until("the change", || early.say("PING").starts_with("-NOAUTH"));
     ops.gets("GET k", "nil");
     early.ok("AUTH word");
     early.ok("SET k known");

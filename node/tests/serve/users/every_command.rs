@@ -3,7 +3,7 @@
 use super::{Port, log_in};
 use crate::certificates::Files;
 use crate::clusters::Trio;
-use crate::common::{Client, Place, leader_and_follower, wait_for};
+use crate::common::{Client, Place, leader_and_follower, wait_until};
 use crate::loading::Opening;
 use crate::tls::both;
 use std::os::fd::OwnedFd;
@@ -185,7 +185,7 @@ fn on_the_ports_of_a_single_server() {
     early.all_get(&lines(&calls, "", |_| true), "-LOADING the store has users");
     early.gets("AUTH default word", "-LOADING the store has users");
     drop(server);
-    wait_for("the store", || early.say("PING").starts_with("-NOAUTH").then_some(()));
+    wait_until("the store", || early.say("PING").starts_with("-NOAUTH"));
     early.ok("AUTH word");
     assert_eq!(state(&mut early)[..5], before[..5]);
 }
@@ -202,7 +202,7 @@ fn through_the_members_of_a_cluster() {
     try_at_exec(&mut third, &mut trio.client(other), &calls);
     let before = state(&mut admin);
     try_all(&mut trio.client(other), &calls);
-    wait_for("the leader", || trio.client(leader).say("PING").starts_with('-').then_some(()));
+    wait_until("the leader", || trio.client(leader).say("PING").starts_with('-'));
     try_all(&mut trio.client(leader), &calls);
     assert_eq!(state(&mut admin), before);
 
@@ -231,7 +231,7 @@ fn on_a_leader_that_serves_no_store_while_it_waits_for_its_follower() {
     admin.ok("SET a 2");
     admin.say("SHUTDOWN");
     let mut admin = log_in(leader.address, "default");
-    wait_for("the end of serving", || admin.say("PING").starts_with("-LOADING").then_some(()));
+    wait_until("the end of serving", || admin.say("PING").starts_with("-LOADING"));
     let mut client = leader.client();
     client.all_get(&lines(&calls, "", |_| true), "-NOAUTH ");
     client.gets("AUTH nothing wrong", "-WRONGPASS ");

@@ -2,7 +2,7 @@
 
 use super::{Port, log_in};
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, serve, wait_for};
+use crate::common::{Client, Place, Server, serve, wait_for, wait_until};
 use crate::loading::Opening;
 use crate::replicated::{await_answer, follow, lead};
 use std::io::Read as _;
@@ -55,11 +55,11 @@ fn the_users_apply_before_the_store_is_open_and_on_a_follower() {
     let mut client = follower.client();
     client.gets("PING", "-NOAUTH ");
     client.ok("AUTH old");
-    wait_for("the copy", || (client.say("GET a") == "nil").then_some(()));
+    wait_until("the copy", || client.say("GET a") == "nil");
     follower.client().gets("GET a", "-NOAUTH ");
     // A password of the file does not open the `default` of the store.
     leader.client().ok("ACL SETUSER default >new");
-    wait_for("the users", || client.say("GET a").starts_with("-NOAUTH").then_some(()));
+    wait_until("the users", || client.say("GET a").starts_with("-NOAUTH"));
     client.ok("AUTH new");
 }
 
@@ -79,11 +79,11 @@ fn a_login_by_the_file_ends_if_the_store_refuses_its_password() {
     let [mut kept, revoked @ ..] =
         ["kept", "rotated", "disabled", "closed"].map(|user| log_in(follower.address, user));
     leader.signal("CONT");
-    wait_for("the copy", || (kept.say("GET a") == "'private'").then_some(()));
+    wait_until("the copy", || kept.say("GET a") == "'private'");
     for mut client in revoked {
-        wait_for("the end of the connection", || {
+        wait_until("the end of the connection", || {
             client.send("GET a");
-            client.receive().is_none().then_some(())
+            client.receive().is_none()
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Passwords, the rotation of the secret, the way back after a lockout, and the file of users.
 
 use super::{Port, log_in};
-use crate::common::{Place, Server, run, serve, slotcask, wait_for};
+use crate::common::{Place, Server, run, serve, slotcask, wait_until};
 use crate::replicated::lead;
 use std::io::Read;
 use std::process::Stdio;
@@ -76,21 +76,21 @@ fn the_secret_rotates_on_a_leader_and_its_follower() {
             Server::start(&path(name), &["--leader-addr", &replicate, "--secret-file", &file]);
         let mut client = follower.client();
         client.ok(&format!("AUTH {word}"));
-        wait_for("the copy", || (client.say("GET a") == "'1'").then_some(()));
+        wait_until("the copy", || client.say("GET a") == "'1'");
         (follower, client)
     };
     admin.ok("SET a 1");
     place.file("other", OLD);
     place.file("secret", NEW);
-    wait_for("the new secret", || takes(NEW).then_some(()));
+    wait_until("the new secret", || takes(NEW));
     assert!(takes(OLD));
     let (_early, mut early) = follow("early", OLD);
     std::fs::remove_file(&other).unwrap();
-    wait_for("the end of the old secret", || (!takes(OLD)).then_some(()));
+    wait_until("the end of the old secret", || !takes(OLD));
     follow("late", NEW);
     // Open connections go on.
     admin.ok("SET a 2");
-    wait_for("the write", || (early.say("GET a") == "'2'").then_some(()));
+    wait_until("the write", || early.say("GET a") == "'2'");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{Port, log_in, words};
 use crate::clusters::Trio;
-use crate::common::{Client, Server, wait_for};
+use crate::common::{Client, Server, wait_until};
 use std::net::SocketAddr;
 
 /// Changes users through `admin`, and checks the connections to `address`.
@@ -40,7 +40,7 @@ fn withdraw(admin: &mut Client, address: SocketAddr) {
     admin.ok("ACL SETUSER u reset on >word +@all ~a:*");
     let (mut blocked, mut local) = (log_in(address, "u"), Client::to(address));
     blocked.raw(&words("BLPOP a:list 0"));
-    wait_for("the waiter", || local.say("CLIENT LIST").contains("flags=b").then_some(()));
+    wait_until("the waiter", || local.say("CLIENT LIST").contains("flags=b"));
     admin.ok("ACL SETUSER u resetkeys %W~a:*");
     assert_eq!(blocked.text(), "-NOPERM No permissions to access a key");
     assert_eq!([blocked.say("RPUSH a:list job"), admin.say("LPOP a:list")], [":1", "'job'"]);
