@@ -1,7 +1,7 @@
 //! An operator changes the key of an archive, prunes it, and restores a recent time of an idle store.
 
-use crate::archives::{options, refusal, uploaded};
-use crate::common::{Place, Server, json, run, slotcask};
+use crate::archives::{options, uploaded};
+use crate::common::{Place, Server, json, refusal, run, slotcask};
 use slotcask::archive::Time;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

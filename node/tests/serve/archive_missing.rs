@@ -1,9 +1,9 @@
 //! A bare mount point looks like an empty archive. A server says so, and `--archive-required` refuses it.
 
 use crate::addresses::free_address;
-use crate::archives::{options, refusal, status, uploaded};
+use crate::archives::{options, status, uploaded};
 use crate::clusters::Trio;
-use crate::common::{FOUND_AT_ONCE, Place, Server, run, serve, wait_for, wait_until};
+use crate::common::{FOUND_AT_ONCE, Place, Server, refusal, run, serve, wait_for, wait_until};
 use std::fs::{File, create_dir, read_to_string, remove_dir, rename};
 
 const RESTORE: &str = "--restore-if-empty";

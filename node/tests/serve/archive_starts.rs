@@ -1,7 +1,7 @@
 //! A server that its archive would refuse says so before it does harm.
 
-use crate::archives::{options, refusal, status, uploaded};
-use crate::common::{Place, Server, json, run, serve, slotcask, wait_until};
+use crate::archives::{options, status, uploaded};
+use crate::common::{Place, Server, json, refusal, run, serve, slotcask, wait_until};
 use crate::replicated::{await_answer, lead};
 
 #[test]

@@ -1,7 +1,9 @@
 //! Servers with an archive in a directory, and the verbs that read it. `tests/scenarios/archive` does the same with S3.
 
 use crate::clusters::Trio;
-use crate::common::{Place, Server, json, run, serve, slotcask, wait_for, wait_until};
+use crate::common::{
+    Place, Server, assert_has, json, refusal, run, serve, slotcask, stderr_of, wait_for, wait_until,
+};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, lead};
 use serde_json::Value;
@@ -27,14 +29,6 @@ pub fn uploaded(server: &Server) {
         assert_eq!(server.client().ask("SET tick 1"), "OK");
         status(server)["restorable"].as_str().is_some_and(|time| *time > *now)
     });
-}
-
-/// Runs a command that must fail. Returns its message.
-pub fn refusal(command: &mut Command, code: i32) -> String {
-    let output = command.output().unwrap();
-    let message = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{message}");
-    message
 }
 
 /// The moment before the first change that `archive changes` prints with these options.
@@ -277,8 +271,7 @@ fn a_redirect_is_a_failed_request() {
             stream.write_all(answer.as_bytes()).unwrap();
         }
     });
-    let message = refusal(&mut command, 6);
-    assert!(message.contains("303 See Other"), "{message}");
+    assert_has(&refusal(&mut command, 6), &["303 See Other"]);
 }
 
 #[test]
@@ -302,8 +295,7 @@ fn an_object_beyond_the_memory_is_an_error() {
     line.set_len(600 << 20).unwrap();
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -d 200000 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_slotcask")]);
-    let output = limited.args(["archive", "verify", &place.at("")]).output().unwrap();
-    let message = String::from_utf8(output.stderr).unwrap();
+    let message = stderr_of(limited.args(["archive", "verify", &place.at("")]));
     assert!(message.contains("not enough memory for an object"), "{message}");
 }
 

@@ -1,7 +1,7 @@
 //! Clients of a cluster whose leader changes: Sentinel, watches, messages and transactions.
 
 use crate::clusters::Trio;
-use crate::common::{Client, json, run, slotcask, wait_until};
+use crate::common::{Client, assert_has, json, run, slotcask, stderr_of, wait_until};
 use std::collections::BTreeSet;
 use std::io::BufRead;
 
@@ -210,6 +210,8 @@ fn a_backup_names_its_entry_and_its_restored_cluster_has_a_new_id() {
         json(&["cluster", "status", &server.address.to_string()], 0)["cluster"],
         first["cluster"]
     );
-    let alone = slotcask(&["serve", &trio.db(4), "--sentinel", "127.0.0.1:0"]).output().unwrap();
-    assert!(String::from_utf8_lossy(&alone.stderr).contains("give --cluster"));
+    assert_has(
+        &stderr_of(&mut slotcask(&["serve", &trio.db(4), "--sentinel", "127.0.0.1:0"])),
+        &["give --cluster"],
+    );
 }

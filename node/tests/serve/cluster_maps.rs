@@ -3,7 +3,9 @@
 use crate::addresses::free_address;
 use crate::certificates::Files;
 use crate::clusters::Trio;
-use crate::common::{FOUND_AT_ONCE, Place, Server, encode, run, serve, wait_for, wait_until};
+use crate::common::{
+    FOUND_AT_ONCE, Place, Server, assert_begins, encode, run, serve, wait_for, wait_until,
+};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, lead};
 use std::io::Read;
@@ -224,8 +226,7 @@ fn the_id_of_a_follower_does_not_remove_its_group() {
         let nodes = client.ask("CLUSTER NODES");
         Some(nodes.lines().find(|line| line.contains(" slave "))?[..40].to_owned())
     });
-    let answer = client.ask(&format!("CLUSTER FORGET {id}"));
-    assert!(answer.starts_with("-ERR the node is a follower"), "{answer}");
+    assert_begins(&client.ask(&format!("CLUSTER FORGET {id}")), "-ERR the node is a follower");
     assert!(client.ask("CLUSTER NODES").contains(&id));
 }
 

@@ -53,6 +53,35 @@ pub fn json(arguments: &[&str], code: i32) -> Value {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
+/// Runs a command, and returns standard error.
+pub fn stderr_of(command: &mut Command) -> String {
+    let output = command.output().expect("the command starts");
+    String::from_utf8(output.stderr).expect("standard error is UTF-8")
+}
+
+/// Runs a command that must fail with this exit code. Returns its message.
+#[track_caller]
+pub fn refusal(command: &mut Command, code: i32) -> String {
+    let output = command.output().expect("the command starts");
+    let message = String::from_utf8(output.stderr).expect("standard error is UTF-8");
+    assert_eq!(output.status.code(), Some(code), "{command:?}: {message}");
+    message
+}
+
+/// Asserts that a text contains all `parts`.
+#[track_caller]
+pub fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is not in {text}");
+    }
+}
+
+/// Asserts that a text begins with `start`.
+#[track_caller]
+pub fn assert_begins(text: &str, start: &str) {
+    assert!(text.starts_with(start), "{start:?} does not begin {text}");
+}
+
 /// Number of repetitions of a slow test: the value of `variable`, or `few`.
 pub fn times(variable: &str, few: usize) -> usize {
     let text = std::env::var(variable).ok();

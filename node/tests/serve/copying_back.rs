@@ -1,8 +1,8 @@
 //! `redis copy` brings chosen keys of a restored store back to a running server or cluster.
 
-use crate::archives::{options, refusal, uploaded};
+use crate::archives::{options, uploaded};
 use crate::clusters::Trio;
-use crate::common::{Place, Server, encode, json, run, slotcask};
+use crate::common::{Place, Server, encode, json, refusal, run, slotcask};
 use crate::migration::{DESCRIBE, FILL, PATIENT, eval};
 use slotcask_import::{Connection, Copied, CopyOptions, Error, Progress, Side, Stage, Wire};
 use std::io::{self, Read, Write};

@@ -1,6 +1,6 @@
 //! The 16 databases. `random_commands` compares their answers with Redis.
 
-use crate::common::{Client, Place, Server};
+use crate::common::{Client, Place, Server, assert_begins};
 
 /// Sends commands that are separated by commas, and joins their answers.
 fn ask_all(client: &mut Client, commands: &str) -> String {
@@ -61,8 +61,7 @@ fn one_of_several_first_writers_of_a_database_gets_a_lock() {
 fn reset_ends_an_export() {
     let (_server, mut client) = Server::with_client(&[]);
     for _ in 0..2 {
-        let piece = client.ask("SLOTCASK.EXPORT 11");
-        assert!(piece.starts_with("'REDIS0011"), "{piece}");
+        assert_begins(&client.ask("SLOTCASK.EXPORT 11"), "'REDIS0011");
         assert_eq!(client.ask("RESET"), "RESET");
     }
 }

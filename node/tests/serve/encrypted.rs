@@ -1,7 +1,7 @@
 //! Servers and verbs with `--key-file`. No file shows what clients have written.
 
 use crate::clusters::Trio;
-use crate::common::{Place, Server, json, run, slotcask, stop};
+use crate::common::{Place, Server, json, refusal, run, slotcask, stop};
 use crate::replicated::{await_answer, lead};
 use std::path::{Path, PathBuf};
 
@@ -41,9 +41,8 @@ fn assert_hidden(dir: &Path) {
 /// Asserts that the binary refuses its arguments with these words, and prints no key.
 #[track_caller]
 fn refused(arguments: &[&str], words: &str) {
-    let output = slotcask(arguments).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(2) && said.contains(words), "{arguments:?}: {said}");
+    let said = refusal(&mut slotcask(arguments), 2);
+    assert!(said.contains(words), "{arguments:?}: {said}");
     assert!(!said.contains("a1a1a1") && !said.contains("b2b2b2"), "{said}");
 }
 

@@ -1,6 +1,6 @@
 //! `--maxmemory`: at the limit, keys are evicted or writes are refused.
 
-use crate::common::{Client, Place, Server};
+use crate::common::{Client, Place, Server, assert_begins};
 use crate::replicated::{await_answer, follow, lead};
 use crate::several_shards::four_shards;
 
@@ -87,8 +87,7 @@ fn the_settings_change_while_the_server_runs() {
     assert!(wrong.ends_with("'databases') - can't set immutable config"), "{wrong}");
     assert_eq!(client.ask("DBSIZE"), ":2000");
     for wrong in ["maxmemory 1x", "maxmemory-policy lru"] {
-        let answer = client.ask(&format!("CONFIG SET {wrong}"));
-        assert!(answer.starts_with("-ERR CONFIG SET failed"), "{answer}");
+        assert_begins(&client.ask(&format!("CONFIG SET {wrong}")), "-ERR CONFIG SET failed");
     }
     assert_eq!(client.ask("CONFIG SET maxmemory-policy volatile-ttl maxmemory 1800kb"), "OK");
     assert_eq!(field(&mut client, "maxmemory_policy"), "volatile-ttl");

@@ -2,7 +2,7 @@
 //! covers clusters.
 
 use crate::addresses::free_address;
-use crate::common::{Client, Place, Server, encode, json, run, serve, slotcask, stop};
+use crate::common::{Client, Place, Server, assert_has, encode, json, run, serve, slotcask, stop};
 use crate::large_tables::refused;
 use slotcask_rdb::{Item, Kind, PayloadWriter, Version};
 use std::collections::BTreeSet;
@@ -175,8 +175,7 @@ fn a_server_that_has_kept_its_lead_needs_no_reset() {
     let report = json(&["health", &server.address.to_string()], 0);
     assert_eq!(report["verdict"], "healthy");
     stop(server);
-    let plan = run(&["repair", &place.db(), "--reset-time"], 1);
-    assert!(plan.contains("3600 s later"), "{plan}");
+    assert_has(&run(&["repair", &place.db(), "--reset-time"], 1), &["3600 s later"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Faults between leader and follower. The status names the cause, retries are delayed, and other nodes are not
 //! affected.
 
-use crate::common::{Place, Server, json, run, serve, slotcask, wait_for, wait_until};
+use crate::common::{Place, Server, json, refusal, run, serve, slotcask, wait_for, wait_until};
 use crate::replicated::{await_answer, follow, lead};
 use std::process::Command;
 
@@ -32,9 +32,7 @@ fn a_port_in_use_is_named() {
     let place = Place::new();
     let (_leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     for option in ["--replicate", "--metrics"] {
-        let output = serve(&place.at("second"), &[option, &replicate]).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(5), "{error}");
+        let error = refusal(&mut serve(&place.at("second"), &[option, &replicate]), 5);
         assert!(error.contains(&replicate) && error.contains("another port"), "{error}");
     }
 }

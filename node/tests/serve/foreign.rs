@@ -1,6 +1,6 @@
 //! A Redis or etcd server in the place of a leader is named, and so are the options of these servers.
 
-use crate::common::{Place, Server, run, serve, wait_until};
+use crate::common::{Place, Server, assert_has, refusal, run, serve, wait_until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 
@@ -89,10 +89,7 @@ fn a_new_member_refuses_the_directory_of_another_product() {
         let dir = place.path(product);
         std::fs::create_dir(&dir).unwrap();
         std::fs::write(dir.join(file), "").unwrap();
-        let output = serve(dir.to_str().unwrap(), &options).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{error}");
-        assert!(error.contains("is not a store"), "{error}");
+        assert_has(&refusal(&mut serve(dir.to_str().unwrap(), &options), 2), &["is not a store"]);
         assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1);
     }
     // An existing member starts beside such a file.

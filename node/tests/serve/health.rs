@@ -3,8 +3,8 @@
 use crate::addresses::free_address;
 use crate::clusters::Trio;
 use crate::common::{
-    FOUND_AT_ONCE, Place, Server, json, leader_and_follower, run, serve, slotcask, wait_for,
-    wait_until,
+    FOUND_AT_ONCE, Place, Server, assert_has, json, leader_and_follower, run, serve, slotcask,
+    wait_for, wait_until,
 };
 use crate::pages::{get, pages_of};
 use serde_json::Value;
@@ -55,10 +55,7 @@ fn the_command_the_page_and_the_metric_agree() {
     }
     for (path, kind) in [("/", "html"), ("/page.css", "css"), ("/page.js", "javascript")] {
         let answer = get(&pages, path);
-        assert!(
-            answer.contains(&format!("content-type: text/{kind}"))
-                && answer.contains("default-src 'none'")
-        );
+        assert_has(&answer, &[&format!("content-type: text/{kind}"), "default-src 'none'"]);
     }
 }
 
@@ -167,8 +164,7 @@ fn a_group_without_a_majority_names_no_leader() {
         let report = await_verdict(&trio.servers[0], "failing no_majority unreachable unreachable");
         report["groups"][0]["leaderless"] == true
     });
-    let text = run(&["health", &address], 1);
-    assert!(text.contains("  no leader  -  "), "{text}");
+    assert_has(&run(&["health", &address], 1), &["  no leader  -  "]);
 }
 
 #[test]

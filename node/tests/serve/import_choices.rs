@@ -1,6 +1,8 @@
 //! An import lists, skips and chooses keys, reads append-only files, and shares its target with other imports.
 
-use crate::common::{Client, Place, Server, encode, json, slotcask, wait_for, wait_until};
+use crate::common::{
+    Client, Place, Server, assert_has, encode, json, slotcask, stderr_of, wait_for, wait_until,
+};
 use crate::migration::{complaint, dump_with, following_with};
 use crate::replies::Redis;
 use std::time::Duration;
@@ -235,9 +237,7 @@ fn an_inexact_replay_and_a_newer_dump_get_warnings() {
     dump.set_modified(dump.metadata().unwrap().modified().unwrap() + Duration::from_secs(3))
         .unwrap();
     let text = complaint(&words(&place.at(""), &to, "--flush"), 0);
-    for warning in ["dump.rdb is newer", "equal weights", "with ACKED", "equal distances"] {
-        assert!(text.contains(warning), "{warning}: {text}");
-    }
+    assert_has(&text, &["dump.rdb is newer", "equal weights", "with ACKED", "equal distances"]);
     assert_eq!(server.client().ask("ZSCORE z a"), "'16'");
 }
 
@@ -281,8 +281,7 @@ fn a_failed_load_of_a_base_leaves_the_original_times() {
         dump_with(&place, "log", b"\xfc\0\0\0\0\0\x04\0\0\x00\x01a\x011\xfe\x01\x00\x01b\x012");
     std::fs::write(&file, [std::fs::read(&file).unwrap(), log("INCR a")].concat()).unwrap();
     assert_eq!(server.client().ask("ACL SETUSER default -select +select|0"), "OK");
-    let output = slotcask(&["redis", "import", &file, &to]).output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stderr).contains("refused SELECT"), "{output:?}");
+    assert_has(&stderr_of(&mut slotcask(&["redis", "import", &file, &to])), &["refused SELECT"]);
     assert_eq!(server.client().ask("PEXPIRETIME a"), format!(":{}", 1_u64 << 42));
 }
 

@@ -1,7 +1,7 @@
 //! Lists: their type, and clients that wait for items. `random_commands` compares the answers with Redis.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, run, slotcask, wait_until};
+use crate::common::{Client, Place, Server, refusal, run, slotcask, wait_until};
 
 /// Sends a blocking pop, and returns when the server has run the commands before it.
 fn begin_pop(client: &mut Client, command: &str) {
@@ -122,10 +122,9 @@ fn an_import_into_a_cluster_writes_nothing_if_it_cannot_take_all_keys() {
         assert_eq!(server.client().ask(&format!("EVAL {strings} 0")), "nil");
         assert!(!server.client().ask(last).starts_with('-'));
         server.terminate();
-        let output =
-            slotcask(&["cluster", "import", &address, &place.db(), "keys"]).output().unwrap();
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(2) && error.contains(reason), "{error}");
+        let error =
+            refusal(&mut slotcask(&["cluster", "import", &address, &place.db(), "keys"]), 2);
+        assert!(error.contains(reason), "{error}");
         assert_eq!(trio.client(1).ask("DBSIZE"), ":0");
     }
 }

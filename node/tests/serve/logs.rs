@@ -1,6 +1,6 @@
 //! Log lines of a server: the first has its version and addresses, and the last has the reason why it stopped.
 
-use crate::common::{Place, Server, json, run, serve, wait_until};
+use crate::common::{Place, Server, assert_begins, json, run, serve, stderr_of, wait_until};
 use crate::replicated::{await_answer, lead};
 use serde_json::Value;
 use slotcask::archive::Time;
@@ -74,8 +74,7 @@ fn each_line_of_a_json_log_is_an_object() {
 
     // The log also has the error that ends a server. Line breaks in paths are escaped.
     let dir = place.file("a file\nwith a line end", "");
-    let output = serve(&dir, &["--log-format", "json"]).env("RUST_LOG", "off").output().unwrap();
-    let log = String::from_utf8(output.stderr).unwrap();
+    let log = stderr_of(serve(&dir, &["--log-format", "json"]).env("RUST_LOG", "off"));
     let line: Value = serde_json::from_str(&log).unwrap_or_else(|error| panic!("{error}: {log}"));
     assert_eq!(line["level"], "ERROR", "{log}");
     assert!(line["message"].as_str().is_some_and(|text| text.contains("a file")), "{log}");
@@ -108,8 +107,7 @@ fn a_full_disk_of_a_leader_is_in_its_log_and_its_status() {
     let (mut client, address) = (server.client(), server.address.to_string());
     let write = format!("SET a {}", "x".repeat(3 << 20));
     wait_until("the log and the status to name the disk", || {
-        let refused = client.ask(&write);
-        assert!(refused.starts_with("-MISCONF "), "{refused}");
+        assert_begins(&client.ask(&write), "-MISCONF ");
         let is_logged = std::fs::read_to_string(&log).unwrap().contains("WARN the disk is full");
         is_logged && json(&["status", &address], 0)["disk_full"] == true
     });

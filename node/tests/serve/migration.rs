@@ -1,7 +1,9 @@
 //! Keys move from the machine's Redis to slotcask and back, and bad dumps leave nothing behind.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_until};
+use crate::common::{
+    Client, Place, Server, assert_has, encode, json, refusal, run, slotcask, wait_until,
+};
 use crate::replies::Redis;
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
@@ -71,9 +73,7 @@ fn filled(place: &Place) -> Option<Redis> {
 /// Runs the binary, asserts its exit code, and returns standard error.
 #[track_caller]
 pub fn complaint(arguments: &[&str], code: i32) -> String {
-    let output = slotcask(arguments).output().unwrap();
-    let text = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(code), "{text}");
+    let text = refusal(&mut slotcask(arguments), code);
     text
 }
 
@@ -169,8 +169,7 @@ fn following_survives_a_broken_connection_and_postpones_expiry() {
     // Redis 7.0 does not replicate a group's count of read entries, so only the lag can be compared.
     for mut client in [source, server.client()] {
         assert_eq!(client.ask("SELECT 0"), "OK");
-        let groups = client.ask("XINFO GROUPS stream3");
-        assert!(groups.contains("'lag' :0] ['name' 'idle'"), "{groups}");
+        assert_has(&client.ask("XINFO GROUPS stream3"), &["'lag' :0] ['name' 'idle'"]);
         assert_eq!(client.ask("XGROUP SETID stream3 group $"), "OK");
     }
     assert_eq!(eval(server.address, DESCRIBE), eval(redis.address, DESCRIBE));
@@ -357,8 +356,7 @@ fn the_directory_of_a_running_server_gets_advice_to_name_its_address() {
     for [verb, from, to] in
         [["import", &file, &place.db()], ["export", &place.db(), &place.at("out")]]
     {
-        let text = complaint(&["redis", verb, from, to, "--wait", "0"], 5);
-        assert!(text.contains("name its address"), "{text}");
+        assert_has(&complaint(&["redis", verb, from, to, "--wait", "0"], 5), &["name its address"]);
     }
 }
 
@@ -368,8 +366,7 @@ fn the_directory_of_a_member_gets_advice_to_name_an_address() {
     let (db, file) = (trio.db(0), trio.place.at("dump.rdb"));
     std::fs::write(&file, dump_of(0, &[], &[2])).unwrap();
     for [verb, from, to] in [["import", &file, &db], ["export", &db, &trio.place.at("out")]] {
-        let text = complaint(&["redis", verb, from, to], 2);
-        assert!(text.contains("name a member's address"), "{text}");
+        assert_has(&complaint(&["redis", verb, from, to], 2), &["name a member's address"]);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The command line takes precedence over the environment, and the environment over the file. Errors name the invalid
 //! line of the file.
 
-use crate::common::{Place, Server, serve, slotcask};
+use crate::common::{Place, Server, assert_has, refusal, serve, slotcask};
 
 #[test]
 fn flag_before_environment_before_file() {
@@ -44,9 +44,7 @@ fn an_empty_variable_counts_as_unset() {
 fn a_leader_needs_a_port() {
     let place = Place::new();
     for address in ["127.0.0.1", "host:", ":7070", "host:0", "host:x", ""] {
-        let output = serve(&place.db(), &["--leader-addr", address]).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{address}: {error}");
+        let error = refusal(&mut serve(&place.db(), &["--leader-addr", address]), 2);
         assert!(error.contains("--leader-addr"), "{error}");
     }
     assert!(!place.path("db").exists(), "nothing was created");
@@ -67,9 +65,7 @@ fn what_is_wrong_in_the_file() {
         ("listen", "serve.toml", "the file is TOML"),
     ] {
         let file = place.file("serve.toml", text);
-        let output = serve(&place.db(), &["--config", &file]).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{error}");
+        let error = refusal(&mut serve(&place.db(), &["--config", &file]), 2);
         assert!(error.contains(what) && error.contains(help), "{text}: {error}");
         assert_eq!(error.lines().count(), 2, "{error}");
     }
@@ -82,9 +78,6 @@ fn a_port_that_is_taken() {
     let other = place.path("other");
     let address = server.address.to_string();
     let arguments = ["serve", other.to_str().unwrap(), "--listen", &address];
-    let output = slotcask(&arguments).output().unwrap();
-    let error = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(5), "{error}");
-    assert!(error.contains("another process listens there"), "{error}");
+    assert_has(&refusal(&mut slotcask(&arguments), 5), &["another process listens there"]);
     assert!(!other.exists(), "nothing was created");
 }

@@ -1,6 +1,6 @@
 //! HTTP pages for health checks and Prometheus.
 
-use crate::common::{Place, Server, serve, wait_for, wait_until};
+use crate::common::{Place, Server, assert_begins, assert_has, serve, wait_for, wait_until};
 use crate::replicated::{await_answer, lead};
 use std::io::{BufRead, Read, Write};
 use std::net::TcpStream;
@@ -42,19 +42,20 @@ fn health_and_metrics() {
     assert!(get(address, "/readyz").ends_with("\r\n\r\nready\n"));
     assert!(get(address, "/other").starts_with("HTTP/1.1 404 "));
     let metrics = get(address, "/metrics");
-    for line in [
-        "\nslotcask_server_commands_total 2\n",
-        "\nslotcask_server_hits_total 1\n",
-        "\nslotcask_server_clients 1\n",
-        "\nslotcask_server_keys 1\n",
-        "\nslotcask_flush_seconds_count ",
-        "\nslotcask_server_command_seconds_count{class=\"read\"} 1\n",
-        "\nslotcask_server_command_seconds_count{class=\"write\"} 1\n",
-        "\nslotcask_server_refused_writes_total{reason=\"disk_full\"} 0\n",
-        "\nslotcask_disk_free_bytes ",
-    ] {
-        assert!(metrics.contains(line), "{line:?} is not in {metrics}");
-    }
+    assert_has(
+        &metrics,
+        &[
+            "\nslotcask_server_commands_total 2\n",
+            "\nslotcask_server_hits_total 1\n",
+            "\nslotcask_server_clients 1\n",
+            "\nslotcask_server_keys 1\n",
+            "\nslotcask_flush_seconds_count ",
+            "\nslotcask_server_command_seconds_count{class=\"read\"} 1\n",
+            "\nslotcask_server_command_seconds_count{class=\"write\"} 1\n",
+            "\nslotcask_server_refused_writes_total{reason=\"disk_full\"} 0\n",
+            "\nslotcask_disk_free_bytes ",
+        ],
+    );
 }
 
 #[test]
@@ -147,8 +148,7 @@ fn writes_that_are_refused_for_want_of_space_show() {
     let mut server = Server::of(command.args(options));
     let address = pages_of(&mut server);
     let value = "x".repeat(1 << 20);
-    let refused = server.client().ask(&format!("SET a {value}"));
-    assert!(refused.starts_with("-MISCONF "), "{refused}");
+    assert_begins(&server.client().ask(&format!("SET a {value}")), "-MISCONF ");
     let ready = get(&address, "/readyz");
     assert!(ready.starts_with("HTTP/1.1 503 ") && ready.contains("writes are refused"), "{ready}");
     let full = "slotcask_server_refused_writes_total{reason=\"disk_full\"}";

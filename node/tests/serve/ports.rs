@@ -1,6 +1,6 @@
 //! A server has three ports. A connection to the wrong one gets an error that identifies the port.
 
-use crate::common::{Place, Server, json, leader_and_follower, wait_for, wait_until};
+use crate::common::{Place, Server, assert_has, json, leader_and_follower, wait_for, wait_until};
 use crate::replicated::{await_answer, lead};
 use std::io::BufRead;
 
@@ -65,8 +65,7 @@ fn replicaof_takes_the_port_for_clients() {
     let alone = Server::start(&place.at("alone"), &[]);
     let refused = follower.client().ask(&replicaof(&alone));
     assert!(refused.starts_with("-ERR ") && refused.contains("--replicate"), "{refused}");
-    let refused = leader.client().ask(&replicaof(&follower));
-    assert!(refused.contains("follows this server"), "{refused}");
+    assert_has(&leader.client().ask(&replicaof(&follower)), &["follows this server"]);
     assert_eq!(follower.status()["leader"], *replicate);
 
     // Test both without and with an existing copy.

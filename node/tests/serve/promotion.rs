@@ -1,7 +1,7 @@
 //! A leader fails, and its follower is promoted. The former leader returns as a follower, and keeps the records that
 //! only it had in a separate store.
 
-use crate::common::{Place, Server, json, leader_and_follower, run, wait_until};
+use crate::common::{Place, Server, assert_has, json, leader_and_follower, run, wait_until};
 use crate::replicated::{await_answer, follow, lead};
 use crate::unknown_lag::Relay;
 use std::path::{Path, PathBuf};
@@ -125,8 +125,7 @@ fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
     assert!(status["loss"].as_str().unwrap().contains("has not announced its end"), "{status}");
     run(&["promote", &address], 1);
     assert!(follower.client().ask("SLOTCASK PROMOTE").starts_with("-LOSS "));
-    let dry = run(&["promote", &address, "--dry-run"], 1);
-    assert!(dry.contains("promote needs --accept-loss"), "{dry}");
+    assert_has(&run(&["promote", &address, "--dry-run"], 1), &["promote needs --accept-loss"]);
     let made = run(&["backup", &address, "monday"], 0);
     assert!(made.contains("a follower that was behind its leader by "), "{made}");
     run(&["promote", &address, "--accept-loss"], 0);

@@ -1,6 +1,6 @@
 //! Both versions of the Redis protocol, pipelines, inline commands, and commands that clients send when they connect.
 
-use crate::common::{Server, encode};
+use crate::common::{Server, assert_has, encode};
 
 #[test]
 fn version_3_has_maps_and_its_own_nothing() {
@@ -9,8 +9,7 @@ fn version_3_has_maps_and_its_own_nothing() {
     assert!(hello.starts_with('{') && hello.contains("'proto' :3"), "{hello}");
     assert_eq!(client.ask("CONFIG GET databases"), "{'databases' '16'}");
     assert_eq!(client.ask("GET none"), "nil");
-    let list = client.ask("CLIENT LIST");
-    assert!(list.contains("name=me") && list.contains("resp=3"), "{list}");
+    assert_has(&client.ask("CLIENT LIST"), &["name=me", "resp=3"]);
     assert!(client.ask("HELLO 2").starts_with('['));
     assert_eq!(client.ask("CONFIG GET databases"), "['databases' '16']");
 }

@@ -1,6 +1,6 @@
 //! A leader and its follower in two processes.
 
-use crate::common::{Client, PATIENCE, Place, Server, serve};
+use crate::common::{Client, PATIENCE, Place, Server, assert_begins, serve};
 use std::io::BufRead;
 use std::net::SocketAddr;
 
@@ -41,8 +41,7 @@ fn either_may_be_killed_and_the_follower_may_lead() {
     assert_eq!(client.ask("SET a 1"), "OK");
     let follower = follow(&second, &address);
     await_answer(follower.address, "GET a", "'1'");
-    let refused = follower.client().ask("SET a 2");
-    assert!(refused.starts_with("-READONLY "), "{refused}");
+    assert_begins(&follower.client().ask("SET a 2"), "-READONLY ");
     assert_eq!(client.ask("SET b 2"), "OK");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
     assert_eq!(follower.client().ask("GET b"), "'2'");
@@ -61,8 +60,7 @@ fn either_may_be_killed_and_the_follower_may_lead() {
     assert_eq!(follower.client().ask("REPLICAOF NO ONE"), "OK");
     await_answer(follower.address, "SET e 5", "OK");
     await_answer(follower.address, "MGET a b c d e", "['1' '2' '3' '4' '5']");
-    let role = follower.client().ask("ROLE");
-    assert!(role.starts_with("['master' "), "{role}");
+    assert_begins(&follower.client().ask("ROLE"), "['master' ");
 }
 
 #[test]

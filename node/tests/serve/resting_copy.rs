@@ -1,6 +1,6 @@
 //! A follower's copy is served without a leader. It reports its state, and can be promoted.
 
-use crate::common::{Place, Server, json, run, serve};
+use crate::common::{Place, Server, assert_has, json, refusal, run, serve};
 use crate::replicated::{await_answer, follow, lead};
 
 /// Creates the directory of a follower without a running leader.
@@ -65,10 +65,7 @@ fn options_that_cannot_work_are_refused() {
         (&["--leader-addr", "db1.example"], "HOST:PORT"),
         (&["--leader-addr", "127.0.0.1:23999", "--replicate", "127.0.0.1:23999"], "itself"),
     ] {
-        let output = serve(&db, options).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{error}");
-        assert!(error.contains(part), "{error}");
+        assert_has(&refusal(&mut serve(&db, options), 2), &[part]);
     }
     assert!(!std::path::Path::new(&db).exists(), "nothing was made");
 }

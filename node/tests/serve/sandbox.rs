@@ -1,6 +1,6 @@
 //! No script ends the server or outlasts its limits, whichever function of Lua or of our libraries it calls.
 
-use crate::common::{Client, Place, Server, encode};
+use crate::common::{Client, Place, Server, assert_has, encode};
 
 /// Defines `sparse`, a table with 30 keys and the length 2^29.
 const SPARSE: &str = "local keys = {} for i = 29, 0, -1 do keys[#keys + 1] = '[' .. 2^i .. '] = 1' end \
@@ -186,8 +186,7 @@ fn arguments_with_one_hash_end_at_the_time_limit() {
     words.extend(arguments.iter().map(String::as_bytes));
     let mut client = server.client();
     client.raw(&encode(&words));
-    let answer = client.text();
-    assert!(answer.contains("(--script-time)"), "{answer}");
+    assert_has(&client.text(), &["(--script-time)"]);
 }
 
 #[test]

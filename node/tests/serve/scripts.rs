@@ -1,6 +1,6 @@
 //! Scripts: their answers, their limits, and that each is one transaction.
 
-use crate::common::{Client, Place, Server, encode, wait_until};
+use crate::common::{Client, Place, Server, assert_has, encode, wait_until};
 
 /// Sends `EVAL` with keys and arguments.
 fn send(client: &mut Client, script: &str, keys: &[&str], arguments: &[&str]) {
@@ -331,10 +331,7 @@ fn info_counts_errors_by_their_code() {
     assert_eq!(client.ask("CONFIG SET maxmemory 1"), "OK");
     (0..2).for_each(|_| assert!(client.ask("SET a 1").starts_with("-OOM ")));
     let info = client.ask("INFO errorstats");
-    assert!(
-        info.contains("errorstat_MY_OWN:count=1") && info.contains("errorstat_OOM:count=2"),
-        "{info}"
-    );
+    assert_has(&info, &["errorstat_MY_OWN:count=1", "errorstat_OOM:count=2"]);
     assert_eq!(client.ask("CONFIG RESETSTAT"), "OK");
     assert!(!client.ask("INFO errorstats").contains("errorstat_"));
 }
@@ -356,15 +353,16 @@ fn an_error_in_a_script_or_transaction_counts_once() {
         client.ask(command);
     }
     let info = client.ask("INFO errorstats stats commandstats");
-    for count in [
-        "WRONGTYPE:count=3",
-        "ERR:count=1",
-        "OWN:count=1",
-        "NOSCRIPT:count=1",
-        "total_error_replies:6",
-    ] {
-        assert!(info.contains(count), "{count}: {info}");
-    }
+    assert_has(
+        &info,
+        &[
+            "WRONGTYPE:count=3",
+            "ERR:count=1",
+            "OWN:count=1",
+            "NOSCRIPT:count=1",
+            "total_error_replies:6",
+        ],
+    );
     let line = |name| info.lines().find(|line| line.starts_with(name)).expect("it was called");
     assert!(line("cmdstat_eval:").ends_with("failed_calls=2"), "{info}");
     assert!(line("cmdstat_del:").ends_with("rejected_calls=1,failed_calls=0"), "{info}");

@@ -1,6 +1,6 @@
 //! Authentication of clients and followers. The secret never appears in any output.
 
-use crate::common::{Client, Place, Server, serve, slotcask};
+use crate::common::{Client, Place, Server, refusal, serve, slotcask, stderr_of};
 use std::io::Read;
 use std::process::Stdio;
 
@@ -62,8 +62,7 @@ fn an_error_in_the_options_does_not_repeat_a_secret() {
     let place = Place::new();
     for line in ["requirepass ", "requirepass = ", "secret = "] {
         let file = place.file("options", &format!("# Options\n{line}{SECRET}\n"));
-        let output = serve(&place.db(), &["--config", &file]).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
+        let error = stderr_of(&mut serve(&place.db(), &["--config", &file]));
         assert!(error.contains("the file is TOML") && !error.contains(SECRET), "{error}");
     }
 }
@@ -88,9 +87,7 @@ fn strangers_cost_little() {
 #[test]
 fn other_machines_need_a_secret() {
     let place = Place::new();
-    let output = slotcask(&["serve", &place.db(), "--listen", "0.0.0.0:0"]).output().unwrap();
-    let text = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(2), "{text}");
+    let text = refusal(&mut slotcask(&["serve", &place.db(), "--listen", "0.0.0.0:0"]), 2);
     assert!(text.contains("--secret-file FILE or SLOTCASK_SECRET"), "{text}");
     assert!(!place.path("db").exists(), "nothing was created");
 }

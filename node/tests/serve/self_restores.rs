@@ -1,10 +1,11 @@
 //! `--restore-if-empty` and `restore --take-over`. `tests/scenarios/lost-volumes` has the cases that wait for a dead writer.
 
 use crate::addresses::free_address;
-use crate::archives::{options, refusal, uploaded};
+use crate::archives::{options, uploaded};
 use crate::clusters::Trio;
 use crate::common::{
-    Client, FOUND_AT_ONCE, Place, Server, run, serve, slotcask, wait_for, wait_until,
+    Client, FOUND_AT_ONCE, Place, Server, assert_has, refusal, run, serve, slotcask, stderr_of,
+    wait_for, wait_until,
 };
 use crate::pages::get;
 use crate::replicated::{await_answer, lead};
@@ -43,8 +44,7 @@ fn loading(db: &str, url: &str, words: &str) -> Server {
         answer.contains(words)
     });
     assert!(get(&pages, "/livez").contains("200 OK"));
-    let ready = get(&pages, "/readyz");
-    assert!(ready.contains(" 503 ") && ready.contains("archive"), "{ready}");
+    assert_has(&get(&pages, "/readyz"), &[" 503 ", "archive"]);
     server
 }
 
@@ -53,8 +53,7 @@ fn the_first_start_creates_a_store_and_a_second_server_may_only_follow() {
     let place = Place::new();
     let (url, second) = (place.at("archive"), place.at("second"));
     assert!(refusal(&mut serve(&second, &["--restore-if-empty"]), 2).contains("--archive URL"));
-    let unmounted = serve(&second, &restoring(&url)).output().unwrap();
-    assert!(String::from_utf8_lossy(&unmounted.stderr).contains("mount it"));
+    assert_has(&stderr_of(&mut serve(&second, &restoring(&url))), &["mount it"]);
     std::fs::create_dir(&url).unwrap();
     std::fs::create_dir_all(place.path("db/lost+found")).unwrap();
     let (first, replicate) = lead(&place.db(), "127.0.0.1:0", &restoring(&url));
@@ -136,8 +135,7 @@ fn an_archive_behind_broken_links_is_not_empty() {
         std::os::unix::fs::symlink(target, link).unwrap();
     }
     let url = place.at("archive");
-    let listed = slotcask(&["archive", "list", &url]).output().unwrap();
-    assert!(String::from_utf8_lossy(&listed.stderr).contains("broken link"), "{listed:?}");
+    assert_has(&stderr_of(&mut slotcask(&["archive", "list", &url])), &["broken link"]);
     drop(loading(&place.db(), &url, "cannot list"));
 }
 

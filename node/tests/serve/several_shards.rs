@@ -1,6 +1,6 @@
 //! Commands whose keys lie on several shards.
 
-use crate::common::{Client, Place, Server, encode_line, json, run, wait_until};
+use crate::common::{Client, Place, Server, assert_has, encode_line, json, run, wait_until};
 use crate::redis_types_feature::follower_of_protocol;
 use crate::replicated::{await_answer, follow, lead};
 use std::net::TcpStream;
@@ -114,8 +114,7 @@ fn events_beside_a_swap_name_the_database_of_their_write() {
         |round| (0..8).map(move |key| format!("SET {round}:{key} 1")).chain(["SWAPDB 0 1".into()]);
     client.raw(&(0..50).flat_map(round).flat_map(|line| encode_line(&line)).collect::<Vec<_>>());
     for _ in 0..50 * 8 {
-        let event = subscriber.text();
-        assert!(event.contains("'__keyevent@0__:set'"), "{event}");
+        assert_has(&subscriber.text(), &["'__keyevent@0__:set'"]);
     }
 }
 
@@ -197,7 +196,6 @@ fn stat_and_info_tell_whether_a_store_has_waves() {
         assert_eq!(run(&["stat", &place.db()], 0).contains("in waves"), !independent);
         assert_eq!(json(&["stat", &place.db()], 0)["waves"] == true, !independent);
         let server = Server::start(&place.db(), &[]);
-        let info = server.client().ask("INFO persistence");
-        assert!(info.contains(&format!("slotcask_waves:{flag}")), "{info}");
+        assert_has(&server.client().ask("INFO persistence"), &[&format!("slotcask_waves:{flag}")]);
     }
 }

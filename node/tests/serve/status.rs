@@ -1,6 +1,8 @@
 //! `slotcask status`, `INFO replication` and the metrics show the state of leader and follower.
 
-use crate::common::{Place, Server, json, leader_and_follower, run, wait_for, wait_until};
+use crate::common::{
+    Place, Server, assert_has, json, leader_and_follower, run, wait_for, wait_until,
+};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
 use std::net::TcpListener;
@@ -46,17 +48,18 @@ fn leader_and_follower_say_where_they_stand() {
     assert!(ends(&copy).iter().sum::<u64>() >= 2);
 
     let info = follower.client().ask("INFO replication");
-    for field in [
-        "role:slave\r\n",
-        "master_host:127.0.0.1\r\n",
-        "master_link_status:up\r\n",
-        "master_last_io_seconds_ago:",
-        "master_sync_in_progress:0\r\n",
-        "slave_repl_offset:",
-        "slotcask_lag_records:0\r\nslotcask_lag_at_least:",
-    ] {
-        assert!(info.contains(field), "{field:?} is not in {info}");
-    }
+    assert_has(
+        &info,
+        &[
+            "role:slave\r\n",
+            "master_host:127.0.0.1\r\n",
+            "master_link_status:up\r\n",
+            "master_last_io_seconds_ago:",
+            "master_sync_in_progress:0\r\n",
+            "slave_repl_offset:",
+            "slotcask_lag_records:0\r\nslotcask_lag_at_least:",
+        ],
+    );
     let info = client.ask("INFO replication");
     assert!(info.contains("connected_slaves:1\r\n"), "{info}");
     assert!(info.contains("slave0:ip=127.0.0.1,port="), "{info}");

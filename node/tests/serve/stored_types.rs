@@ -1,6 +1,6 @@
 //! The verbs of the command line on a store with collections, long strings and several databases.
 
-use crate::common::{Client, Place, Server, json, run, slotcask};
+use crate::common::{Client, Place, Server, json, refusal, run, slotcask};
 use slotcask::Store;
 
 fn with_server(db: &str, f: impl FnOnce(&mut Client)) {
@@ -31,9 +31,8 @@ fn filled(place: &Place) -> String {
 
 #[track_caller]
 fn refused(arguments: &[&str], reason: &str) {
-    let output = slotcask(arguments).output().unwrap();
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(2) && error.contains(reason), "{arguments:?}: {error}");
+    let error = refusal(&mut slotcask(arguments), 2);
+    assert!(error.contains(reason), "{arguments:?}: {error}");
 }
 
 fn hex(bytes: &[u8]) -> String {

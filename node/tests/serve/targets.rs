@@ -1,7 +1,7 @@
 //! A store that is made from other data is whole, or nothing opens it. Each verb of `--help` needs a row here.
 
 use crate::addresses::free_address;
-use crate::common::{PATIENCE, Place, Server, run, slotcask, wait_for, wait_until};
+use crate::common::{PATIENCE, Place, Server, refusal, run, slotcask, wait_for, wait_until};
 use slotcask::Options;
 use slotcask_directory::Target;
 use slotcask_etcd::wire::{Empty, PutRequest, PutResponse, SnapshotResponse};
@@ -414,8 +414,6 @@ fn a_target_without_room_is_named() {
     let site = Site::new();
     let mut command = std::process::Command::new("sh");
     command.args(["-c", "ulimit -f 8; exec \"$0\" salvage db new", env!("CARGO_BIN_EXE_slotcask")]);
-    let output = command.current_dir(site.place.path("")).output().unwrap();
-    let message = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(4), "{message}");
+    let message = refusal(command.current_dir(site.place.path("")), 4);
     assert!(message.contains("no room for the copy in new: File too large"), "{message}");
 }

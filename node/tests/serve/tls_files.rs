@@ -1,7 +1,7 @@
 //! Certificates and keys: bad files at the start, and new ones while the server runs.
 
 use crate::certificates::{Authority, Files};
-use crate::common::{Place, Server, serve, slotcask, wait_until};
+use crate::common::{Place, Server, refusal, serve, slotcask, stderr_of, wait_until};
 use rcgen::date_time_ymd;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -43,15 +43,12 @@ fn what_is_wrong_with_the_options() {
             "--secret-file FILE",
         ),
     ] {
-        let output = serve(&place.db(), options).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{options:?}: {error}");
+        let error = refusal(&mut serve(&place.db(), options), 2);
         assert!(error.contains(what) && error.contains(help), "{options:?}: {error}");
     }
     assert!(!place.path("db").exists(), "nothing was created");
     let same = ["serve", &place.db(), "--listen", "127.0.0.1:1", "--tls-listen", "1"];
-    let output = slotcask(&same).args(&files.options()[2..]).output().unwrap();
-    let error = String::from_utf8(output.stderr).unwrap();
+    let error = stderr_of(slotcask(&same).args(&files.options()[2..]));
     assert!(error.contains("--listen and --tls-listen have the same address"), "{error}");
 }
 

@@ -1,6 +1,6 @@
 //! Transactions: queued commands run as one, or not at all.
 
-use crate::common::{Client, Place, Server, wait_until};
+use crate::common::{Client, Place, Server, assert_begins, assert_has, wait_until};
 use std::process::Command;
 
 /// Sends commands and compares their answers.
@@ -160,8 +160,7 @@ fn a_new_version_of_the_protocol_holds_from_its_command_on() {
     for command in ["HELLO 3", "MULTI", "CONFIG GET databases", "HELLO 2", "DBSIZE"] {
         client.ask(command);
     }
-    let answer = client.ask("EXEC");
-    assert!(answer.starts_with("[{'databases' '16'} ['server' "), "{answer}");
+    assert_begins(&client.ask("EXEC"), "[{'databases' '16'} ['server' ");
 }
 
 /// Every transaction increments two counters and moves an amount. It is atomic for readers, and across a kill of the
@@ -259,9 +258,10 @@ fn commands_of_a_transaction_count_once() {
         client.ask(command);
     }
     let stats = client.ask("INFO commandstats");
-    for count in ["cmdstat_get:calls=2,", "cmdstat_dbsize:calls=1,", "cmdstat_exec:calls=1,"] {
-        assert!(stats.contains(count), "{count} in {stats}");
-    }
+    assert_has(
+        &stats,
+        &["cmdstat_get:calls=2,", "cmdstat_dbsize:calls=1,", "cmdstat_exec:calls=1,"],
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Stored bytes keep their type: no verb or command turns a string into a list, or a list into a string.
 
-use crate::common::{Client, Place, Server, encode, run, slotcask};
+use crate::common::{Client, Place, Server, assert_has, encode, run, slotcask, stderr_of};
 
 const MARK: &[u8] = b"\xff\x00\x9c\x4e\xb1\x27\xd8\x63\x05\xea\x7b\xc2\x36\x91\x58\xaf";
 
@@ -40,8 +40,7 @@ fn strings_that_look_like_lists_stay_strings_and_lists_survive_an_export() {
     });
     run(&["--hex", "put", &db, "keys", &hex(b"put"), &hex(&list)], 0);
     let file = place.file("rows.tsv", &format!("{}\t{}\n", hex(b"load"), hex(&list)));
-    let loaded = slotcask(&["--hex", "load", &db, "keys", &file]).output().unwrap();
-    assert!(String::from_utf8_lossy(&loaded.stderr).contains("--stored"), "{loaded:?}");
+    assert_has(&stderr_of(&mut slotcask(&["--hex", "load", &db, "keys", &file])), &["--stored"]);
     assert_eq!(run(&["--hex", "get", &db, "keys", &hex(b"put")], 0).trim(), hex(&list));
     let scanned = run(&["--hex", "scan", &db, "keys", "--prefix", &hex(b"load")], 0);
     assert_eq!(scanned, format!("{}\t{}\n", hex(b"load"), hex(&list)));
@@ -109,8 +108,7 @@ fn an_escaped_string_of_an_earlier_export_gets_the_warning_too() {
     let row = format!("{}\t{}\n", hex(b"key"), hex(&[MARK, b"\0", MARK].concat()));
     let (db, file) = (place.db(), place.file("rows.tsv", &row));
     let load = ["--hex", "load", &db, "keys", &file, "--kind", "cask"];
-    let loaded = slotcask(&load).output().unwrap();
-    assert!(String::from_utf8_lossy(&loaded.stderr).contains("--stored"), "{loaded:?}");
+    assert_has(&stderr_of(&mut slotcask(&load)), &["--stored"]);
     run(&[&load[..], &["--stored"]].concat(), 0);
     assert_eq!(run(&["--hex", "get", &db, "keys", &hex(b"key")], 0).trim(), hex(MARK));
 }

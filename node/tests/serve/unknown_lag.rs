@@ -1,7 +1,8 @@
 //! A follower that cannot know how many records it lacks reports this, and is not promoted by default.
 
 use crate::common::{
-    Place, Server, json, leader_and_follower, run, slotcask, wait_for, wait_until,
+    Place, Server, assert_begins, assert_has, json, leader_and_follower, refusal, run, slotcask,
+    wait_for, wait_until,
 };
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
@@ -37,17 +38,13 @@ fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
     assert!(info.contains("master_link_status:down\r\n"), "{info}");
     assert!(!info.contains("slotcask_lag_records"), "{info}");
     assert!(follower.client().ask("ROLE").ends_with(" 'connecting' :-1]"));
-    let metrics = metrics(&mut follower);
-    assert!(metrics.contains("\nslotcask_replication_lag_records{shard=\"0\"} NaN\n"), "{metrics}");
+    assert_has(&metrics(&mut follower), &["\nslotcask_replication_lag_records{shard=\"0\"} NaN\n"]);
 
     let dry = json(&["promote", &address, "--dry-run"], 1);
     assert!(dry["missing"].is_null() && dry["loss"].is_string(), "{dry}");
-    let refused = slotcask(&["promote", &address]).output().unwrap();
-    let error = String::from_utf8(refused.stderr).unwrap();
-    assert_eq!(refused.status.code(), Some(1), "{error}");
+    let error = refusal(&mut slotcask(&["promote", &address]), 1);
     assert!(error.contains("is unknown") && error.contains("--accept-loss"), "{error}");
-    let refused = follower.client().ask("SLOTCASK PROMOTE");
-    assert!(refused.starts_with("-LOSS "), "{refused}");
+    assert_begins(&follower.client().ask("SLOTCASK PROMOTE"), "-LOSS ");
     run(&["promote", &address, "--accept-loss"], 0);
     assert_eq!(follower.client().ask("SET a 3"), "OK");
 }
@@ -61,8 +58,7 @@ fn a_follower_without_news_is_no_master_and_becomes_unready() {
     let options = ["--leader-addr", &replicate, "--metrics", "127.0.0.1:0", "--redis-cluster"];
     let mut follower = Server::start(&place.at("second"), &options);
     await_answer(follower.address, "DBSIZE", ":1");
-    let nodes = follower.client().ask("CLUSTER NODES");
-    assert!(nodes.contains("myself,slave") && nodes.contains("master,fail"), "{nodes}");
+    assert_has(&follower.client().ask("CLUSTER NODES"), &["myself,slave", "master,fail"]);
     assert!(follower.client().ask("SET a 2").starts_with("-READONLY "));
     let pages = pages_of(&mut follower);
     wait_until("the lag to count", || {
@@ -229,8 +225,7 @@ fn lag_grows_while_the_link_is_silent() {
     });
     assert_eq!(late["shards"][0]["reconnects"], status()["shards"][0]["reconnects"]);
     wait_until("the link to count as down", || status()["state"] == "connecting");
-    let info = follower.client().ask("INFO replication");
-    assert!(info.contains("master_link_status:down\r\n"), "{info}");
+    assert_has(&follower.client().ask("INFO replication"), &["master_link_status:down\r\n"]);
     let refused = run(&["promote", &address], 1);
     assert_eq!(refused, "", "the leader may go on behind the broken link");
 }

@@ -1,6 +1,6 @@
 //! Clients that receive changes: Redis keyspace notifications, and `slotcask watch` through a server.
 
-use crate::common::{Server, slotcask};
+use crate::common::{Server, refusal, slotcask};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
@@ -94,12 +94,8 @@ fn the_command_line_watches_through_the_port() {
         "delete\tuser:1\n"
     );
     // The server has the directory open, so the command must use its address.
-    let refused = slotcask(&["--wait", "0", "watch", &db, "keys"]).output().unwrap();
-    let said = String::from_utf8(refused.stderr).unwrap();
-    assert!(
-        refused.status.code() == Some(5) && said.contains("slotcask watch HOST:PORT"),
-        "{said}"
-    );
+    let said = refusal(&mut slotcask(&["--wait", "0", "watch", &db, "keys"]), 5);
+    assert!(said.contains("slotcask watch HOST:PORT"), "{said}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::gateway::post;
 use super::*;
-use crate::common::{json, run};
+use crate::common::{json, refusal, run, stderr_of};
 use slotcask_bolt::sample::{self, Bucket};
 use slotcask_etcd::wire::{Permission, Role, User};
 use std::collections::BTreeMap;
@@ -117,9 +117,8 @@ fn damaged_cut_and_foreign_files_leave_no_store() {
     let (file, dir) = (place.file("file", ""), place.db());
     for (bytes, code, reason) in cases {
         std::fs::write(&file, bytes).unwrap();
-        let output = slotcask(&["etcd", "restore", &file, &dir]).output().unwrap();
-        let text = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(code) && text.contains(reason), "{reason}: {text}");
+        let text = refusal(&mut slotcask(&["etcd", "restore", &file, &dir]), code);
+        assert!(text.contains(reason), "{reason}: {text}");
         assert_eq!(place.path("").read_dir().unwrap().count(), 1);
     }
 }
@@ -144,8 +143,7 @@ fn a_role_beyond_the_limits_is_named_and_can_be_left_out() {
     buckets.insert("authRoles", named([("wide", role)]));
     let (file, dir) = (place.file("file", ""), place.db());
     std::fs::write(&file, sample::file(4096, &buckets)).unwrap();
-    let output = slotcask(&["etcd", "restore", &file, &dir]).output().unwrap();
-    let text = String::from_utf8_lossy(&output.stderr);
+    let text = stderr_of(&mut slotcask(&["etcd", "restore", &file, &dir]));
     assert!(text.contains("role \"wide\"") && text.contains("--without-users"), "{text}");
     let copied = json(&["etcd", "restore", &file, &dir, "--without-users"], 0);
     assert_eq!(["keys", "leases", "users", "roles"].map(|it| &copied[it]), [2, 1, 0, 0]);

@@ -3,7 +3,7 @@
 use super::gateway::{post, read, send};
 use super::*;
 use crate::certificates::Files;
-use crate::common::run;
+use crate::common::{refusal, run};
 use serde_json::json;
 use slotcask_etcd::wire::{Member, MemberListRequest, MemberUpdateRequest, MembersResponse};
 use std::os::unix::fs::PermissionsExt;
@@ -49,9 +49,8 @@ fn a_certificate_for_one_address_does_not_open_another() {
         (format!("ftp://{taken}"), &[], "an IP address and port"),
     ] {
         let mut command = slotcask(&["serve", &place.db(), "--wait", "0", "--etcd", &list]);
-        let output = command.args(options).output().unwrap();
-        let text = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(2) && text.contains(expected), "{list}: {text}");
+        let text = refusal(command.args(options), 2);
+        assert!(text.contains(expected), "{list}: {text}");
     }
 }
 

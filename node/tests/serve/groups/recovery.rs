@@ -2,7 +2,7 @@
 
 use super::{A, B, Groups};
 use crate::addresses::free_address;
-use crate::common::{Server, json, run, slotcask, wait_for};
+use crate::common::{Server, assert_has, json, run, slotcask, stderr_of, wait_for};
 use serde_json::{Value, json};
 
 const MAPS: [&str; 3] = ["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"];
@@ -201,8 +201,7 @@ fn a_restored_group_does_not_replace_a_running_one() {
     assert_eq!(groups.ask(0, "SET a 1"), "OK");
     groups.restore_elsewhere();
     let recover = ["group", "recover", &groups.address(2), "--assign"];
-    let output = slotcask(&recover).output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stderr).contains("two clusters answer"), "{output:?}");
+    assert_has(&stderr_of(&mut slotcask(&recover)), &["two clusters answer"]);
     assert_eq!(groups.ask(0, "GET a"), "'1'");
 }
 
@@ -223,8 +222,10 @@ fn a_restored_group_does_not_displace_a_silent_one() {
     }
     groups.servers[1] = groups.start(1, &groups.dir(1));
     assert_eq!(groups.ask(1, "SET a new"), "OK");
-    let output = slotcask(&["group", "recover", &groups.address(2)]).output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stderr).contains("two clusters answer"), "{output:?}");
+    assert_has(
+        &stderr_of(&mut slotcask(&["group", "recover", &groups.address(2)])),
+        &["two clusters answer"],
+    );
     groups.await_answer(0, "GET a", &groups.moved(A, 1));
     assert_eq!(groups.ask(1, "GET a"), "'new'");
 }

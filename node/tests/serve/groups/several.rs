@@ -3,7 +3,7 @@
 use super::{A, B, Groups};
 use crate::addresses::free_address;
 use crate::clusters::Trio;
-use crate::common::{Server, json, run, serve, slotcask, wait_until};
+use crate::common::{Server, assert_has, json, run, serve, slotcask, stderr_of, wait_until};
 
 #[test]
 fn each_way_to_a_key_of_another_group_is_refused() {
@@ -64,8 +64,7 @@ fn health_shows_all_groups_their_users_and_their_silence() {
     assert_eq!(report["groups"][1]["members"][0]["clients"], groups.address(1));
     assert_eq!(groups.ask(1, "ACL SETUSER app on >secret +@all allkeys"), "OK");
     groups.await_problems(0, &["group_users"]);
-    let text = run(&["health", &groups.address(0)], 1);
-    assert!(text.contains("has other users") && text.contains("HASH SLOTS"), "{text}");
+    assert_has(&run(&["health", &groups.address(0)], 1), &["has other users", "HASH SLOTS"]);
     assert_eq!(groups.ask(0, "ACL SETUSER app on >secret +@all allkeys"), "OK");
     groups.await_problems(0, &[]);
     groups.stop(1);
@@ -91,11 +90,9 @@ fn health_reports_groups_that_announce_one_address() {
 fn only_an_empty_group_can_be_added() {
     let groups = Groups::apart(2);
     assert_eq!([groups.ask(0, "SET a 1"), groups.ask(1, "SET a 2")], ["OK", "OK"]);
-    let output =
-        slotcask(&["group", "add", &groups.address(0), &groups.address(1)]).output().unwrap();
-    assert!(
-        String::from_utf8_lossy(&output.stderr).contains("only a group without keys"),
-        "{output:?}"
+    assert_has(
+        &stderr_of(&mut slotcask(&["group", "add", &groups.address(0), &groups.address(1)])),
+        &["only a group without keys"],
     );
     assert_eq!([groups.ask(1, "GET a"), groups.ask(1, "DEL a")], ["'2'", ":1"]);
     groups.add(1);

@@ -3,7 +3,7 @@
 use super::{A, Groups};
 use crate::addresses::free_address;
 use crate::clusters::Trio;
-use crate::common::{FOUND_AT_ONCE, Server, run, slotcask, wait_until};
+use crate::common::{FOUND_AT_ONCE, Server, assert_begins, run, slotcask, wait_until};
 use crate::pages::get;
 
 /// No test lasts until such a group has listened.
@@ -98,8 +98,7 @@ fn a_group_that_is_started_to_join_owns_nothing() {
     groups.servers[1] = groups.start_with(1, &groups.dir(1), &options);
     assert!(get(&page, "/readyz").contains("owns no hash slots"));
     for line in ["SET a 1", "GET a", "KEYS *", "CLUSTER SLOTS"] {
-        let answer = groups.ask(1, line);
-        assert!(answer.starts_with("-CLUSTERDOWN the group has --redis-cluster-join"), "{answer}");
+        assert_begins(&groups.ask(1, line), "-CLUSTERDOWN the group has --redis-cluster-join");
     }
     assert_eq!(groups.await_problems(1, &["group_unconfirmed"])["verdict"], "failing");
     let (first, new) = (groups.address(0), groups.address(1));

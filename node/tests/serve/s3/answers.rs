@@ -1,6 +1,7 @@
 //! Services that are silent, slow, or answer with something else than was asked.
 
 use super::*;
+use crate::common::refusal;
 use std::time::Duration;
 
 #[test]
@@ -150,7 +151,7 @@ fn a_denied_read_soon_ends_a_listing() {
         false if number < 14 => refusal(403, "AccessDenied", "Access Denied"),
         false => usual(head),
     });
-    let message = crate::archives::refusal(&mut service.command(&["archive", "list", URL]), 6);
+    let message = refusal(&mut service.command(&["archive", "list", URL]), 6);
     assert!(message.contains("AccessDenied") && message.contains("credentials"), "{message}");
 }
 
@@ -173,5 +174,5 @@ fn a_backup_outlasts_a_denial() {
             None => response(200, "<ListBucketResult></ListBucketResult>"),
         }
     });
-    crate::archives::refusal(&mut service.command(&["backup", &place.db(), URL]), 0);
+    refusal(&mut service.command(&["backup", &place.db(), URL]), 0);
 }

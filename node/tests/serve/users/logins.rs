@@ -1,7 +1,7 @@
 //! Passwords, the rotation of the secret, the way back after a lockout, and the file of users.
 
 use super::{Port, log_in};
-use crate::common::{Place, Server, run, serve, slotcask, wait_until};
+use crate::common::{Place, Server, run, serve, slotcask, stderr_of, wait_until};
 use crate::replicated::lead;
 use std::io::Read;
 use std::process::Stdio;
@@ -106,9 +106,7 @@ fn an_operator_recovers_from_a_lockout_and_verbs_log_in_as_users() {
     run(&["status", &address, "--secret-file", &secret], 2);
     run(&["status", &address, "--user", "ops", "--secret-file", &word], 0);
     for verb in [&["backup", &address, "name"][..], &["watch", &address, "keys"]] {
-        let output =
-            slotcask(verb).args(["--user", "ops", "--secret-file", &word]).output().unwrap();
-        let error = String::from_utf8_lossy(&output.stderr);
+        let error = stderr_of(slotcask(verb).args(["--user", "ops", "--secret-file", &word]));
         assert!(error.contains("User ops has no permissions"), "{error}");
     }
     drop(server);
