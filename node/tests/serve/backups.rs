@@ -80,9 +80,7 @@ fn a_served_store_is_backed_up_by_name_and_restored() {
     let server = Server::start(&place.at("db"), &["--backups", &place.at("backups")]);
     let address = server.address.to_string();
     let mut client = server.client();
-    for number in 0..500 {
-        assert_eq!(client.ask(&format!("SET k{number} {number}")), "OK");
-    }
+    client.all_ok((0..500).map(|number| format!("SET k{number} {number}")));
     let made = json(&["backup", &address, "monday"], 0);
     let to = place.path("backups/monday");
     assert_eq!(made["to"], to.to_str().unwrap());

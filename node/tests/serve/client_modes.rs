@@ -15,22 +15,18 @@ fn a_pause_of_writes_stops_what_may_write() {
     let (server, mut admin) = Server::with_client(&[]);
     assert_eq!(admin.ask("SET a 1"), "OK");
     let mut queued = server.client();
-    for command in ["MULTI", "GET a", "INCR a"] {
-        queued.ask(command);
-    }
+    queued.ask_each(&["MULTI", "GET a", "INCR a"]);
     assert_eq!(admin.ask("CLIENT PAUSE 3600000 WRITE"), "OK");
     // A shorter pause changes nothing.
     assert_eq!(admin.ask("CLIENT PAUSE 1 WRITE"), "OK");
     let refused = "-ERR wrong number of arguments for 'set' command";
-    for (command, answer) in [
+    admin.check(&[
         ("GET a", "'1'"),
         ("PING", "PONG"),
         ("EVAL_RO return~1 0", ":1"),
         ("EVAL #!lua~flags=no-writes\nreturn~2 0", ":2"),
         ("SET a", refused),
-    ] {
-        assert_eq!(admin.ask(command), answer, "{command}");
-    }
+    ]);
     let commands = ["SET b 1", "PUBLISH c x", "EVAL return~1 0"];
     let mut clients = commands.map(|command| {
         let mut client = server.client();
@@ -63,9 +59,7 @@ fn a_pause_of_all_commands_ends_by_itself() {
 fn a_pause_within_a_transaction_begins_at_its_end() {
     let server = Server::fresh(&[]);
     let (mut admin, mut client) = (server.client(), server.client());
-    for command in ["MULTI", "SET a 1", "CLIENT PAUSE 3600000 WRITE", "SET b 2"] {
-        admin.ask(command);
-    }
+    admin.ask_each(&["MULTI", "SET a 1", "CLIENT PAUSE 3600000 WRITE", "SET b 2"]);
     assert_eq!(admin.ask("EXEC"), "[OK OK OK]");
     client.send("INCR a");
     await_blocked(&mut admin, 1);
@@ -89,9 +83,7 @@ fn a_transaction_that_pauses_all_commands_ends_and_so_does_its_client() {
     await_blocked(&mut admin, 1);
     assert_eq!(admin.ask("CLIENT UNPAUSE"), "OK");
     assert_eq!(client.text(), ":2");
-    for command in ["MULTI", "CLIENT PAUSE 3600000", "CLIENT UNPAUSE"] {
-        admin.ask(command);
-    }
+    admin.ask_each(&["MULTI", "CLIENT PAUSE 3600000", "CLIENT UNPAUSE"]);
     assert_eq!(admin.ask("EXEC"), "[OK OK]");
     assert_eq!(client.ask("GET a"), "'2'");
 }
@@ -161,14 +153,10 @@ fn modes_show_in_the_list_of_clients_until_a_reset() {
 fn slow_commands_are_kept_with_their_arguments() {
     let (_server, mut client) = Server::with_client(&[]);
     let settings = "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 4";
-    for command in [settings, "SLOWLOG RESET", "CLIENT SETNAME tester"] {
-        assert_eq!(client.ask(command), "OK");
-    }
+    client.all_ok([settings, "SLOWLOG RESET", "CLIENT SETNAME tester"]);
     let long = "x".repeat(130);
     client.ask("AUTH secret");
-    for command in ["MULTI", "GET b", "DBSIZE", "EXEC"] {
-        client.ask(command);
-    }
+    client.ask_each(&["MULTI", "GET b", "DBSIZE", "EXEC"]);
     client.ask("CONFIG SET slowlog-log-slower-than -1");
     // Each command of the transaction is logged once, although it ran twice. EXEC is not logged.
     let entries = client.ask("SLOWLOG GET");

@@ -140,11 +140,14 @@ fn published_messages_reach_all_members() {
     }
     let mut client = trio.client((trio.leader(0) + 1) % 3);
     assert_eq!(client.ask("PUBLISH news plain"), ":1");
-    for command in
-        ["MULTI", "PUBLISH news discarded", "DISCARD", "MULTI", "PUBLISH news queued", "EXEC"]
-    {
-        client.ask(command);
-    }
+    client.ask_each(&[
+        "MULTI",
+        "PUBLISH news discarded",
+        "DISCARD",
+        "MULTI",
+        "PUBLISH news queued",
+        "EXEC",
+    ]);
     client.ask("EVAL return~redis.call('publish','news','script') 0");
     assert_eq!(client.ask("SET soon 1 PX 200"), "OK");
     for subscriber in &mut subscribers {

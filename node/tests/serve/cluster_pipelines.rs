@@ -122,9 +122,7 @@ fn an_exec_that_must_wait_for_earlier_batches_keeps_its_watch() {
     on_distant_leader(|number, mut client| {
         let step = |step| {
             assert_eq!(client.ask(&format!("WATCH key-{number}-{step}")), "OK");
-            for command in ["MULTI", "DBSIZE", &format!("SET key-{number}-{step} 1")] {
-                client.ask(command);
-            }
+            client.ask_each(&["MULTI", "DBSIZE", &format!("SET key-{number}-{step} 1")]);
             assert_ne!(client.ask("EXEC"), "nil");
         };
         (0..5).map(step).collect()

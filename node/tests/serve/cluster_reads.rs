@@ -7,12 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 const FOREVER: &str = "while~true~do~end";
 
-/// Sends commands in one write, and returns their answers.
-fn pipeline(client: &mut Client, commands: &[&str]) -> Vec<String> {
-    client.raw(&commands.iter().flat_map(|command| encode_line(command)).collect::<Vec<_>>());
-    commands.iter().map(|_| client.text()).collect()
-}
-
 fn kill_script(trio: &Trio, running: &mut Client) {
     let mut killer = trio.client(0);
     wait_until("a running script", || killer.ask("SCRIPT KILL") == "OK");
@@ -30,8 +24,8 @@ fn long_scripts_delay_no_reader_and_long_reads_no_writer() {
     for at in 0..3 {
         let reads = ["GET key", "KEYS *", "DBSIZE", "RANDOMKEY", "MULTI", "EXISTS key", "EXEC"];
         let expected = ["'old'", "['key']", ":1", "'key'", "OK", "QUEUED", "[:1]"];
-        assert_eq!(pipeline(&mut trio.client(at), &reads), expected);
-        let on_leader = pipeline(&mut trio.client(at), &["SCAN 0", &by_sha]);
+        assert_eq!(trio.client(at).pipeline(&reads), expected);
+        let on_leader = trio.client(at).pipeline(&["SCAN 0", &by_sha]);
         assert_eq!(on_leader, ["['0' ['key']]", "'old'"]);
     }
     kill_script(&trio, &mut long);
@@ -39,7 +33,7 @@ fn long_scripts_delay_no_reader_and_long_reads_no_writer() {
     for at in 0..3 {
         let commands = ["SET key 1", "KEYS *", "INCR key", "GET key", "KEYS no*", "TTL key"];
         let expected = ["OK", "['key']", ":2", "'2'", "[]", ":-1"];
-        assert_eq!(pipeline(&mut trio.client(at), &commands), expected);
+        assert_eq!(trio.client(at).pipeline(&commands), expected);
     }
     kill_script(&trio, &mut long);
 }
@@ -55,7 +49,7 @@ fn reads_see_transactions_whole_and_no_expired_value() {
             let (mut reader, stop) = (trio.client(at), &stop);
             scope.spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
-                    let answers = pipeline(&mut reader, &["GET a", "GET b", "MGET a b", "DBSIZE"]);
+                    let answers = reader.pipeline(&["GET a", "GET b", "MGET a b", "DBSIZE"]);
                     let words = answers[..3].iter().flat_map(|answer| answer.split('\''));
                     let seen: Vec<u64> = words.filter_map(|word| word.parse().ok()).collect();
                     assert!(seen.len() == 4 && seen.is_sorted(), "{answers:?}");
@@ -65,7 +59,7 @@ fn reads_see_transactions_whole_and_no_expired_value() {
         }
         for value in 1..30 {
             let set = format!("MSET a {value} b {value}");
-            let answers = pipeline(&mut writer, &["MULTI", "FLUSHALL", &set, "EXEC"]);
+            let answers = writer.pipeline(&["MULTI", "FLUSHALL", &set, "EXEC"]);
             assert_eq!(answers[3], "[OK OK]");
             assert_eq!(trio.client(value % 3).ask("GET b"), format!("'{value}'"));
         }
@@ -89,7 +83,7 @@ fn a_member_that_lags_passes_reads_to_the_leader() {
     assert_eq!(client.ask("SET key old"), "OK");
     trio.relays.as_ref().unwrap().set(Link::Cut, |_, to| to == behind);
     assert_eq!(trio.client(leader).ask("SET key new"), "OK");
-    assert_eq!(pipeline(&mut client, &["GET key", "KEYS *"]), ["'new'", "['key']"]);
+    assert_eq!(client.pipeline(&["GET key", "KEYS *"]), ["'new'", "['key']"]);
 }
 
 #[test]

@@ -5,9 +5,7 @@ use crate::common::Server;
 #[test]
 fn commands_on_values_that_are_not_in_memory() {
     let (_server, mut client) = Server::with_client(&["--value-cache", "0"]);
-    for number in 0..200 {
-        assert_eq!(client.ask(&format!("SET key{number} {number}")), "OK");
-    }
+    client.all_ok((0..200).map(|number| format!("SET key{number} {number}")));
     let before = client.ask("INFO stats");
     for number in 0..200 {
         for (command, answer) in [

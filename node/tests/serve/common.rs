@@ -296,6 +296,42 @@ impl Client {
     pub fn text(&mut self) -> String {
         self.receive().unwrap_or_default()
     }
+
+    /// Sends commands one by one, and ignores their answers.
+    #[track_caller]
+    pub fn ask_each(&mut self, commands: &[&str]) {
+        for command in commands {
+            self.ask(command);
+        }
+    }
+
+    /// Sends commands one by one, and compares their answers.
+    #[track_caller]
+    pub fn check(&mut self, commands: &[(&str, &str)]) {
+        for (command, expected) in commands {
+            assert_eq!(self.ask(command), *expected, "{command}");
+        }
+    }
+
+    /// Sends commands one by one, and asserts that each answer is `OK`.
+    #[track_caller]
+    pub fn all_ok(&mut self, commands: impl IntoIterator<Item: AsRef<str>>) {
+        for command in commands {
+            assert_eq!(self.ask(command.as_ref()), "OK", "{:.100}", command.as_ref());
+        }
+    }
+
+    /// Sends commands in one write, and returns their answers.
+    pub fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
+        self.raw(&commands.iter().flat_map(|it| encode_line(it.as_ref())).collect::<Vec<_>>());
+        commands.iter().map(|_| self.text()).collect()
+    }
+
+    /// Sends commands that are separated by commas, and joins their answers.
+    #[track_caller]
+    pub fn ask_list(&mut self, commands: &str) -> String {
+        commands.split(',').map(|command| self.ask(command)).collect::<Vec<_>>().join(" ")
+    }
 }
 
 /// Parses an answer into text: `OK`, `-ERR ..`, `:1`, `'bytes'`, `nil`, `[a b]`, `{a b}`, `>[a b]` for a push. Does not

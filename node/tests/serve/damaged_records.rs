@@ -37,9 +37,7 @@ fn they_cost_nothing_but_themselves() {
     let mut command = serve(&place.db(), &["--value-cache", "0"]);
     let mut server = Server::of(command.stderr(Stdio::piped()));
     let mut client = server.client();
-    for number in 10..30 {
-        assert_eq!(client.ask(&format!("SET key{number} value{number}")), "OK");
-    }
+    client.all_ok((10..30).map(|number| format!("SET key{number} value{number}")));
     damage(&place.db(), b"value13");
     damage(&place.db(), b"key17value17");
     for _ in 0..2 {
@@ -71,9 +69,7 @@ fn backups_and_copies_fail_only_while_the_damaged_record_is_live() {
     let options = ["--value-cache", "0", "--backups", &place.at("backups")];
     let (server, replicate) = lead(&place.db(), "127.0.0.1:0", &options);
     let (mut client, address) = (server.client(), server.address.to_string());
-    for number in 10..30 {
-        assert_eq!(client.ask(&format!("SET key{number} value{number} EX 9000")), "OK");
-    }
+    client.all_ok((10..30).map(|number| format!("SET key{number} value{number} EX 9000")));
     // A backup moves the records out of the log.
     run(&["backup", &address, "whole"], 0);
     damage(&place.db(), b"value13");

@@ -132,9 +132,7 @@ fn only_events_that_are_heard_and_not_implied_are_written() {
     let mut client = server.client();
     assert_eq!(client.ask("INCR unheard"), ":1");
     let mut subscriber = subscribe(&server, "KA");
-    for command in ["SET a 1 NX", "MSET b 1", "SET c 1 EX 100 GET", "DEL a"] {
-        client.ask(command);
-    }
+    client.ask_each(&["SET a 1 NX", "MSET b 1", "SET c 1 EX 100 GET", "DEL a"]);
     for event in ["0:a set", "0:b set", "0:c set", "0:c expire", "0:a del"] {
         expect(&mut subscriber, event);
     }

@@ -99,7 +99,7 @@ fn only_the_writes_after_the_flush_remain() {
         drop((client, server));
         let server = Server::start(&place.db(), &[]);
         let mut client = server.client();
-        for (command, expected) in [
+        client.check(&[
             ("DBSIZE", ":3"),
             ("MGET a b c early", "['1' '2' nil nil]"),
             ("TTL a", ":-1"),
@@ -107,9 +107,7 @@ fn only_the_writes_after_the_flush_remain() {
             ("LRANGE long 0 -1", "['x']"),
             ("SELECT 1", "OK"),
             ("DBSIZE", ":0"),
-        ] {
-            assert_eq!(client.ask(command), expected, "{command}");
-        }
+        ]);
         drop((client, server));
         run(&["check", &place.db()], 0);
     }

@@ -15,10 +15,6 @@ fn log(lines: &str) -> Vec<u8> {
         .collect()
 }
 
-fn ask(mut client: Client, lines: &str) -> String {
-    lines.split(',').map(|line| client.ask(line)).collect::<Vec<_>>().join(" ")
-}
-
 fn words<'a>(from: &'a str, to: &'a str, options: &'a str) -> Vec<&'a str> {
     ["redis", "import", from, to].into_iter().chain(options.split(' ')).collect()
 }
@@ -62,10 +58,10 @@ fn a_dry_run_lists_all_that_an_import_can_skip() {
 
     let skipped = json(&words(&file, &to, "--flush --skip-unsupported --renumber 20=3"), 0);
     assert_eq!(skipped["sample"][3]["reason"], "it has no place: database 20 gets its number");
-    assert_eq!(ask(server.client(), "KEYS *,SELECT 3,KEYS *"), "['a'] OK ['c']");
+    assert_eq!(server.client().ask_list("KEYS *,SELECT 3,KEYS *"), "['a'] OK ['c']");
     let options = "--flush --match ? --match a* --skip arr --database 0,3 --renumber 0=3,3=0";
     assert_eq!(json(&words(&file, &to, options), 0)["excluded"], 4);
-    assert_eq!(ask(server.client(), "KEYS *,SELECT 3,KEYS *"), "['b'] OK ['a']");
+    assert_eq!(server.client().ask_list("KEYS *,SELECT 3,KEYS *"), "['b'] OK ['a']");
     assert!(complaint(&words(&file, &to, "--renumber 1=3,2=3"), 2).contains("repeats"));
 }
 
@@ -84,7 +80,7 @@ fn a_log_decides_which_keys_have_expired() {
     let import = |from, code| {
         let text = complaint(&words(&place.at(from), &to, "--flush"), code);
         assert_eq!(
-            ask(server.client(), "MGET k gone late,TTL k,PEXPIRETIME late"),
+            server.client().ask_list("MGET k gone late,TTL k,PEXPIRETIME late"),
             "['2' nil '2'] :-1 :4000000000000"
         );
         text
@@ -131,7 +127,7 @@ fn a_write_across_the_selection_is_exact_or_refused() {
     );
     json(&words(&file, &to, "--skip x* --database 0,1 --renumber 1=2"), 0);
     assert_eq!(
-        ask(server.client(), "DBSIZE,LRANGE l 0 -1,SMEMBERS s,SELECT 2,KEYS *"),
+        server.client().ask_list("DBSIZE,LRANGE l 0 -1,SMEMBERS s,SELECT 2,KEYS *"),
         ":2 ['2' '3'] ['2'] OK ['b']"
     );
     for line in [
@@ -150,7 +146,7 @@ fn a_write_across_the_selection_is_exact_or_refused() {
             json(&words(&file, &to, "--flush --skip x* --skip-unsupported"), 0)["unsupported"],
             3
         );
-        assert_eq!(ask(server.client(), "EXISTS l a,GET b"), ":0 '7'", "{line}");
+        assert_eq!(server.client().ask_list("EXISTS l a,GET b"), ":0 '7'", "{line}");
     }
     write("FLUSHDB,SET a 1");
     for choice in ["--flush --match typo", "--flush --database 5"] {
@@ -181,7 +177,7 @@ fn fields_keep_or_lose_their_times() {
     json(&words(&file, &to, "--flush"), 0);
     assert!(complaint(&words(&file, &to, drops), 2).contains("expired fields would return"));
     assert_eq!(
-        ask(server.client(), "HGET i a,HPEXPIRETIME i FIELDS 3 a b c"),
+        server.client().ask_list("HGET i a,HPEXPIRETIME i FIELDS 3 a b c"),
         "'3' [:4000000000000 :-2 :-2]"
     );
     let dump =
@@ -289,7 +285,7 @@ fn a_failed_load_of_a_base_leaves_the_original_times() {
 fn imports_that_share_a_target_touch_only_their_own_keys() {
     let ((place, server, _), other) = (target(), Place::new());
     let Some((one, two)) = Redis::start(&place).zip(Redis::start(&other)) else { return };
-    ask(server.client(), "MSET kept 1 counter 7,SADD set x");
+    server.client().ask_list("MSET kept 1 counter 7,SADD set x");
     ask(Client::to(one.address), "SET early 1");
     ask(Client::to(two.address), "SET second 2 PXAT 4000000000000");
     let imports = [&one, &two].map(|it| following_with(it, &server, "--merge"));
@@ -304,7 +300,7 @@ fn imports_that_share_a_target_touch_only_their_own_keys() {
         assert!(import.ended().success(), "{:?}", notices.collect::<Vec<_>>());
     }
     assert_eq!(
-        ask(server.client(), "MGET early late kept counter,SCARD set,PEXPIRETIME second"),
+        server.client().ask_list("MGET early late kept counter,SCARD set,PEXPIRETIME second"),
         "[nil nil '1' '1'] :1 :4000000000000"
     );
     // The source comes back empty, and offers only a full resynchronization.
@@ -319,9 +315,7 @@ fn imports_that_share_a_target_touch_only_their_own_keys() {
 #[test]
 fn the_server_runs_the_writes_that_have_no_translation() {
     let (_place, server, _) = target();
-    ask(
-        server.client(),
-        "MSET a s b U c A,ZADD z 5 m 6 n,SADD s m,GEOADD g 13.36 38.11 a 15.08 37.5 b 15.9 39 c,XADD x 1 a b,XGROUP CREATE x g 0",
+    server.client().ask_list("MSET a s b U c A,ZADD z 5 m 6 n,SADD s m,GEOADD g 13.36 38.11 a 15.08 37.5 b 15.9 39 c,XADD x 1 a b,XGROUP CREATE x g 0",
     );
     for (lines, expected) in [
         ("BITOP ONE d a b c,GET d,BITOP ANDOR d a b c,GET d", ":1 '&' :1 'Q'"),
@@ -336,6 +330,6 @@ fn the_server_runs_the_writes_that_have_no_translation() {
             ":0 :1 ['1-0']",
         ),
     ] {
-        assert_eq!(ask(server.client(), lines), expected, "{lines}");
+        assert_eq!(server.client().ask_list(lines), expected, "{lines}");
     }
 }

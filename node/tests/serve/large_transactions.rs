@@ -1,6 +1,6 @@
 //! A transaction of short commands passes although the values that it changes exceed a batch of the log.
 
-use crate::common::{Client, Place, Server, encode_line, run};
+use crate::common::{Client, Place, Server, run};
 use crate::power_cuts::{Running, open};
 use crate::replicated::{await_answer, follow, lead};
 use slotcask::Store;
@@ -16,14 +16,9 @@ fn each(count: usize, templates: &[&str]) -> Vec<String> {
     (0..count).flat_map(of).collect()
 }
 
-fn pipeline(client: &mut Client, commands: &[String]) -> Vec<String> {
-    client.raw(&commands.iter().flat_map(|it| encode_line(it)).collect::<Vec<_>>());
-    commands.iter().map(|_| client.text()).collect()
-}
-
 fn transaction(client: &mut Client, commands: &[String]) -> String {
     assert_eq!(client.ask("MULTI"), "OK");
-    assert!(pipeline(client, commands).iter().all(|answer| answer == "QUEUED"));
+    assert!(client.pipeline(commands).iter().all(|answer| answer == "QUEUED"));
     client.ask("EXEC")
 }
 
@@ -91,16 +86,16 @@ fn values_of_all_types_end_as_without_a_transaction() {
     let (fill, change) = (each(COUNT, &fill.each_ref().map(String::as_str)), each(COUNT, &change));
     for db in ["SELECT 0", "SELECT 1"] {
         client.ask(db);
-        pipeline(&mut client, &fill);
+        client.pipeline(&fill);
     }
     let mut plain = server.client();
     // The second transaction changes values that the first has left in parts.
     for _ in 0..2 {
-        let expected = format!("[{}]", pipeline(&mut plain, &change).join(" "));
+        let expected = format!("[{}]", plain.pipeline(&change).join(" "));
         assert_eq!(transaction(&mut client, &change), expected);
-        assert!(pipeline(&mut client, &reads) == pipeline(&mut plain, &reads));
+        assert!(client.pipeline(&reads) == plain.pipeline(&reads));
     }
-    let expected = pipeline(&mut plain, &reads);
+    let expected = plain.pipeline(&reads);
     client.ask("SELECT 0");
     assert_eq!(client.ask("SET end 1"), "OK");
     await_answer(follower.address, "GET end", "'1'");
@@ -108,7 +103,7 @@ fn values_of_all_types_end_as_without_a_transaction() {
     let mut server = Server::start(&place.db(), &[]);
     for mut client in [server.client(), follower.client()] {
         client.ask("SELECT 1");
-        assert!(pipeline(&mut client, &reads) == expected);
+        assert!(client.pipeline(&reads) == expected);
     }
     server.terminate();
     run(&["check", &place.db()], 0);

@@ -14,10 +14,13 @@ fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
     let place = Place::new();
     let mut server = Server::start(&place.db(), &[]);
     let mut client = server.client();
-    for command in ["SET text a", "RPUSH old b c", "EXPIRE old 1000", "LPUSH old a", "RENAME old l"]
-    {
-        client.ask(command);
-    }
+    client.ask_each(&[
+        "SET text a",
+        "RPUSH old b c",
+        "EXPIRE old 1000",
+        "LPUSH old a",
+        "RENAME old l",
+    ]);
     server.kill();
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
@@ -63,9 +66,7 @@ fn waiters_get_items_in_the_order_of_their_arrival() {
     assert_eq!(items, ["['l' 'a']", "['l' 'b']"]);
     assert_eq!(second.receive().unwrap(), ":1");
     assert_eq!(first.ask("BRPOP none 0.01"), "nil");
-    for command in ["MULTI", "BLPOP none 0"] {
-        first.ask(command);
-    }
+    first.ask_each(&["MULTI", "BLPOP none 0"]);
     assert_eq!(first.ask("EXEC"), "[nil]");
 }
 

@@ -62,9 +62,7 @@ fn writers_of_a_locked_key_wait_without_a_thread_and_all_others_go_on() {
         waiting = send_waiting(&server, client, &["RPUSH k later"; 70]);
         // These need a lock of all keys, and of the locked one.
         waiting.extend(send_waiting(&server, client, &["BLPOP k 0", "SWAPDB 1 2"]));
-        for (command, answer) in [("LLEN k", ":1"), ("SET a 1", "OK"), ("INCR a", ":2")] {
-            assert_eq!(client.ask(command), answer);
-        }
+        client.check(&[("LLEN k", ":1"), ("SET a 1", "OK"), ("INCR a", ":2")]);
     });
     assert_eq!(answer, ":2");
     let answers: Vec<_> = waiting.iter_mut().map(Client::text).collect();

@@ -10,7 +10,7 @@ fn messages_reach_channels_patterns_and_shard_channels() {
     assert_eq!(one.ask("SSUBSCRIBE news"), "['ssubscribe' 'news' :1]");
     assert_eq!(all.ask("PSUBSCRIBE n*"), "['psubscribe' 'n*' :1]");
     assert_eq!(all.ask("SUBSCRIBE news"), "['subscribe' 'news' :2]");
-    for (command, answer) in [
+    publisher.check(&[
         ("PUBLISH news first", ":3"),
         ("SPUBLISH news second", ":1"),
         ("PUBLISH other nothing", ":0"),
@@ -22,9 +22,7 @@ fn messages_reach_channels_patterns_and_shard_channels() {
         ("PUBSUB SHARDNUMSUB news", "['news' :1]"),
         ("PUBSUB NUMPAT", ":1"),
         ("PUBLISH news", "-ERR wrong number of arguments for 'publish' command"),
-    ] {
-        assert_eq!(publisher.ask(command), answer, "{command}");
-    }
+    ]);
     let expect = |client: &mut Client, messages: &[&str]| {
         messages.iter().for_each(|message| assert_eq!(client.text(), *message));
     };

@@ -185,9 +185,7 @@ fn the_target_gets_pings_while_the_source_is_quiet() {
     let mut wait_for_ping = || {
         wait_until("a ping", || client.ask("CLIENT LIST").contains("cmd=ping"));
     };
-    for line in ["SET key 1 PXAT 4000000000000", "CONFIG SET repl-diskless-sync-delay 1000"] {
-        assert_eq!(source.ask(line), "OK");
-    }
+    source.all_ok(["SET key 1 PXAT 4000000000000", "CONFIG SET repl-diskless-sync-delay 1000"]);
     let [from, to] = [redis.address, server.address].map(|address| address.to_string());
     let mut command = slotcask(&["redis", "import", &from, &to, "--follow"]);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
@@ -285,9 +283,7 @@ fn a_cut_over_fails_after_a_restart_unless_the_source_continues_its_stream() {
     let (silent, mut source) =
         (TcpListener::bind("127.0.0.1:0").unwrap(), Client::to(redis.address));
     let demote = format!("REPLICAOF 127.0.0.1 {}", silent.local_addr().unwrap().port());
-    for line in [&demote, "REPLICAOF NO ONE", "SET promoted 1"] {
-        assert_eq!(source.ask(line), "OK");
-    }
+    source.all_ok([&demote, "REPLICAOF NO ONE", "SET promoted 1"]);
     import.signal("INT");
     assert!(import.ended().success(), "{}", notices.collect::<String>());
     assert_eq!(server.client().ask("GET promoted"), "'1'");
@@ -422,9 +418,7 @@ fn an_import_names_the_writes_that_it_lacks() {
             code,
         )
     };
-    for command in ["MSET a old b old", "SAVE", "CONFIG SET appendfsync always"] {
-        assert_eq!(client.ask(command), "OK");
-    }
+    client.all_ok(["MSET a old b old", "SAVE", "CONFIG SET appendfsync always"]);
     assert!(!import("redis/dump.rdb", 0).contains("warning"));
     assert_eq!(client.ask("CONFIG SET appendonly yes"), "OK");
     let base = "redis/appendonlydir/appendonly.aof.1.base.rdb";

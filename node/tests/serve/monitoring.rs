@@ -32,7 +32,7 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
     assert!(watcher.ask("MONITOR").starts_with("-NOAUTH"));
     watcher.ask("AUTH hidden");
     let mut watcher = monitor(watcher);
-    for command in [
+    client.ask_each(&[
         "GET refused",
         "AUTH hidden",
         "HELLO 2 AUTH default hidden",
@@ -47,9 +47,7 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
         SLOW,
         "SELECT 2",
         "BLPOP list 0.01",
-    ] {
-        client.ask(command);
-    }
+    ]);
     let expected = [
         "[0 client] AUTH (redacted)",
         "[0 client] HELLO 2 AUTH (redacted) (redacted)",
@@ -114,9 +112,7 @@ fn latency_counts_calls_and_records_spikes() {
     );
     assert!(client.ask("LATENCY GRAPH command").starts_with("-ERR No samples"));
 
-    for command in ["GET a", "GET", "EVAL redis.call('get','a')~redis.call('get','b') 0"] {
-        client.ask(command);
-    }
+    client.ask_each(&["GET a", "GET", "EVAL redis.call('get','a')~redis.call('get','b') 0"]);
     let histogram = client.ask("LATENCY HISTOGRAM GET nonsense set");
     assert!(
         histogram.starts_with("['get' ['calls' :3 'histogram_usec' [:")

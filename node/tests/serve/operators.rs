@@ -22,9 +22,7 @@ fn the_server_reports_its_directory_and_memory() {
     let mut client = server.client();
     assert_eq!(client.ask("CONFIG GET dir"), format!("['dir' '{}']", place.db()));
     assert!(client.ask("CONFIG SET dir other").starts_with("-ERR CONFIG SET failed"));
-    for line in ["MSET a 1 b 2", "SELECT 3", "SET a 1"] {
-        assert_eq!(client.ask(line), "OK");
-    }
+    client.all_ok(["MSET a 1 b 2", "SELECT 3", "SET a 1"]);
     let stats = client.ask("MEMORY STATS");
     assert!(stats.contains("'keys.count' :3 ") && !stats.contains("allocated' :0"), "{stats}");
 }

@@ -71,9 +71,7 @@ fn clients_that_listen_are_listed_by_type() {
 #[test]
 fn commands_are_counted_by_their_names() {
     let (_server, mut client) = Server::with_client(&[]);
-    for command in ["SET a x", "GET a", "GET b", "GET", "INCR a"] {
-        client.ask(command);
-    }
+    client.ask_each(&["SET a x", "GET a", "GET b", "GET", "INCR a"]);
     assert!(!client.ask("INFO").contains("cmdstat_"));
     let stats = client.ask("INFO commandstats");
     let line = |name: &str| {

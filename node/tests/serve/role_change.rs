@@ -14,9 +14,7 @@ fn a_client_of_a_follower_stays_when_it_is_promoted() {
     let mut client = follower.client();
     assert!(client.ask("SET a 2").starts_with("-READONLY "));
     // A follower allows reads in transactions, and refuses writes as soon as they are queued.
-    for (command, answer) in [("MULTI", "OK"), ("GET a", "QUEUED"), ("EXEC", "['1']")] {
-        assert_eq!(client.ask(command), answer);
-    }
+    client.check(&[("MULTI", "OK"), ("GET a", "QUEUED"), ("EXEC", "['1']")]);
     assert_eq!(client.ask("MULTI"), "OK");
     assert!(client.ask("SET a 2").starts_with("-READONLY "));
     assert!(client.ask("EXEC").starts_with("-EXECABORT "));

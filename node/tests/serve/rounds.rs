@@ -1,11 +1,6 @@
 //! Consecutive writes of a pipeline share one commit, and have the same effects as if each came alone.
 
-use crate::common::{Client, Place, Server, encode_line, json, run, wait_until};
-
-fn pipeline(client: &mut Client, lines: &[String]) -> Vec<String> {
-    client.raw(&lines.iter().flat_map(|line| encode_line(line)).collect::<Vec<_>>());
-    lines.iter().map(|_| client.text()).collect()
-}
+use crate::common::{Client, Place, Server, json, run, wait_until};
 
 fn lines(text: &str) -> Vec<String> {
     text.split("; ").map(str::to_owned).collect()
@@ -60,8 +55,8 @@ fn a_pipeline_has_the_answers_and_effects_of_single_commands_and_logs_less() {
         // A command that no round takes keeps the others apart.
         let singles: Vec<_> =
             chunk.iter().flat_map(|line| [line, "PING"]).map(str::to_owned).collect();
-        let expected: Vec<_> = pipeline(&mut apart, &singles).into_iter().step_by(2).collect();
-        assert_eq!(pipeline(&mut together, chunk), expected, "{chunk:?}");
+        let expected: Vec<_> = apart.pipeline(&singles).into_iter().step_by(2).collect();
+        assert_eq!(together.pipeline(chunk), expected, "{chunk:?}");
     }
     servers[0].kill();
     servers[0] = Server::start(&places[0].db(), &[]);
@@ -92,7 +87,7 @@ fn write_together((log_size, cache): (&str, &str)) {
             };
             let counts = std::iter::repeat_n("INCR counter".to_owned(), 8);
             let all: Vec<_> = of("RPUSH list").chain(of("ZADD zset 1")).chain(counts).collect();
-            lengths.extend(pipeline(&mut client, &all).drain(..8));
+            lengths.extend(client.pipeline(&all).drain(..8));
         }
         lengths
     };
@@ -101,7 +96,7 @@ fn write_together((log_size, cache): (&str, &str)) {
         writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()
     });
     assert_eq!(lengths.len(), 1920);
-    let answers = pipeline(&mut server.client(), &lines("LLEN list; ZCARD zset; GET counter"));
+    let answers = server.client().pipeline(&lines("LLEN list; ZCARD zset; GET counter"));
     assert_eq!(answers, [":1920", ":1920", "'1920'"]);
     assert!(server.client().ask("INFO commandstats").contains("cmdstat_rpush:calls=1920,"));
     drop(server);
@@ -115,7 +110,7 @@ fn a_waiter_is_served_before_the_next_command_of_a_pipeline() {
     waiter.send("BLPOP jobs 0");
     wait_until("the waiter", || client.ask("INFO clients").contains("blocked_clients:1\r"));
     let answers =
-        pipeline(&mut client, &lines("INCR n; RPUSH jobs a; LPOP jobs; RPUSH jobs b; LPOP jobs"));
+        client.pipeline(&lines("INCR n; RPUSH jobs a; LPOP jobs; RPUSH jobs b; LPOP jobs"));
     assert_eq!(answers, [":1", ":1", "nil", ":1", "'b'"]);
     assert_eq!(waiter.text(), "['jobs' 'a']");
 }
@@ -132,7 +127,7 @@ fn monitors_and_subscribers_see_each_command_once_also_around_an_error() {
         lines("HSET h a 1; HSET h b 2; HDEL h a; INCR n; INCR n"),
         lines("INCR n; INCR h; HDEL h b"),
     ];
-    let answers = sent.each_ref().map(|lines| pipeline(&mut client, lines)).concat();
+    let answers = sent.each_ref().map(|lines| client.pipeline(lines)).concat();
     assert_eq!(answers[..6], [":1", ":1", ":1", ":1", ":2", ":3"]);
     assert!(answers[6].starts_with("-WRONGTYPE") && answers[7] == ":1", "{answers:?}");
     for line in sent.concat() {
@@ -156,7 +151,7 @@ fn a_watch_gets_each_value_of_a_string() {
     assert_eq!(watcher.ask("SLOTCASK.WATCH keys"), "OK");
     assert!(watcher.text().contains("created"));
     let piece = "x".repeat(300);
-    pipeline(&mut server.client(), &vec![format!("APPEND text {piece}"); 50]);
+    server.client().pipeline(&vec![format!("APPEND text {piece}"); 50]);
     for count in 1..=50 {
         assert!(watcher.text().contains(&format!("'{}'", piece.repeat(count))), "value {count}");
     }
@@ -168,8 +163,8 @@ fn a_watched_key_that_comes_and_goes_in_one_commit_ends_the_transaction() {
     let (mut watcher, mut client) = (server.client(), server.client());
     for commands in ["RPUSH k a; LPOP k", "MULTI; SET k a; DEL k; EXEC"] {
         assert_eq!(watcher.ask("WATCH k"), "OK");
-        pipeline(&mut client, &lines(commands));
-        assert_eq!(pipeline(&mut watcher, &lines("MULTI; PING; EXEC"))[2], "nil", "{commands}");
+        client.pipeline(&lines(commands));
+        assert_eq!(watcher.pipeline(&lines("MULTI; PING; EXEC"))[2], "nil", "{commands}");
     }
 }
 
@@ -181,7 +176,7 @@ fn a_pipeline_stops_at_the_same_key_under_maxmemory() {
         let writes = (0..64).map(|key| format!("SETNX {key} {}", "v".repeat(500)));
         let all: Vec<_> =
             writes.flat_map(|write| [Some(write), between.clone()]).flatten().collect();
-        pipeline(&mut client, &all).iter().filter(|answer| answer.starts_with("-OOM")).count()
+        client.pipeline(&all).iter().filter(|answer| answer.starts_with("-OOM")).count()
     });
     assert!(together == apart && apart > 0, "{together} and {apart} were refused");
 }

@@ -223,9 +223,7 @@ fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
     let (mut client, mut other) = (server.client(), server.client());
     let script = "while redis.call('pubsub', 'numpat') == 0 do end";
     let sha = eval(&mut other, "return redis.sha1hex(ARGV[1])", &[], &[script]);
-    for line in ["SET k first", "WATCH k", "MULTI"] {
-        assert_eq!(client.ask(line), "OK");
-    }
+    client.all_ok(["SET k first", "WATCH k", "MULTI"]);
     assert_eq!([client.ask("SET copy stale"), client.ask("UNWATCH")], ["QUEUED"; 2]);
     assert_eq!(eval(&mut client, script, &[], &[]), "QUEUED");
     client.send("EXEC");
@@ -339,7 +337,7 @@ fn info_counts_errors_by_their_code() {
 #[test]
 fn an_error_in_a_script_or_transaction_counts_once() {
     let (_server, mut client) = Server::with_client(&[]);
-    for command in [
+    client.ask_each(&[
         "SET text a",
         "EVAL return~redis.call('llen','text') 0",
         "EVAL redis.pcall('llen','text')~return~1 0",
@@ -349,9 +347,7 @@ fn an_error_in_a_script_or_transaction_counts_once() {
         "MULTI",
         "LLEN text",
         "EXEC",
-    ] {
-        client.ask(command);
-    }
+    ]);
     let info = client.ask("INFO errorstats stats commandstats");
     assert_has(
         &info,

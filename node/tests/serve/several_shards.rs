@@ -127,9 +127,7 @@ fn eviction_takes_the_coldest_large_values_of_all_shards() {
     let (mut client, items) = (server.client(), format!(" {}", "x".repeat(1000)).repeat(200));
     for key in 0..12 {
         let push = format!("RPUSH {key}{items}");
-        for command in ["MULTI", &push, &format!("EXPIRE {key} {}", 1000 + key)] {
-            client.ask(command);
-        }
+        client.ask_each(&["MULTI", &push, &format!("EXPIRE {key} {}", 1000 + key)]);
         assert_eq!(client.ask("EXEC"), "[:200 :1]");
         await_answer(server.address, "DBSIZE", &format!(":{}", 4.min(key + 1)));
     }

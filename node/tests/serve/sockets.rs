@@ -118,7 +118,5 @@ fn clients_leave_descriptors_for_the_store() {
     let served = others.iter_mut().filter_map(|client| client.receive());
     let served = served.filter(|answer| answer == "PONG").count();
     assert!((50..250).contains(&served), "{served}");
-    for number in 0..100 {
-        assert_eq!(first.ask(&format!("SET key{number} {}", "v".repeat(100_000))), "OK");
-    }
+    first.all_ok((0..100).map(|number| format!("SET key{number} {}", "v".repeat(100_000))));
 }

@@ -103,9 +103,7 @@ fn a_string_of_any_size_frees_the_parts_of_its_key() {
     filled(&place);
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
-    for key in 1..=LISTS {
-        assert_eq!(client.ask(&format!("SET {key} {}", "s".repeat(key))), "OK");
-    }
+    client.all_ok((1..=LISTS).map(|key| format!("SET {key} {}", "s".repeat(key))));
     wait_until("the sweeps", || size(&mut client) < LISTS * 250);
 }
 

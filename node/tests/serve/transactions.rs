@@ -3,64 +3,51 @@
 use crate::common::{Client, Place, Server, assert_begins, assert_has, wait_until};
 use std::process::Command;
 
-/// Sends commands and compares their answers.
-#[track_caller]
-fn check(client: &mut Client, commands: &[(&str, &str)]) {
-    for (command, expected) in commands {
-        assert_eq!(client.ask(command), *expected, "{command}");
-    }
-}
-
 #[test]
 fn queued_commands_run_at_exec() {
     let server = Server::fresh(&[]);
     let (mut client, mut other) = (server.client(), server.client());
-    check(
-        &mut client,
-        &[
-            ("MULTI", "OK"),
-            ("SET a 1", "QUEUED"),
-            ("INCR a", "QUEUED"),
-            ("EXPIRE a 100", "QUEUED"),
-            ("TTL a", "QUEUED"),
-            ("DEL a b", "QUEUED"),
-            ("APPEND a x", "QUEUED"),
-            ("PING", "QUEUED"),
-            ("GET a", "QUEUED"),
-        ],
-    );
+    client.check(&[
+        ("MULTI", "OK"),
+        ("SET a 1", "QUEUED"),
+        ("INCR a", "QUEUED"),
+        ("EXPIRE a 100", "QUEUED"),
+        ("TTL a", "QUEUED"),
+        ("DEL a b", "QUEUED"),
+        ("APPEND a x", "QUEUED"),
+        ("PING", "QUEUED"),
+        ("GET a", "QUEUED"),
+    ]);
     assert_eq!(other.ask("GET a"), "nil");
     assert_eq!(client.ask("EXEC"), "[OK :2 :1 :100 :1 :1 PONG 'x']");
-    check(&mut other, &[("GET a", "'x'"), ("TTL a", ":-1")]);
+    other.check(&[("GET a", "'x'"), ("TTL a", ":-1")]);
 }
 
 #[test]
 fn an_error_of_one_command_does_not_undo_the_others() {
     let (_server, mut client) = Server::with_client(&[]);
-    for command in ["MULTI", "SET a x", "INCR a", "SETRANGE a -1 x", "SET b 2"] {
-        client.ask(command);
-    }
+    client.ask_each(&["MULTI", "SET a x", "INCR a", "SETRANGE a -1 x", "SET b 2"]);
     let expected =
         "[OK -ERR value is not an integer or out of range -ERR offset is out of range OK]";
     assert_eq!(client.ask("EXEC"), expected);
-    check(&mut client, &[("MGET a b", "['x' '2']")]);
+    client.check(&[("MGET a b", "['x' '2']")]);
 }
 
 #[test]
 fn a_refused_command_aborts_all() {
     let (_server, mut client) = Server::with_client(&[]);
     for refused in ["GET", "nonsense", "SHUTDOWN", "DISCARD x"] {
-        check(&mut client, &[("MULTI", "OK"), ("SET a 1", "QUEUED")]);
+        client.check(&[("MULTI", "OK"), ("SET a 1", "QUEUED")]);
         assert!(client.ask(refused).starts_with("-ERR "), "{refused}");
         let aborted = "-EXECABORT Transaction discarded because of previous errors.";
-        check(&mut client, &[("SET a 2", "QUEUED"), ("EXEC", aborted), ("GET a", "nil")]);
+        client.check(&[("SET a 2", "QUEUED"), ("EXEC", aborted), ("GET a", "nil")]);
     }
     let reason =
         "-EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command";
     let without = "-ERR EXEC without MULTI";
-    check(&mut client, &[("MULTI", "OK"), ("EXEC x", reason), ("EXEC", without)]);
+    client.check(&[("MULTI", "OK"), ("EXEC x", reason), ("EXEC", without)]);
     let discarded = [("MULTI", "OK"), ("SET a 1", "QUEUED"), ("DISCARD", "OK"), ("GET a", "nil")];
-    check(&mut client, &discarded);
+    client.check(&discarded);
 }
 
 #[test]
@@ -75,59 +62,56 @@ fn exec_runs_nothing_after_a_watched_key_changed() {
         ("DEL k", "SET k 1"),
     ] {
         client.ask(before);
-        check(&mut client, &[("WATCH other k", "OK")]);
+        client.check(&[("WATCH other k", "OK")]);
         other.ask(change);
-        check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
+        client.check(&[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
         // The keys are no longer watched.
-        check(&mut client, &[("MULTI", "OK"), ("EXEC", "[]"), ("GET done", "nil")]);
+        client.check(&[("MULTI", "OK"), ("EXEC", "[]"), ("GET done", "nil")]);
     }
     // A refused EXEC keeps the watched keys.
-    check(
-        &mut client,
-        &[("WATCH k", "OK"), ("EXEC", "-ERR EXEC without MULTI"), ("SET k 2", "OK")],
-    );
-    check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
+    client.check(&[("WATCH k", "OK"), ("EXEC", "-ERR EXEC without MULTI"), ("SET k 2", "OK")]);
+    client.check(&[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
     // A key that was created and deleted again counts as changed.
-    check(&mut client, &[("DEL k", ":1"), ("WATCH k", "OK")]);
-    check(&mut other, &[("MSET k 1 l 1", "OK"), ("DEL k", ":1")]);
-    check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
+    client.check(&[("DEL k", ":1"), ("WATCH k", "OK")]);
+    other.check(&[("MSET k 1 l 1", "OK"), ("DEL k", ":1")]);
+    client.check(&[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
     // An expiry is a change, too, if it comes after the WATCH.
     let mut ttl_ms = 50;
     wait_until("a watch of a living key", || {
         ttl_ms *= 2;
         let set = format!("SET k 1 PX {ttl_ms}");
-        check(&mut client, &[("UNWATCH", "OK"), (&set, "OK"), ("WATCH k", "OK")]);
+        client.check(&[("UNWATCH", "OK"), (&set, "OK"), ("WATCH k", "OK")]);
         other.ask("GET k") == "'1'"
     });
     wait_until("the key to expire", || other.ask("GET k") == "nil");
-    check(&mut client, &[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
+    client.check(&[("MULTI", "OK"), ("SET done 1", "QUEUED"), ("EXEC", "nil")]);
     // Changes to other keys, or to keys that are no longer watched, do not abort the transaction.
-    check(&mut client, &[("WATCH k", "OK"), ("SET x 1", "OK"), ("MULTI", "OK"), ("EXEC", "[]")]);
-    check(&mut client, &[("WATCH k", "OK"), ("SET k 1", "OK"), ("UNWATCH", "OK")]);
-    check(&mut client, &[("MULTI", "OK"), ("EXEC", "[]")]);
+    client.check(&[("WATCH k", "OK"), ("SET x 1", "OK"), ("MULTI", "OK"), ("EXEC", "[]")]);
+    client.check(&[("WATCH k", "OK"), ("SET k 1", "OK"), ("UNWATCH", "OK")]);
+    client.check(&[("MULTI", "OK"), ("EXEC", "[]")]);
 }
 
 #[test]
 fn removing_an_expiry_time_that_is_not_there_changes_no_watched_key() {
     let (_server, mut client) = Server::with_client(&[]);
     for (command, result) in [("GETEX k PERSIST", "[]"), ("GETEX k EX 100", "nil")] {
-        check(&mut client, &[("SET k 1", "OK"), ("WATCH k", "OK"), (command, "'1'")]);
-        check(&mut client, &[("MULTI", "OK"), ("EXEC", result)]);
+        client.check(&[("SET k 1", "OK"), ("WATCH k", "OK"), (command, "'1'")]);
+        client.check(&[("MULTI", "OK"), ("EXEC", result)]);
     }
 }
 
 #[test]
 fn commands_for_all_keys_see_the_transaction() {
     let (_server, mut client) = Server::with_client(&[]);
-    check(&mut client, &[("MSET a 1 b 2", "OK"), ("MULTI", "OK")]);
+    client.check(&[("MSET a 1 b 2", "OK"), ("MULTI", "OK")]);
     for command in ["SET c 3", "DEL a", "DBSIZE", "KEYS c", "KEYS a", "SCAN 0 MATCH c"] {
-        check(&mut client, &[(command, "QUEUED")]);
+        client.check(&[(command, "QUEUED")]);
     }
-    check(&mut client, &[("EXEC", "[OK :1 :2 ['c'] [] ['0' ['c']]]"), ("MULTI", "OK")]);
+    client.check(&[("EXEC", "[OK :1 :2 ['c'] [] ['0' ['c']]]"), ("MULTI", "OK")]);
     for command in ["SET d 4", "FLUSHALL", "GET b", "SET e 5", "DBSIZE", "RANDOMKEY", "TTL e"] {
-        check(&mut client, &[(command, "QUEUED")]);
+        client.check(&[(command, "QUEUED")]);
     }
-    check(&mut client, &[("EXEC", "[OK OK nil OK :1 'e' :-1]"), ("KEYS *", "['e']")]);
+    client.check(&[("EXEC", "[OK OK nil OK :1 'e' :-1]"), ("KEYS *", "['e']")]);
 }
 
 #[test]
@@ -135,9 +119,7 @@ fn both_versions_of_the_protocol_have_a_null_for_exec() {
     let (_server, mut client) = Server::with_client(&[]);
     for version in ["2", "3"] {
         client.ask(&format!("HELLO {version}"));
-        for command in ["WATCH k", "INCR k", "MULTI"] {
-            client.ask(command);
-        }
+        client.ask_each(&["WATCH k", "INCR k", "MULTI"]);
         assert_eq!(client.ask("EXEC"), "nil");
     }
 }
@@ -146,20 +128,18 @@ fn both_versions_of_the_protocol_have_a_null_for_exec() {
 fn the_queue_has_a_limit() {
     let (_server, mut client) = Server::with_client(&["--request-max", "10K"]);
     let set = format!("SET a {}", "x".repeat(4000));
-    check(&mut client, &[("MULTI", "OK"), (&set, "QUEUED"), (&set, "QUEUED")]);
+    client.check(&[("MULTI", "OK"), (&set, "QUEUED"), (&set, "QUEUED")]);
     let limit = "-ERR a transaction has at most 10240 bytes (--request-max)";
-    check(&mut client, &[(&set, limit), (&set, "QUEUED")]);
+    client.check(&[(&set, limit), (&set, "QUEUED")]);
     assert!(client.ask("EXEC").starts_with("-EXECABORT "));
-    check(&mut client, &[("GET a", "nil"), ("MULTI", "OK"), (&set, "QUEUED"), ("EXEC", "[OK]")]);
+    client.check(&[("GET a", "nil"), ("MULTI", "OK"), (&set, "QUEUED"), ("EXEC", "[OK]")]);
 }
 
 /// `DBSIZE` makes the transaction run again with other writers excluded.
 #[test]
 fn a_new_version_of_the_protocol_holds_from_its_command_on() {
     let (_server, mut client) = Server::with_client(&[]);
-    for command in ["HELLO 3", "MULTI", "CONFIG GET databases", "HELLO 2", "DBSIZE"] {
-        client.ask(command);
-    }
+    client.ask_each(&["HELLO 3", "MULTI", "CONFIG GET databases", "HELLO 2", "DBSIZE"]);
     assert_begins(&client.ask("EXEC"), "[{'databases' '16'} ['server' ");
 }
 
@@ -219,17 +199,17 @@ fn keys_of_several_shards() {
     let mut client = server.client();
     let keys: Vec<String> = (0..20).map(|key| format!("k{key}")).collect();
     let pairs: Vec<String> = keys.iter().map(|key| format!("{key} 1")).collect();
-    check(&mut client, &[(&format!("MSETNX {}", pairs.join(" ")), ":1")]);
-    check(&mut client, &[(&format!("MSETNX new 1 {}", pairs.join(" ")), ":0"), ("GET new", "nil")]);
-    check(&mut client, &[(&format!("MSET {}", pairs.join(" ")), "OK")]);
+    client.check(&[(&format!("MSETNX {}", pairs.join(" ")), ":1")]);
+    client.check(&[(&format!("MSETNX new 1 {}", pairs.join(" ")), ":0"), ("GET new", "nil")]);
+    client.check(&[(&format!("MSET {}", pairs.join(" ")), "OK")]);
     let all = format!("[{}]", vec!["'1'"; 20].join(" "));
-    check(&mut client, &[(&format!("MGET {}", keys.join(" ")), &all), ("MULTI", "OK")]);
+    client.check(&[(&format!("MGET {}", keys.join(" ")), &all), ("MULTI", "OK")]);
     keys.iter().for_each(|key| drop(client.ask(&format!("SET {key} 2"))));
-    check(&mut client, &[("EXEC", &format!("[{}]", vec!["OK"; 20].join(" ")))]);
-    check(&mut client, &[(&format!("MGET {}", keys.join(" ")), &all.replace('1', "2"))]);
-    check(&mut client, &[("MULTI", "OK"), ("INCR k1", "QUEUED"), ("GET k1", "QUEUED")]);
-    check(&mut client, &[("EXEC", "[:3 '3']"), (&format!("DEL {}", keys.join(" ")), ":20")]);
-    check(&mut client, &[("DBSIZE", ":0")]);
+    client.check(&[("EXEC", &format!("[{}]", vec!["OK"; 20].join(" ")))]);
+    client.check(&[(&format!("MGET {}", keys.join(" ")), &all.replace('1', "2"))]);
+    client.check(&[("MULTI", "OK"), ("INCR k1", "QUEUED"), ("GET k1", "QUEUED")]);
+    client.check(&[("EXEC", "[:3 '3']"), (&format!("DEL {}", keys.join(" ")), ":20")]);
+    client.check(&[("DBSIZE", ":0")]);
 }
 
 /// The transaction reads a key, removes all keys, and puts a key that expires before the commit. A rerun would not find
@@ -243,20 +223,18 @@ fn a_time_that_passes_during_a_transaction_does_not_repeat_it() {
         "EVAL repeat~local~t=redis.call('time')~until~t[1]*1000+t[2]/1000>{soon}~return~'over' 0"
     );
     let put = format!("SET b 1 PXAT {soon}");
-    check(&mut client, &[("SET a 1", "OK"), ("MULTI", "OK")]);
+    client.check(&[("SET a 1", "OK"), ("MULTI", "OK")]);
     for command in ["GET a", "FLUSHALL", &put, "SET c 1", &wait] {
-        check(&mut client, &[(command, "QUEUED")]);
+        client.check(&[(command, "QUEUED")]);
     }
-    check(&mut client, &[("EXEC", "['1' OK OK OK 'over']"), ("MGET a b c", "[nil nil '1']")]);
+    client.check(&[("EXEC", "['1' OK OK OK 'over']"), ("MGET a b c", "[nil nil '1']")]);
 }
 
 /// `DBSIZE` makes the transaction run again with other writers excluded.
 #[test]
 fn commands_of_a_transaction_count_once() {
     let (_server, mut client) = Server::with_client(&[]);
-    for command in ["MULTI", "GET a", "GET a", "DBSIZE", "EXEC"] {
-        client.ask(command);
-    }
+    client.ask_each(&["MULTI", "GET a", "GET a", "DBSIZE", "EXEC"]);
     let stats = client.ask("INFO commandstats");
     assert_has(
         &stats,
@@ -272,5 +250,5 @@ fn writes_beyond_the_limit_of_a_transaction_are_refused_with_its_name() {
     let answer = client.text();
     assert!(answer.starts_with("-ERR a batch or transaction of 377"), "{answer}");
     assert!(answer.contains("which is 32 MiB, or a segment of the log"), "{answer}");
-    check(&mut client, &[("EXISTS a b c", ":0"), ("SET a 1", "OK")]);
+    client.check(&[("EXISTS a b c", ":0"), ("SET a 1", "OK")]);
 }

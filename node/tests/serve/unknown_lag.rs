@@ -309,9 +309,7 @@ fn a_full_link_hides_no_lag() {
     });
     let (before, _) = sequence(&follower);
     relay.pace.store(4, Ordering::Release);
-    for number in 0..100 {
-        assert_eq!(client.ask(&format!("SET n{number} {}", "x".repeat(100_000))), "OK");
-    }
+    client.all_ok((0..100).map(|number| format!("SET n{number} {}", "x".repeat(100_000))));
     let (end, _) = sequence(&leader);
     wait_until("the first of them to arrive", || sequence(&follower).0 > before);
     let mut has_said_least = false;

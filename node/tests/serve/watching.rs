@@ -17,9 +17,7 @@ fn keyspace_and_expired_events() {
     one.send("SUBSCRIBE __keyevent@0__:expired __keyspace@0__:b");
     assert_eq!(one.receive().unwrap(), "['subscribe' '__keyevent@0__:expired' :1]");
     assert_eq!(one.receive().unwrap(), "['subscribe' '__keyspace@0__:b' :2]");
-    for command in ["SET a 1", "SET b 2", "DEL b"] {
-        writer.ask(command);
-    }
+    writer.ask_each(&["SET a 1", "SET b 2", "DEL b"]);
     assert_eq!(writer.ask("SET c 3 PX 1"), "OK");
     let mut told: Vec<String> = (0..6).map(|_| all.receive().unwrap()).collect();
     // Keys of different shards arrive in any order.
@@ -76,9 +74,7 @@ fn the_command_line_watches_through_the_port() {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
     let parse = |line: String| serde_json::from_str::<serde_json::Value>(&line).unwrap();
     assert_eq!(parse(lines.next().unwrap())["event"], "created");
-    for command in ["SET other x", "SET user:1 two", "DEL user:1"] {
-        writer.ask(command);
-    }
+    writer.ask_each(&["SET other x", "SET user:1 two", "DEL user:1"]);
     let (put, delete) = (parse(lines.next().unwrap()), parse(lines.next().unwrap()));
     assert_eq!(
         (&put["event"], &put["value"], &put["previous"]),

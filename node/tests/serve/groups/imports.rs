@@ -14,10 +14,6 @@ fn group() -> (Place, Server, String) {
     (place, server, address)
 }
 
-fn ask(mut client: Client, lines: &str) -> String {
-    Vec::from_iter(lines.split(',').map(|line| client.ask(line))).join(" ")
-}
-
 #[test]
 fn large_values_arrive_whatever_their_names() {
     let (place, server, to) = group();
@@ -28,7 +24,7 @@ fn large_values_arrive_whatever_their_names() {
     let dump = place.at("dump");
     json(&["redis", "export", &plain.address.to_string(), &dump], 0);
     json(&["redis", "import", &dump, &to, "--flush"], 0);
-    assert_eq!(ask(server.client(), "DBSIZE,LLEN a}b,LLEN '',TTL {}"), ":5 :1001 :1001 :-1");
+    assert_eq!(server.client().ask_list("DBSIZE,LLEN a}b,LLEN '',TTL {}"), ":5 :1001 :1001 :-1");
 }
 
 #[test]
@@ -59,7 +55,7 @@ fn a_write_across_hash_slots_is_split_or_refused_beforehand() {
     write("RENAME a {a}x,SORT l BY {l}* STORE {l}x,RPOPLPUSH l x");
     json(&[&import[..], &["--skip-unsupported"]].concat(), 0);
     assert_eq!(
-        ask(server.client(), "GET {a}x,SMEMBERS s,SMEMBERS t,LRANGE l 0 -1,LLEN {l}x,DBSIZE"),
+        server.client().ask_list("GET {a}x,SMEMBERS s,SMEMBERS t,LRANGE l 0 -1,LLEN {l}x,DBSIZE"),
         "'1' ['2'] ['1'] ['1'] :2 :5"
     );
 }
@@ -84,8 +80,8 @@ fn each_group_follows_its_part_of_a_source() {
         import.signal("INT");
         assert!(import.ended().success(), "{:?}", Vec::from_iter(notices));
     }
-    assert_eq!(ask(groups.client(0), "GET b,GET c,SMEMBERS {s}t"), "'2' nil ['1']");
-    assert_eq!(ask(groups.client(1), "GET a,GET d"), "'1' nil");
+    assert_eq!(groups.client(0).ask_list("GET b,GET c,SMEMBERS {s}t"), "'2' nil ['1']");
+    assert_eq!(groups.client(1).ask_list("GET a,GET d"), "'1' nil");
 }
 
 #[test]
@@ -130,7 +126,7 @@ fn a_move_between_the_imports_for_two_groups_fails_the_second() {
     let (text, this_group) = (import(1, &this_group, 6), groups.this_group(1));
     assert!(text.contains(&this_group), "{text}");
     [0, 1].into_iter().for_each(|at| drop(import(at, &this_group, 0)));
-    assert_eq!(ask(groups.client(0), "GET a,GET b"), "'new' 'new'");
+    assert_eq!(groups.client(0).ask_list("GET a,GET b"), "'new' 'new'");
     // The same set of hash slots in another group is another layout.
     groups.shift(0, 1, (0, 16_383));
     import(0, &this_group, 6);

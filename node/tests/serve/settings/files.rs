@@ -97,11 +97,12 @@ fn server(it: &Saver) {
     ];
     let server = Server::start(&it.place.db(), &files.each_ref().map(String::as_str));
     let mut client = server.client();
-    for command in
-        [&format!("AUTH {SECRET}"), "AUTH the-second-secret", "ACL LOAD", "AUTH ann hers"]
-    {
-        assert_eq!(client.ask(command), "OK", "{command}");
-    }
+    client.all_ok([
+        &format!("AUTH {SECRET}"),
+        "AUTH the-second-secret",
+        "ACL LOAD",
+        "AUTH ann hers",
+    ]);
     assert!(client.ask("AUTH #~Managed~by~a~tool,~do~not~edit").starts_with("-WRONGPASS"));
     assert_eq!(std::fs::metadata(socket).unwrap().permissions().mode() & 0o777, 0o770);
 }
