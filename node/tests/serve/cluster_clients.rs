@@ -213,8 +213,6 @@ fn a_backup_names_its_entry_and_its_restored_cluster_has_a_new_id() {
         json(&["cluster", "status", &server.address.to_string()], 0)["cluster"],
         first["cluster"]
     );
-    assert_has(
-        &stderr_of(&mut slotcask(&["serve", &trio.db(4), "--sentinel", "127.0.0.1:0"])),
-        &["give --cluster"],
-    );
+    let error = stderr_of(&mut slotcask(&["serve", &trio.db(4), "--sentinel", "127.0.0.1:0"]));
+    assert_has(&error, &["give --cluster"]);
 }

@@ -78,7 +78,7 @@ fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
             await_verdict(&leader, "healthy")["servers"][1]["address"]
                 == follower.address.to_string()
         };
-        wait_until("the follower", || is_listed());
+        wait_until("the follower", is_listed);
         await_verdict(&follower, "healthy");
         drop(follower);
         await_verdict(&leader, "degraded unreachable");
@@ -98,7 +98,7 @@ fn a_restarted_leader_misses_its_follower() {
     let follower = crate::replicated::follow(&place.at("copy"), &replicate);
     let roster = place.path("db").join("was-followed-by");
     let is_listed = || std::fs::read_to_string(&roster).is_ok_and(|text| !text.is_empty());
-    wait_until("the list of followers", || is_listed());
+    wait_until("the list of followers", is_listed);
     drop((leader, follower));
     let leader = lead();
     await_verdict(&leader, "degraded unreachable");

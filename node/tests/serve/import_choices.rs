@@ -286,11 +286,10 @@ fn imports_that_share_a_target_touch_only_their_own_keys() {
     let ((place, server, _), other) = (target(), Place::new());
     let Some((one, two)) = Redis::start(&place).zip(Redis::start(&other)) else { return };
     server.client().ask_list("MSET kept 1 counter 7,SADD set x");
-    ask(Client::to(one.address), "SET early 1");
-    ask(Client::to(two.address), "SET second 2 PXAT 4000000000000");
+    Client::to(one.address).ask_list("SET early 1");
+    Client::to(two.address).ask_list("SET second 2 PXAT 4000000000000");
     let imports = [&one, &two].map(|it| following_with(it, &server, "--merge"));
-    ask(
-        Client::to(one.address),
+    Client::to(one.address).ask_list(
         "MSET late 1 x 1,DEL x kept,FLUSHALL,INCR counter,SADD own y,SUNIONSTORE union own set",
     );
     wait_until("the writes", || server.client().ask("SMEMBERS union") == "['y']");

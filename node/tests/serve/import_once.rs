@@ -50,7 +50,7 @@ fn other_choices_run_side_by_side_and_a_killed_import_is_logged() {
     assert!(complaint(&words(&from, &to, "--merge --match b*"), 0).contains("each write twice"));
     assert!(!is_logged());
     drop(first);
-    wait_until("the warning", || is_logged());
+    wait_until("the warning", is_logged);
     json(&words(&from, &to, "--flush --strict"), 0);
 }
 

@@ -19,7 +19,7 @@ pub fn beside_older_follower(db: &str) -> (Server, TcpStream) {
     let (server, replicate) = lead(db, "127.0.0.1:0", &[]);
     let follower = follower_of_protocol(11, &replicate);
     let is_connected = || server.client().ask("INFO replication").contains("connected_slaves:1");
-    wait_until("the follower", || is_connected());
+    wait_until("the follower", is_connected);
     (server, follower)
 }
 

@@ -75,7 +75,8 @@ fn each_group_follows_its_part_of_a_source() {
     assert_eq!(groups.ask(0, "GET b"), "'old'");
     let options = format!("--merge --strict {}", groups.this_group(0));
     let imports = [0, 1].map(|at| following_with(&redis, &groups.servers[at], &options));
-    ask(Client::to(redis.address), "MSET a 1 b 2 c 3 d 4,DEL c d,SADD s 1,SUNIONSTORE {s}t s {s}u");
+    Client::to(redis.address)
+        .ask_list("MSET a 1 b 2 c 3 d 4,DEL c d,SADD s 1,SUNIONSTORE {s}t s {s}u");
     for (mut import, notices) in imports {
         import.signal("INT");
         assert!(import.ended().success(), "{:?}", Vec::from_iter(notices));
@@ -89,7 +90,7 @@ fn a_strict_import_follows_a_plain_redis_until_a_write_spans_hash_slots() {
     let (place, server, _) = group();
     let Some(redis) = Redis::start(&place) else { return };
     let (mut import, notices) = following_with(&redis, &server, "--flush --strict");
-    assert_eq!(ask(Client::to(redis.address), "SET a 1,RENAME a b"), "OK OK");
+    assert_eq!(Client::to(redis.address).ask_list("SET a 1,RENAME a b"), "OK OK");
     assert_eq!(import.ended().code(), Some(2));
     assert!(String::from_iter(notices).contains("another hash slot"));
 }

@@ -10,9 +10,7 @@ mod starts;
 mod verbs;
 
 use crate::addresses::free_address;
-use crate::common::{
-    Client, FOUND_AT_ONCE, Place, Server, json, run, serve, stop, wait_for, wait_until,
-};
+use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, serve, wait_for, wait_until};
 
 /// The hash slots of the hash tags `{a}` and `{b}`.
 const A: u16 = 15_495;

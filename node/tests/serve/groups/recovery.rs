@@ -222,10 +222,8 @@ fn a_restored_group_does_not_displace_a_silent_one() {
     }
     groups.servers[1] = groups.start(1, &groups.dir(1));
     assert_eq!(groups.ask(1, "SET a new"), "OK");
-    assert_has(
-        &stderr_of(&mut slotcask(&["group", "recover", &groups.address(2)])),
-        &["two clusters answer"],
-    );
+    let error = stderr_of(&mut slotcask(&["group", "recover", &groups.address(2)]));
+    assert_has(&error, &["two clusters answer"]);
     groups.await_answer(0, "GET a", &groups.moved(A, 1));
     assert_eq!(groups.ask(1, "GET a"), "'new'");
 }

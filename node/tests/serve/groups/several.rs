@@ -90,10 +90,8 @@ fn health_reports_groups_that_announce_one_address() {
 fn only_an_empty_group_can_be_added() {
     let groups = Groups::apart(2);
     assert_eq!([groups.ask(0, "SET a 1"), groups.ask(1, "SET a 2")], ["OK", "OK"]);
-    assert_has(
-        &stderr_of(&mut slotcask(&["group", "add", &groups.address(0), &groups.address(1)])),
-        &["only a group without keys"],
-    );
+    let error = stderr_of(&mut slotcask(&["group", "add", &groups.address(0), &groups.address(1)]));
+    assert_has(&error, &["only a group without keys"]);
     assert_eq!([groups.ask(1, "GET a"), groups.ask(1, "DEL a")], ["'2'", ":1"]);
     groups.add(1);
     groups.add(1);

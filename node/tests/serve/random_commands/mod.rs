@@ -73,7 +73,7 @@ fn a_cluster_has_the_answers_of_redis_also_after_its_leader_is_killed() {
             // After a write of the next leader, no earlier one can still be applied.
             let other = (leader + 1) % 3;
             let is_written = || trio.client(other).ask_or_end("DEL none") == ":0";
-            wait_until("the next leader", || is_written());
+            wait_until("the next leader", is_written);
             trio.servers[leader] = trio.start(leader, "127.0.0.1:0");
             members[other]
         }));

@@ -1,7 +1,6 @@
 //! Services that are silent, slow, or answer with something else than was asked.
 
 use super::*;
-use crate::common::refusal;
 use std::time::Duration;
 
 #[test]
@@ -151,7 +150,7 @@ fn a_denied_read_soon_ends_a_listing() {
         false if number < 14 => refusal(403, "AccessDenied", "Access Denied"),
         false => usual(head),
     });
-    let message = refusal(&mut service.command(&["archive", "list", URL]), 6);
+    let message = crate::common::refusal(&mut service.command(&["archive", "list", URL]), 6);
     assert!(message.contains("AccessDenied") && message.contains("credentials"), "{message}");
 }
 
@@ -174,5 +173,5 @@ fn a_backup_outlasts_a_denial() {
             None => response(200, "<ListBucketResult></ListBucketResult>"),
         }
     });
-    refusal(&mut service.command(&["backup", &place.db(), URL]), 0);
+    crate::common::refusal(&mut service.command(&["backup", &place.db(), URL]), 0);
 }
