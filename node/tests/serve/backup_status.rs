@@ -6,17 +6,10 @@ use crate::pages::{get, pages_of};
 #[test]
 fn a_restart_keeps_the_last_success_and_the_last_failure() {
     let place = Place::new();
-    let (backups, key) = (place.path("backups"), place.file("key", &"5e".repeat(32)));
+    let (backups, key) = (place.at("backups"), place.file("key", &"5e".repeat(32)));
     run(&["create", &place.db(), "--log-size", "1M", "--key-file", &key], 0);
     let start = || {
-        let options = [
-            "--backups",
-            backups.to_str().unwrap(),
-            "--metrics",
-            "127.0.0.1:0",
-            "--key-file",
-            &key,
-        ];
+        let options = ["--backups", &backups, "--metrics", "127.0.0.1:0", "--key-file", &key];
         let mut server = Server::start(&place.db(), &options);
         let pages = pages_of(&mut server);
         (server, pages)

@@ -1,7 +1,7 @@
 //! Backups during writes. Each can be opened and verified, and contains only whole batches. `SLOTCASK_TEST_BACKUPS`
 //! sets their number; before each, the test writes for a second.
 
-use crate::common::{Place, Server, json, run, times};
+use crate::common::{Place, Server, assert_cause, json, run, times};
 use slotcask::{Options, Store, TableOptions, WriteOptions};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -90,8 +90,7 @@ fn a_served_store_is_backed_up_by_name_and_restored() {
     let error = json(&["backup", &address, "monday"], 6);
     assert!(error["error"]["what"].as_str().unwrap().contains("exists already"), "{error}");
     for outside in ["../elsewhere", &place.at("elsewhere")] {
-        let error = json(&["backup", &address, outside], 6);
-        assert!(error["error"]["what"].as_str().unwrap().contains("not below"), "{error}");
+        assert_cause(&["backup", &address, outside], 6, "not below");
     }
     assert!(!place.path("elsewhere").exists());
 
@@ -104,8 +103,7 @@ fn a_served_store_is_backed_up_by_name_and_restored() {
     run(&["restore", to.to_str().unwrap(), &place.at("again")], 0);
     let copy = Server::start(&place.at("again"), &[]);
     assert_eq!(copy.client().ask("GET k499"), "'499'");
-    let error = json(&["backup", &copy.address.to_string(), "monday"], 6);
-    assert!(error["error"]["what"].as_str().unwrap().contains("--backups"), "{error}");
+    assert_cause(&["backup", &copy.address.to_string(), "monday"], 6, "--backups");
 }
 
 #[test]
@@ -121,25 +119,13 @@ fn a_backup_that_is_damaged_or_unfinished_is_not_restored() {
     assert_eq!(run(&["get", &backup, "t", "key"], 0), "a value that is easy to find\n");
     let needle = b"easy to find";
     // A reused segment may also contain the bytes.
-    for file in files(Path::new(&backup)) {
+    for file in slotcask_testing::files::files_below(Path::new(&backup)) {
         let mut bytes = std::fs::read(&file).unwrap();
         if let Some(at) = bytes.windows(needle.len()).position(|bytes| bytes == needle) {
             bytes[at] ^= 1;
             std::fs::write(file, bytes).unwrap();
         }
     }
-    let error = json(&["restore", &backup, &to], 3);
-    assert!(error["error"]["what"].as_str().unwrap().contains("the backup is damaged"), "{error}");
+    assert_cause(&["restore", &backup, &to], 3, "the backup is damaged");
     assert!(!Path::new(&to).exists() && !Path::new(&place.at("to.unfinished")).exists());
-}
-
-fn files(dir: &Path) -> Vec<std::path::PathBuf> {
-    let (mut files, mut dirs) = (Vec::new(), vec![dir.to_owned()]);
-    while let Some(dir) = dirs.pop() {
-        for entry in std::fs::read_dir(dir).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() { &mut dirs } else { &mut files }.push(path);
-        }
-    }
-    files
 }

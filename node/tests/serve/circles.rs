@@ -1,13 +1,12 @@
 //! Servers that follow themselves or each other get an error.
 
-use crate::common::{Server, serve, wait_until};
-use crate::replicated::{await_answer, lead};
+use crate::common::{Place, Server, serve, wait_until};
+use crate::replicated::{await_answer, lead, lead_with_a, start_with_a};
 
 #[test]
 fn a_server_does_not_follow_itself() {
-    let dir = tempfile::tempdir().unwrap();
-    let db = dir.path().join("db").to_str().unwrap().to_owned();
-    let (server, replicate) = lead(&db, "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (server, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
     let mut client = server.client();
     assert_eq!(client.ask("SET a 1"), "OK");
     let refused = client.ask(&format!("REPLICAOF 127.0.0.1 {}", port(&replicate)));
@@ -19,10 +18,8 @@ fn a_server_does_not_follow_itself() {
 
 #[test]
 fn orders_hold_that_come_while_the_role_changes() {
-    let dir = tempfile::tempdir().unwrap();
-    let db = dir.path().join("db").to_str().unwrap().to_owned();
-    let (server, replicate) = lead(&db, "127.0.0.1:0", &[]);
-    assert_eq!(server.client().ask("SET a 1"), "OK");
+    let place = Place::new();
+    let (server, replicate) = lead_with_a(&place.db());
     let itself = format!("REPLICAOF 127.0.0.1 {}", port(&replicate));
     for next in ["REPLICAOF NO ONE", &itself] {
         assert_eq!(server.client().ask("REPLICAOF 127.0.0.1 1"), "OK");
@@ -58,13 +55,11 @@ fn replicate(server: &Server) -> String {
 /// Starts a leader and a chain of followers, each following the previous server.
 fn chain(dir: &tempfile::TempDir, followers: usize) -> Vec<Server> {
     let path = |number: usize| dir.path().join(number.to_string()).to_str().unwrap().to_owned();
-    let (leader, mut address) = lead(&path(0), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, mut address) = lead_with_a(&path(0));
     let mut servers = vec![leader];
     for number in 1..=followers {
         let options = ["--leader-addr", &address, "--replicate", "127.0.0.1:0"];
-        let server = Server::start(&path(number), &options);
-        await_answer(server.address, "GET a", "'1'");
+        let server = start_with_a(&path(number), &options);
         server.await_status("the follower to be followed", |status| {
             status["state"] == "following" && status["replicate"].is_string()
         });

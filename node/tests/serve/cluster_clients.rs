@@ -1,7 +1,7 @@
 //! Clients of a cluster whose leader changes: Sentinel, watches, messages and transactions.
 
 use crate::clusters::Trio;
-use crate::common::{Client, assert_has, json, run, slotcask, stderr_of, wait_until};
+use crate::common::{Client, assert_has, create_keys, json, run, slotcask, stderr_of, wait_until};
 use std::collections::BTreeSet;
 use std::io::BufRead;
 
@@ -193,7 +193,7 @@ fn a_backup_names_its_entry_and_its_restored_cluster_has_a_new_id() {
     let path = |name: &str| trio.place.at(name);
     let (backups, backup, restored) = (path("backups"), path("backups/one"), path("db-3"));
     // The cluster begins with a store.
-    run(&["create", &trio.db(1), "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&trio.db(1), &[]);
     run(&["put", &trio.db(1), "keys", "old", "1"], 0);
     trio.options = vec!["--backups".to_owned(), backups];
     trio.start_all();

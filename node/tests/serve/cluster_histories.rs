@@ -3,10 +3,11 @@
 //!
 //! `SLOTCASK_TEST_FAULTS=N` sets the number of faults, and `SLOTCASK_TEST_FAULT_MS=N` the minimum duration of each.
 
-use crate::clusters::{Stop, Trio};
+use crate::clusters::Trio;
 use crate::common::{Client, times, wait_until};
 use crate::relays::Link;
 use slotcask_testing::history::{Action, Event, is_linearizable};
+use slotcask_testing::wait::Stop;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;

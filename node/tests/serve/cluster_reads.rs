@@ -1,8 +1,9 @@
 //! Reads of a cluster run beside the leader's batches, and a write with an unknown outcome gets an error.
 
-use crate::clusters::{Stop, Trio};
+use crate::clusters::Trio;
 use crate::common::{Client, encode_line, wait_until};
 use crate::relays::Link;
+use slotcask_testing::wait::Stop;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const FOREVER: &str = "while~true~do~end";

@@ -2,10 +2,12 @@
 
 use crate::addresses::free_address;
 use crate::common::{
-    Client, FOUND_AT_ONCE, Place, Server, json, run, slotcask, times, wait_for, wait_until,
+    Client, FOUND_AT_ONCE, Place, Server, create_keys, json, run, slotcask, times, wait_for,
+    wait_until,
 };
 use crate::pages::{get, pages_of};
 use crate::relays::Relays;
+use slotcask_testing::wait::Stop;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -199,7 +201,7 @@ fn the_leader_and_the_members_change_by_command() {
     assert!(client.ask("INFO cluster").contains("raft_members:2"));
     let old = trio.place.path("old");
     let old = old.to_str().unwrap();
-    run(&["create", old, "--table", "keys", "--kind", "cask"], 0);
+    create_keys(old, &[]);
     run(&["put", old, "keys", "imported", "yes"], 0);
     run(&["cluster", "import", &addresses[next], old, "keys"], 0);
     assert_eq!(trio.client(next).ask("GET imported"), "'yes'");
@@ -250,15 +252,6 @@ fn add(address: std::net::SocketAddr, sum: &Sum, stop: &AtomicBool) {
             sum.refused.fetch_add(1, Ordering::Relaxed);
             client = Client::to(address);
         }
-    }
-}
-
-/// Stops the clients, also after a failed assertion.
-pub struct Stop<'a>(pub &'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
     }
 }
 
@@ -343,7 +336,7 @@ fn a_store_becomes_a_first_member_and_a_member_a_store() {
     let trio = Trio::unstarted();
     let path = |name: &str| trio.place.at(name);
     let [old, plain, first, second, third] = ["old", "plain", "db-0", "db-1", "db-2"].map(path);
-    run(&["create", &old, "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&old, &[]);
     run(&["put", &old, "keys", "kept", "yes"], 0);
     let reset = ["cluster", "reset", &old, &first, &trio.members[0]];
     run(&reset, 0);

@@ -53,6 +53,19 @@ pub fn json(arguments: &[&str], code: i32) -> Value {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
+/// Asserts the exit code of a verb with `--json`, and that the cause of its error contains `part`.
+#[track_caller]
+pub fn assert_cause(arguments: &[&str], code: i32, part: &str) {
+    let error = json(arguments, code);
+    assert!(error["error"]["what"].as_str().unwrap().contains(part), "{error}");
+}
+
+/// Creates a store with the cask table `keys`, which a server uses.
+#[track_caller]
+pub fn create_keys(db: &str, options: &[&str]) {
+    run(&[&["create", db], options, &["--table", "keys", "--kind", "cask"]].concat(), 0);
+}
+
 /// Runs a command, and returns standard error.
 pub fn stderr_of(command: &mut Command) -> String {
     let output = command.output().expect("the command starts");
@@ -420,10 +433,8 @@ impl Place {
 /// Starts a leader and a follower in the subdirectories `first` and `second` of `place`. Both have the key `a` and accept
 /// followers. Also returns the leader's replication address.
 pub fn leader_and_follower(place: &Place) -> (Server, Server, String) {
-    let (leader, replicate) = crate::replicated::lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = crate::replicated::lead_with_a(&place.at("first"));
     let options = ["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
-    let follower = Server::start(&place.at("second"), &options);
-    crate::replicated::await_answer(follower.address, "GET a", "'1'");
+    let follower = crate::replicated::start_with_a(&place.at("second"), &options);
     (leader, follower, replicate)
 }

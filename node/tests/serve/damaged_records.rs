@@ -1,7 +1,9 @@
 //! Damaged records are logged and counted once each. `SCAN` and `KEYS` still work; only commands for the damaged keys
 //! fail.
 
-use crate::common::{Client, Place, Server, json, run, serve, slotcask, wait_for};
+use crate::common::{
+    Client, Place, Server, assert_cause, create_keys, json, run, serve, slotcask, wait_for,
+};
 use crate::replicated::{await_answer, follow, lead};
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::FileExt;
@@ -33,7 +35,7 @@ fn keys_of(client: &mut Client, command: &str) -> usize {
 #[test]
 fn they_cost_nothing_but_themselves() {
     let place = Place::new();
-    run(&["create", &place.db(), "--shards", "1", "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&place.db(), &["--shards", "1"]);
     let mut command = serve(&place.db(), &["--value-cache", "0"]);
     let mut server = Server::of(command.stderr(Stdio::piped()));
     let mut client = server.client();
@@ -75,8 +77,7 @@ fn backups_and_copies_fail_only_while_the_damaged_record_is_live() {
     damage(&place.db(), b"value13");
     damage(&place.db(), b"value17");
     assert_eq!(client.ask("SET key13 new"), "OK");
-    let error = json(&["backup", &address, "refused"], 3);
-    assert!(error["error"]["what"].as_str().unwrap().contains("\"key17\""), "{error}");
+    assert_cause(&["backup", &address, "refused"], 3, "\"key17\"");
     assert!(run(&["status", &address], 0).contains("1 damaged record found"));
     let follower = follow(&place.at("copy"), &replicate);
     wait_for("the follower to name the damage", || {

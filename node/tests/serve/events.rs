@@ -1,7 +1,7 @@
 //! Keyspace events by command name, in all databases and on every kind of server.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run};
+use crate::common::{Client, Place, Server, create_keys, encode_line, leader_and_follower, run};
 
 /// Commands, and the events that Redis sends for them, as `database:key name`.
 const SCRIPT: &[(&str, &[&str])] = &[
@@ -82,7 +82,7 @@ fn run_script(writer: &Server, listeners: &[&Server]) {
 fn events_have_the_names_of_redis_on_any_number_of_shards() {
     for shards in ["1", "4"] {
         let place = Place::new();
-        run(&["create", &place.db(), "--shards", shards, "--table", "keys", "--kind", "cask"], 0);
+        create_keys(&place.db(), &["--shards", shards]);
         let server = Server::start(&place.db(), &[]);
         run_script(&server, &[&server]);
         for table in ["keys.meta", "keys.parts"] {

@@ -1,8 +1,10 @@
 //! Faults between leader and follower. The status names the cause, retries are delayed, and other nodes are not
 //! affected.
 
-use crate::common::{Place, Server, json, refusal, run, serve, slotcask, wait_for, wait_until};
-use crate::replicated::{await_answer, follow, lead};
+use crate::common::{
+    Place, Server, create_keys, json, refusal, serve, slotcask, wait_for, wait_until,
+};
+use crate::replicated::{await_answer, follow, follow_with_a, lead, lead_with_a};
 use std::process::Command;
 
 /// Waits until the follower's status reports an error that contains `part`.
@@ -40,10 +42,8 @@ fn a_port_in_use_is_named() {
 #[test]
 fn a_copy_of_another_store_is_refused_and_stays_as_it_is() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let good = follow(&place.at("good"), &replicate);
-    await_answer(good.address, "GET a", "'1'");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
+    let good = follow_with_a(&place.at("good"), &replicate);
     let other = Server::start(&place.at("other"), &[]);
     assert_eq!(other.client().ask("SET a other"), "OK");
     drop(other);
@@ -89,23 +89,8 @@ fn a_wrong_secret_is_named_on_both_sides_and_never_shown() {
 fn a_follower_without_room_says_so_and_goes_on_when_there_is_some() {
     let place = Place::new();
     let (first, second) = (place.at("first"), place.at("second"));
-    run(
-        &[
-            "create",
-            &first,
-            "--shards",
-            "1",
-            "--log-size",
-            "16M",
-            "--table",
-            "keys",
-            "--kind",
-            "cask",
-        ],
-        0,
-    );
-    let (leader, replicate) = lead(&first, "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    create_keys(&first, &["--shards", "1", "--log-size", "16M"]);
+    let (leader, replicate) = lead_with_a(&first);
     // A POSIX shell counts blocks of 512 bytes: the limit is 64 KiB, and a segment needs 2 MiB.
     let mut limited = Command::new("sh");
     let script = "ulimit -f 128 && exec \"$0\" \"$@\"";

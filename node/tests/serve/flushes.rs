@@ -1,10 +1,11 @@
 //! Transactions and scripts that flush a database and also write.
 
-use crate::clusters::{Stop, Trio};
+use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, run};
 use crate::large_transactions::create_small;
 use crate::replicated::{await_answer, follow, lead};
 use crate::several_shards::four_shards;
+use slotcask_testing::wait::Stop;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 

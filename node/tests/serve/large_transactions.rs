@@ -1,6 +1,6 @@
 //! A transaction of short commands passes although the values that it changes exceed a batch of the log.
 
-use crate::common::{Client, Place, Server, run};
+use crate::common::{Client, Place, Server, create_keys, run};
 use crate::power_cuts::{Running, open};
 use crate::replicated::{await_answer, follow, lead};
 use slotcask::Store;
@@ -24,7 +24,7 @@ fn transaction(client: &mut Client, commands: &[String]) -> String {
 
 /// Creates a store whose batches have at most 256 KiB.
 pub fn create_small(db: &str) {
-    run(&["create", db, "--log-size", "2M", "--table", "keys", "--kind", "cask"], 0);
+    create_keys(db, &["--log-size", "2M"]);
 }
 
 #[test]

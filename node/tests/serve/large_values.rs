@@ -1,13 +1,14 @@
 //! Values with parts: builds, the sweeper, eviction, readers beside writers, and other servers. `random_commands` compares the
 //! answers with Redis.
 
-use crate::clusters::{Stop, Trio};
-use crate::common::{Client, Place, Server, leader_and_follower, run, wait_until};
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, create_keys, leader_and_follower, run, wait_until};
 use crate::power_cuts::{Running, open};
 use crate::replicated::await_answer;
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::cluster::Application;
 use slotcask_redis::{Backend, Evaluator};
+use slotcask_testing::wait::Stop;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::runtime::Runtime;
@@ -53,7 +54,7 @@ fn await_size_below(client: &mut Client, max: usize) {
 
 /// A server whose transactions have at most 256 KiB.
 fn with_small_log(place: &Place) -> Server {
-    run(&["create", &place.db(), "--log-size", "2M", "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&place.db(), &["--log-size", "2M"]);
     Server::start(&place.db(), &[])
 }
 
@@ -338,7 +339,7 @@ fn a_cluster_builds_and_sweeps_also_under_a_new_leader() {
 #[test]
 fn a_collection_on_several_shards_grows_beyond_one_value() {
     let place = Place::new();
-    run(&["create", &place.db(), "--shards", "4", "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&place.db(), &["--shards", "4"]);
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
     fill(&mut client, 2000);

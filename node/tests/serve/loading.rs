@@ -3,7 +3,7 @@
 
 use crate::addresses::free_address;
 use crate::common::{Client, Place, Server, encode, slotcask, wait_for, wait_until};
-use crate::replicated::lead;
+use crate::replicated::lead_with_a;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Child;
 
@@ -152,8 +152,7 @@ fn a_connection_stays_when_a_follower_gets_its_copy() {
     let follower = Server::start(&copy, &["--leader-addr", "127.0.0.1:1"]);
     let mut client = follower.client();
     assert!(client.ask("GET a").starts_with("-LOADING "));
-    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.db());
     // The server switches to another leader, and then serves the copy that it receives.
     let (host, port) = replicate.split_once(':').unwrap();
     assert_eq!(follower.client().ask(&format!("REPLICAOF {host} {port}")), "OK");

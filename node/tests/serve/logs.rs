@@ -1,7 +1,7 @@
 //! Log lines of a server: the first has its version and addresses, and the last has the reason why it stopped.
 
 use crate::common::{Place, Server, assert_begins, json, run, serve, stderr_of, wait_until};
-use crate::replicated::{await_answer, lead};
+use crate::replicated::{await_answer, lead_with_a};
 use serde_json::Value;
 use slotcask::archive::Time;
 use std::io::Read;
@@ -84,8 +84,7 @@ fn each_line_of_a_json_log_is_an_object() {
 #[test]
 fn a_first_copy_is_logged() {
     let (first, second) = (Place::new(), Place::new());
-    let (leader, replicate) = lead(&first.db(), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&first.db());
     let log = log_of(&second, &["--leader-addr", &replicate], |follower| {
         await_answer(follower.address, "GET a", "'1'");
         follower.signal("TERM");

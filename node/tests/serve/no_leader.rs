@@ -2,15 +2,13 @@
 
 use crate::common::{Place, Server, json, run, wait_until};
 use crate::pages::{get, pages_of};
-use crate::replicated::{await_answer, follow, lead};
+use crate::replicated::{await_answer, follow_with_a, lead_with_a};
 
 #[test]
 fn servers_that_wait_for_each_other_are_not_ready_and_can_be_mended() {
     let place = Place::new();
-    let (mut leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let mut follower = follow(&place.at("second"), &replicate);
-    await_answer(follower.address, "GET a", "'1'");
+    let (mut leader, replicate) = lead_with_a(&place.at("first"));
+    let mut follower = follow_with_a(&place.at("second"), &replicate);
     for server in [&mut leader, &mut follower] {
         server.stop();
     }

@@ -1,7 +1,7 @@
 //! HTTP pages for health checks and Prometheus.
 
 use crate::common::{Place, Server, assert_begins, assert_has, serve, wait_for, wait_until};
-use crate::replicated::{await_answer, lead};
+use crate::replicated::{await_answer, lead_with_a};
 use std::io::{BufRead, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::OwnedFd;
@@ -81,8 +81,7 @@ fn the_pages_are_ready_before_the_server_announces_itself() {
 fn every_sample_has_a_type_and_a_help_text() {
     let place = Place::new();
     let pages = ["--metrics", "127.0.0.1:0", "--backups", &place.at("backups")];
-    let (leader, replicate) = lead(&place.at("leader"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("leader"));
     let mut follower =
         Server::start(&place.at("copy"), &[&pages[..], &["--leader-addr", &replicate]].concat());
     let address = pages_of(&mut follower);
@@ -111,8 +110,7 @@ fn every_sample_has_a_type_and_a_help_text() {
 #[test]
 fn counters_go_on_after_a_promotion() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.at("leader"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("leader"));
     let options = ["--metrics", "127.0.0.1:0", "--leader-addr", &replicate];
     let mut follower = Server::start(&place.at("copy"), &options);
     let address = pages_of(&mut follower);

@@ -1,7 +1,7 @@
 //! A server has three ports. A connection to the wrong one gets an error that identifies the port.
 
 use crate::common::{Place, Server, assert_has, json, leader_and_follower, wait_for, wait_until};
-use crate::replicated::{await_answer, lead};
+use crate::replicated::{await_answer, lead, lead_with_a};
 use std::io::BufRead;
 
 #[test]
@@ -44,8 +44,7 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
 #[test]
 fn a_follower_says_where_its_own_followers_connect() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let options = ["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
     let mut follower = Server::start(&place.at("second"), &options);
     let mut line = String::new();

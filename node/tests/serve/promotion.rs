@@ -1,8 +1,8 @@
 //! A leader fails, and its follower is promoted. The former leader returns as a follower, and keeps the records that
 //! only it had in a separate store.
 
-use crate::common::{Place, Server, assert_has, json, leader_and_follower, run, wait_until};
-use crate::replicated::{await_answer, follow, lead};
+use crate::common::{Place, assert_has, json, leader_and_follower, run, wait_until};
+use crate::replicated::{await_answer, follow, lead, lead_with_a, start_with_a};
 use crate::unknown_lag::Relay;
 use std::path::{Path, PathBuf};
 
@@ -110,12 +110,10 @@ fn await_no_loss(address: &str) {
 fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
     let place = Place::new();
     let backups = place.at("backups");
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let relay = Relay::to(&replicate);
     let options = ["--leader-addr", &relay.address, "--backups", &backups];
-    let follower = Server::start(&place.at("second"), &options);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = start_with_a(&place.at("second"), &options);
     let address = follower.address.to_string();
     await_no_loss(&address);
     relay.cut();
@@ -137,20 +135,16 @@ fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
 #[test]
 fn a_promotion_takes_what_another_follower_has() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.at("leader"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("leader"));
     let options = ["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
-    let mut late = Server::start(&place.at("late"), &options);
-    await_answer(late.address, "GET a", "'1'");
-    let ahead = Server::start(&place.at("ahead"), &options);
-    await_answer(ahead.address, "GET a", "'1'");
+    let mut late = start_with_a(&place.at("late"), &options);
+    let ahead = start_with_a(&place.at("ahead"), &options);
     late.stop();
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     await_answer(ahead.address, "GET a", "'2'");
     drop(leader);
 
-    let late = Server::start(&place.at("late"), &options);
-    await_answer(late.address, "GET a", "'1'");
+    let late = start_with_a(&place.at("late"), &options);
     let address = late.address.to_string();
     let status = ahead.status();
     let sibling = status["replicate"].as_str().unwrap();

@@ -19,6 +19,28 @@ pub fn follow(db: &str, leader: &str) -> Server {
     Server::start(db, &["--leader-addr", leader])
 }
 
+/// Starts a leader on a free port, and sets `a` to 1. Returns its address for followers.
+#[track_caller]
+pub fn lead_with_a(db: &str) -> (Server, String) {
+    let (leader, replicate) = lead(db, "127.0.0.1:0", &[]);
+    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    (leader, replicate)
+}
+
+/// Starts a server, and waits until it has the value of [`lead_with_a`].
+#[track_caller]
+pub fn start_with_a(db: &str, options: &[&str]) -> Server {
+    let server = Server::start(db, options);
+    await_answer(server.address, "GET a", "'1'");
+    server
+}
+
+/// As [`start_with_a`], for a follower without other options.
+#[track_caller]
+pub fn follow_with_a(db: &str, leader: &str) -> Server {
+    start_with_a(db, &["--leader-addr", leader])
+}
+
 /// Repeats a command until the expected answer arrives. Reconnects if the connection ends.
 #[track_caller]
 pub fn await_answer(address: SocketAddr, command: &str, expected: &str) {
@@ -39,8 +61,7 @@ fn either_may_be_killed_and_the_follower_may_lead() {
     let (leader, address) = lead(&first, "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
-    let follower = follow(&second, &address);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&second, &address);
     assert_begins(&follower.client().ask("SET a 2"), "-READONLY ");
     assert_eq!(client.ask("SET b 2"), "OK");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
@@ -85,8 +106,7 @@ fn writes_are_answered_when_followers_have_them() {
         .extend(["INCR a", "DEL a", "BLPOP jobs 1", "FLUSHALL", script].map(|it| client.ask(it)));
     assert!(refusals.iter().all(|it| it.starts_with("-NOREPLICAS ")), "{refusals:?}");
     assert_eq!(client.ask("GET a"), "'1'");
-    let follower = follow(&place.at("second"), &address);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&place.at("second"), &address);
     assert!(follower.client().ask("HELLO").contains("'role' 'replica'"));
     await_answer(leader.address, "SET b 2", "OK");
     assert_eq!(follower.client().ask("GET b"), "'2'");

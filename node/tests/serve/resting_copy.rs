@@ -1,14 +1,12 @@
 //! A follower's copy is served without a leader. It reports its state, and can be promoted.
 
 use crate::common::{Place, Server, assert_has, json, refusal, run, serve};
-use crate::replicated::{await_answer, follow, lead};
+use crate::replicated::{await_answer, follow_with_a, lead_with_a};
 
 /// Creates the directory of a follower without a running leader.
 fn copy(dir: &tempfile::TempDir) -> String {
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let mut follower = follow(&place.at("second"), &replicate);
-    await_answer(follower.address, "GET a", "'1'");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
+    let mut follower = follow_with_a(&place.at("second"), &replicate);
     follower.stop();
     place.at("second")
 }

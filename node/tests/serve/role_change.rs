@@ -2,15 +2,13 @@
 //! not run.
 
 use crate::common::{Place, Server, json, leader_and_follower, run, wait_until};
-use crate::replicated::{await_answer, lead};
+use crate::replicated::{await_answer, follow_with_a, lead, lead_with_a};
 
 #[test]
 fn a_client_of_a_follower_stays_when_it_is_promoted() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let follower = Server::start(&place.at("copy"), &["--leader-addr", &replicate]);
-    await_answer(follower.address, "GET a", "'1'");
+    let (leader, replicate) = lead_with_a(&place.db());
+    let follower = follow_with_a(&place.at("copy"), &replicate);
     let mut client = follower.client();
     assert!(client.ask("SET a 2").starts_with("-READONLY "));
     // A follower allows reads in transactions, and refuses writes as soon as they are queued.
@@ -29,10 +27,8 @@ fn a_client_of_a_follower_stays_when_it_is_promoted() {
 #[test]
 fn sentinel_promotes_a_follower() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let follower = Server::start(&place.at("copy"), &["--leader-addr", &replicate]);
-    await_answer(follower.address, "GET a", "'1'");
+    let (leader, replicate) = lead_with_a(&place.db());
+    let follower = follow_with_a(&place.at("copy"), &replicate);
     let mut sentinel = follower.client();
     for command in ["MULTI", "SLAVEOF NO ONE", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "EXEC"]
     {

@@ -1,6 +1,6 @@
 //! Consecutive writes of a pipeline share one commit, and have the same effects as if each came alone.
 
-use crate::common::{Client, Place, Server, json, run, wait_until};
+use crate::common::{Client, Place, Server, create_keys, json, run, wait_until};
 
 fn lines(text: &str) -> Vec<String> {
     text.split("; ").map(str::to_owned).collect()
@@ -77,7 +77,7 @@ fn pipelines_of_several_threads_lose_no_write() {
 
 fn write_together((log_size, cache): (&str, &str)) {
     let place = Place::new();
-    run(&["create", &place.db(), "--log-size", log_size, "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&place.db(), &["--log-size", log_size]);
     let server = Server::start(&place.db(), &["--threads", "3", "--value-cache", cache]);
     let write = |writer: usize| {
         let (mut client, mut lengths) = (server.client(), Vec::new());

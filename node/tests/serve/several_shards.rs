@@ -1,6 +1,8 @@
 //! Commands whose keys lie on several shards.
 
-use crate::common::{Client, Place, Server, assert_has, encode_line, json, run, wait_until};
+use crate::common::{
+    Client, Place, Server, assert_has, create_keys, encode_line, json, run, wait_until,
+};
 use crate::redis_types_feature::follower_of_protocol;
 use crate::replicated::{await_answer, follow, lead};
 use std::net::TcpStream;
@@ -8,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 pub fn four_shards() -> Place {
     let place = Place::new();
-    run(&["create", &place.db(), "--shards", "4", "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&place.db(), &["--shards", "4"]);
     place
 }
 

@@ -1,15 +1,14 @@
 //! A leader that is stopped waits until its followers have received all records.
 
 use crate::common::{Server, json, wait_until};
-use crate::replicated::{await_answer, follow, lead};
+use crate::replicated::{await_answer, follow_with_a, lead};
 
 /// Creates a leader with a stopped follower that lacks a record.
 fn behind(dir: &tempfile::TempDir) -> (Server, Server) {
     let (leader, replicate) =
         lead(&place.at("leader"), "127.0.0.1:0", &["--shutdown-timeout", "60s"]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let follower = follow(&place.at("follower"), &replicate);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&place.at("follower"), &replicate);
     assert_eq!(leader.client().ask("WAIT 1 0"), ":1");
     follower.signal("STOP");
     assert_eq!(leader.client().ask("SET a 2"), "OK");

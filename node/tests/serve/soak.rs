@@ -2,7 +2,7 @@
 //! space stay within their limits. `SLOTCASK_TEST_SOAK` sets the duration in seconds: 1200 for a real test, 90 for a
 //! quick one.
 
-use crate::common::{Client, Place, Server, encode, json, run, times};
+use crate::common::{Client, Place, Server, create_keys, encode, json, times};
 use crate::replicated::lead;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -65,21 +65,7 @@ fn memory_and_disk_stay_within_their_limits() {
     let place = Place::new();
     let names = ["leader", "steady", "killed"];
     let log = LOG.to_string();
-    run(
-        &[
-            "create",
-            &place.at("leader"),
-            "--shards",
-            "2",
-            "--log-size",
-            &log,
-            "--table",
-            "keys",
-            "--kind",
-            "cask",
-        ],
-        0,
-    );
+    create_keys(&place.at("leader"), &["--shards", "2", "--log-size", &log]);
     let (leader, replicate) = lead(&place.at("leader"), "127.0.0.1:0", &[CACHE]);
     let [steady, mut killed] = ["steady", "killed"]
         .map(|name| Server::start(&place.at(name), &["--leader-addr", &replicate, CACHE]));

@@ -4,7 +4,7 @@ use crate::common::{
     Place, Server, assert_has, json, leader_and_follower, run, wait_for, wait_until,
 };
 use crate::pages::{get, pages_of};
-use crate::replicated::{await_answer, follow, lead};
+use crate::replicated::{await_answer, follow, lead, lead_with_a, start_with_a};
 use std::net::TcpListener;
 
 #[test]
@@ -13,11 +13,10 @@ fn leader_and_follower_say_where_they_stand() {
     let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
-    let mut follower = Server::start(
+    let mut follower = start_with_a(
         &place.at("second"),
         &["--leader-addr", &replicate, "--metrics", "127.0.0.1:0"],
     );
-    await_answer(follower.address, "GET a", "'1'");
     assert_eq!(client.ask("SET b 2"), "OK");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
     let (first, second) = (leader.address.to_string(), follower.address.to_string());
@@ -157,8 +156,7 @@ fn a_server_that_hangs_is_named() {
 #[test]
 fn several_followers_are_told_apart() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let copies: Vec<Server> =
         ["b", "c"].iter().map(|name| follow(&place.at(name), &replicate)).collect();
     for copy in &copies {

@@ -1,7 +1,7 @@
 //! A planned change of the leader loses no write, and can be repeated after an interruption at any point.
 
 use crate::common::{Place, Server, json, run, slotcask, wait_for, wait_until};
-use crate::replicated::{await_answer, lead};
+use crate::replicated::{await_answer, follow_with_a, lead, lead_with_a, start_with_a};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,13 +20,10 @@ struct Three {
 /// Starts a leader and two followers that are up to date.
 fn three() -> Three {
     let place = Place::new();
-    let (old, replicate) = lead(&place.at("old"), "127.0.0.1:0", &[]);
-    assert_eq!(old.client().ask("SET a 1"), "OK");
+    let (old, replicate) = lead_with_a(&place.at("old"));
     let follow = |name| {
         let options = [&["--leader-addr", &replicate][..], &OPEN].concat();
-        let follower = Server::start(&place.at(name), &options);
-        await_answer(follower.address, "GET a", "'1'");
-        follower
+        start_with_a(&place.at(name), &options)
     };
     let (new, other) = (follow("new"), follow("other"));
     let three = Three { old, new, other, place };
@@ -293,8 +290,7 @@ fn a_follower_of_a_follower_first_follows_the_leader() {
     let middle = three.new.status()["replicate"].as_str().unwrap().to_owned();
     let leader = three.new.status()["leader"].as_str().unwrap().to_owned();
     let db = three.place.at("last");
-    let last = Server::start(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
-    await_answer(last.address, "GET a", "'1'");
+    let last = start_with_a(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
     wait_until("the last follower to know where the middle one answers", || {
         last.status()["leader_clients"].is_string()
     });
@@ -315,8 +311,7 @@ fn a_switchover_moves_the_middle_of_a_broken_chain() {
     let three = three();
     let middle = three.new.status()["replicate"].as_str().unwrap().to_owned();
     let db = three.place.at("last");
-    let last = Server::start(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
-    await_answer(last.address, "GET a", "'1'");
+    let last = start_with_a(&db, &[&["--leader-addr", &middle][..], &OPEN].concat());
     wait_until("the last follower to know where the middle one answers", || {
         last.status()["leader_clients"].is_string()
     });
@@ -334,10 +329,8 @@ fn a_switchover_moves_the_middle_of_a_broken_chain() {
 #[test]
 fn a_follower_that_nobody_can_follow_is_refused() {
     let place = Place::new();
-    let (old, replicate) = lead(&place.at("old"), "127.0.0.1:0", &[]);
-    assert_eq!(old.client().ask("SET a 1"), "OK");
-    let new = Server::start(&place.at("new"), &["--leader-addr", &replicate]);
-    await_answer(new.address, "GET a", "'1'");
+    let (old, replicate) = lead_with_a(&place.at("old"));
+    let new = follow_with_a(&place.at("new"), &replicate);
     run(&["switchover", &new.address.to_string(), "--leader", &old.address.to_string()], 2);
     assert_eq!(old.client().ask("SET a 2"), "OK");
 }

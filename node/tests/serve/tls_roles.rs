@@ -4,7 +4,7 @@ use crate::addresses::free_address;
 use crate::certificates::{Files, Secure};
 use crate::common::{Place, Server, encode, wait_for, wait_until};
 use crate::loading::Opening;
-use crate::replicated::lead;
+use crate::replicated::lead_with_a;
 use std::net::TcpStream;
 
 /// Asks over one connection until the answer is `expected`.
@@ -44,8 +44,7 @@ fn while_the_store_is_opened() {
 fn after_a_promotion() {
     let place = Place::new();
     let files = Files::new(&place);
-    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.db());
     let copy = place.at("copy");
     let follower =
         Server::start(&copy, &[&files.only()[..], &["--leader-addr", &replicate]].concat());

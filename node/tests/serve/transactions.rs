@@ -1,6 +1,6 @@
 //! Transactions: queued commands run as one, or not at all.
 
-use crate::common::{Client, Place, Server, assert_begins, assert_has, wait_until};
+use crate::common::{Client, Place, Server, assert_begins, assert_has, create_keys, wait_until};
 use std::process::Command;
 
 #[test]
@@ -191,10 +191,7 @@ fn transactions_are_whole_for_others_and_after_a_kill() {
 #[test]
 fn keys_of_several_shards() {
     let place = Place::new();
-    crate::common::run(
-        &["create", &place.db(), "--shards", "4", "--table", "keys", "--kind", "cask"],
-        0,
-    );
+    create_keys(&place.db(), &["--shards", "4"]);
     let server = Server::start(&place.db(), &[]);
     let mut client = server.client();
     let keys: Vec<String> = (0..20).map(|key| format!("k{key}")).collect();

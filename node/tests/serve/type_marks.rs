@@ -71,19 +71,8 @@ fn unknown_tags_and_incomplete_lists_are_refused_and_kept() {
         [(b"new", [MARK, b"\x7fdata"].concat()), (b"cut", list[..21].to_vec()), (b"old", list)];
     let text: String =
         rows.iter().map(|(key, value)| format!("{}\t{}\n", hex(*key), hex(value))).collect();
-    run(
-        &[
-            "--hex",
-            "load",
-            &db,
-            "keys",
-            &place.file("rows.tsv", &text),
-            "--kind",
-            "cask",
-            "--stored",
-        ],
-        0,
-    );
+    let file = place.file("rows.tsv", &text);
+    run(&["--hex", "load", &db, "keys", &file, "--kind", "cask", "--stored"], 0);
     with_server(&db, &[], |client| {
         assert_eq!(client.ask("LRANGE old 0 -1"), "['a']");
         for (key, reason) in [("new", "unknown type tag 0x7f"), ("cut", "incomplete")] {

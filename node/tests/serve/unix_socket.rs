@@ -2,7 +2,7 @@
 
 use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, json, refusal, serve, wait_until};
-use crate::replicated::lead;
+use crate::replicated::lead_with_a;
 use std::io::{BufRead, BufReader};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
@@ -78,8 +78,7 @@ fn only_the_socket_of_an_ended_server_is_replaced() {
 #[test]
 fn a_client_stays_through_a_copy_and_a_promotion() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.db());
     let socket = place.at("socket");
     let _follower = start(&place.at("copy"), &socket, &["--leader-addr", &replicate]);
     let mut client = connect(&socket);

@@ -5,7 +5,7 @@ use crate::common::{
     wait_for, wait_until,
 };
 use crate::pages::{get, pages_of};
-use crate::replicated::{await_answer, follow, lead};
+use crate::replicated::{await_answer, follow, follow_with_a, lead, lead_with_a, start_with_a};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -16,17 +16,14 @@ use std::time::{Duration, Instant};
 #[test]
 fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let mut follower = follow(&place.at("second"), &replicate);
-    await_answer(follower.address, "GET a", "'1'");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
+    let mut follower = follow_with_a(&place.at("second"), &replicate);
     follower.stop();
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     drop(leader);
 
     let options = ["--leader-addr", &replicate, "--metrics", "127.0.0.1:0"];
-    let mut follower = Server::start(&place.at("second"), &options);
-    await_answer(follower.address, "GET a", "'1'");
+    let mut follower = start_with_a(&place.at("second"), &options);
     let address = follower.address.to_string();
     let status = follower.status();
     for key in ["lag_records", "lag_bytes", "lag_seconds"] {
@@ -171,11 +168,9 @@ impl Relay {
 #[test]
 fn a_link_that_was_slow_from_the_start_hides_no_lag() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let relay = Relay::late(&replicate, Duration::from_millis(300));
-    let follower = follow(&place.at("second"), &relay.address);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&place.at("second"), &relay.address);
     let (is_over, mut client) = (Arc::new(AtomicBool::new(false)), leader.client());
     let over = Arc::clone(&is_over);
     let writer = std::thread::spawn(move || {
@@ -210,11 +205,9 @@ fn a_link_that_was_slow_from_the_start_hides_no_lag() {
 #[test]
 fn lag_grows_while_the_link_is_silent() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let relay = Relay::to(&replicate);
-    let follower = follow(&place.at("second"), &relay.address);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&place.at("second"), &relay.address);
     let address = follower.address.to_string();
     let status = || follower.status();
     wait_until("the follower to be current", || status()["lag_seconds"] == 0.0);
@@ -234,17 +227,14 @@ fn lag_grows_while_the_link_is_silent() {
 #[test]
 fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let place = Place::new();
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let relay = Relay::to(&replicate);
     let options = ["--leader-addr", &relay.address, "--replicate", "127.0.0.1:0"];
     let measured = ["--metrics", "127.0.0.1:0"];
-    let mut middle = Server::start(&place.at("second"), &[&options[..], &measured].concat());
-    await_answer(middle.address, "GET a", "'1'");
+    let mut middle = start_with_a(&place.at("second"), &[&options[..], &measured].concat());
     let replicate = middle.status()["replicate"].as_str().unwrap().to_owned();
     let options = ["--leader-addr", &replicate];
-    let mut last = Server::start(&place.at("third"), &[&options[..], &measured].concat());
-    await_answer(last.address, "GET a", "'1'");
+    let mut last = start_with_a(&place.at("third"), &[&options[..], &measured].concat());
     last.await_status("the last follower to be current", |status| {
         status["lag_seconds"] == 0.0 && status["loss"].is_null()
     });
@@ -272,8 +262,7 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let db = place.at("second");
     let options = ["--leader-addr", &relay.address, "--replicate", &replicate];
     drop(middle);
-    let middle = Server::start(&db, &options);
-    await_answer(middle.address, "GET a", "'1'");
+    let middle = start_with_a(&db, &options);
     wait_until("the end of the leader to be unknown", || {
         let status = last.status();
         let link = &status["shards"][0];
@@ -297,8 +286,7 @@ fn a_full_link_hides_no_lag() {
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
     let relay = Relay::to(&replicate);
-    let follower = follow(&place.at("second"), &relay.address);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&place.at("second"), &relay.address);
     let sequence = |server: &Server| {
         let status = server.status();
         (status["shards"][0]["sequence"].as_u64().unwrap(), status)
@@ -339,8 +327,7 @@ fn pipeline(server: &Server, count: usize) {
 fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
     let place = Place::new();
     let sequence = |status: &serde_json::Value| status["shards"][0]["sequence"].as_u64().unwrap();
-    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let upper = Relay::to(&replicate);
     let (middle, replicate) =
         lead(&place.at("second"), "127.0.0.1:0", &["--leader-addr", &upper.address]);

@@ -1,6 +1,6 @@
 //! Clients that wait for followers need no thread, and each write gets its own answer.
 
-use crate::common::{Client, Place, Server, wait_until};
+use crate::common::{Client, Place, Server, create_keys, wait_until};
 use crate::replicated::{await_answer, follow, lead};
 
 #[test]
@@ -61,7 +61,7 @@ fn each_write_that_followers_lack_has_an_error_of_its_own() {
 fn wait_ends_only_when_one_follower_has_all_shards() {
     let place = Place::new();
     let db = place.at("db");
-    crate::common::run(&["create", &db, "--shards", "8", "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&db, &["--shards", "8"]);
     let (leader, address) = lead(&db, "127.0.0.1:0", &["--sync-level", "received"]);
     let _followers = ["first", "second"].map(|name| follow(&place.at(name), &address));
     await_answer(leader.address, "WAIT 2 1000", ":2");

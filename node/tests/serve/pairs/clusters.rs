@@ -3,7 +3,7 @@
 use super::refusals::refused;
 use super::site::{Site, TABLES, add_users, assert_users, await_base};
 use crate::addresses::free_address;
-use crate::common::{PATIENCE, Place, json, run, stop};
+use crate::common::{PATIENCE, Place, create_keys, json, run, stop};
 use slotcask::{CaskOptions, Options, TableOptions};
 use slotcask_raft::Cluster;
 use slotcask_raft::as_store::{ClusterOptions, Secret};
@@ -75,21 +75,7 @@ fn verbs_read_and_repair_the_store_of_a_member_but_do_not_write_to_it() {
     let [member, inner, backup, dump] = ["member", "member/data/store-0", "backup", "dump.rdb"]
         .map(|name| place.path(name).display().to_string());
     let rows = place.file("rows.tsv", "a\t2\n");
-    run(
-        &[
-            "create",
-            &place.db(),
-            "--log-size",
-            "16M",
-            "--shards",
-            "1",
-            "--table",
-            "keys",
-            "--kind",
-            "cask",
-        ],
-        0,
-    );
+    create_keys(&place.db(), &["--log-size", "16M", "--shards", "1"]);
     run(&["put", &place.db(), "keys", "a", "1"], 0);
     run(&["cluster", "reset", &place.db(), &member, "127.0.0.1:1"], 0);
 

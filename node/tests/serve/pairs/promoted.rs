@@ -2,7 +2,7 @@
 
 use super::site::{ETCD, Etcd};
 use crate::common::{Place, Server, run, stop};
-use crate::replicated::{await_answer, follow, lead};
+use crate::replicated::{await_answer, follow, lead_with_a};
 use serde_json::json;
 
 /// Serves a store for one put, and returns its revision.
@@ -20,8 +20,7 @@ fn a_promoted_follower_repeats_no_revision() {
     let [db, closed, served] = ["db", "closed", "served"].map(path);
     run(&["create", &db, "--shards", "1", "--log-size", "16M"], 0);
     put(&db);
-    let (leader, address) = lead(&db, "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, address) = lead_with_a(&db);
     for dir in [&closed, &served] {
         let follower = follow(dir, &address);
         await_answer(follower.address, "GET a", "'1'");

@@ -2,8 +2,8 @@
 
 use super::refusals::refused;
 use super::site::{Site, TABLES};
-use crate::common::{Server, stop};
-use crate::replicated::{await_answer, lead};
+use crate::common::stop;
+use crate::replicated::{lead, start_with_a};
 use slotcask::CaskOptions;
 
 #[test]
@@ -41,8 +41,7 @@ fn verbs_read_the_directory_of_a_follower_and_do_not_write_to_it() {
     let [copy, salvaged, resharded] = ["copy", "salvaged", "resharded"].map(|name| site.path(name));
     let (leader, address) = lead(&site.path("db"), "127.0.0.1:0", &["--key-file", &site.key]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let follower = Server::start(&copy, &["--key-file", &site.key, "--leader-addr", &address]);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = start_with_a(&copy, &["--key-file", &site.key, "--leader-addr", &address]);
     stop(follower);
     refused(&["put", &copy, "cask", "c", "3", "--key-file", &site.key], "follows a leader");
     site.run(&["check", &copy]);
