@@ -110,9 +110,7 @@ fn a_client_gets_only_the_answers_that_it_wants() {
     client.send("SET a 1");
     assert_eq!(client.ask("GET a"), "'1'");
     client.send("CLIENT REPLY OFF");
-    for command in ["INCR a", "nonsense", "CLIENT REPLY SKIP", "INCR a", "INCR a"] {
-        client.send(command);
-    }
+    client.send_each(&["INCR a", "nonsense", "CLIENT REPLY SKIP", "INCR a", "INCR a"]);
     assert_eq!(client.ask("CLIENT REPLY ON"), "OK");
     assert_eq!(client.ask("GET a"), "'4'");
     assert_eq!(client.ask("CLIENT REPLY x"), "-ERR syntax error");
@@ -121,14 +119,16 @@ fn a_client_gets_only_the_answers_that_it_wants() {
 #[test]
 fn no_answer_comes_later_than_the_client_wants_it() {
     let (_server, mut client) = Server::with_client(&[]);
-    for command in ["CLIENT REPLY SKIP", "WAIT 0 0"] {
-        client.send(command);
-    }
+    client.send_each(&["CLIENT REPLY SKIP", "WAIT 0 0"]);
     assert_eq!(client.ask("PING"), "PONG");
-    for command in ["CLIENT REPLY OFF", "WAIT 0 0", "SUBSCRIBE", "MULTI", "SUBSCRIBE c", "DISCARD"]
-    {
-        client.send(command);
-    }
+    client.send_each(&[
+        "CLIENT REPLY OFF",
+        "WAIT 0 0",
+        "SUBSCRIBE",
+        "MULTI",
+        "SUBSCRIBE c",
+        "DISCARD",
+    ]);
     assert_eq!(client.ask("CLIENT REPLY ON"), "OK");
     client.send("CLIENT REPLY OFF");
     assert_eq!(client.ask("SUBSCRIBE c"), "['subscribe' 'c' :1]");

@@ -148,7 +148,7 @@ fn a_follower_redirects_each_way_to_write() {
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     await_answer(follower.address, "GET a", "'1'");
     let (mut client, moved) = (follower.client(), format!("-MOVED 15495 {}", leader.address));
-    for (line, answer) in [
+    client.check_starts(&[
         ("SET a 2", &*moved),
         ("BLPOP {a}list 0", &moved),
         ("EVAL return~redis.pcall('incr',KEYS[1]) 1 a", &moved),
@@ -158,10 +158,7 @@ fn a_follower_redirects_each_way_to_write() {
         ("EXEC", "-EXECABORT "),
         ("FLUSHALL", "-READONLY "),
         ("SLOTCASK.EXTEND limits ''", "-READONLY "),
-    ] {
-        let found = client.ask(line);
-        assert!(found.starts_with(answer), "{line}: {found}");
-    }
+    ]);
 }
 
 #[test]

@@ -157,9 +157,7 @@ fn any_member_takes_any_command() {
     assert_eq!(third.ask("APPEND greeting ~world"), ":11");
     assert_eq!(first.ask("GET greeting"), "'hello world'");
     // A pipeline runs in order, and each error appears at the position of its command.
-    for command in ["SET n 1", "INCR n", "PING", "INCR greeting", "MGET n nothing", "TTL n"] {
-        second.send(command);
-    }
+    second.send_each(&["SET n 1", "INCR n", "PING", "INCR greeting", "MGET n nothing", "TTL n"]);
     let answers: Vec<String> = (0..6).map(|_| second.receive().unwrap()).collect();
     assert_eq!(answers[..3], ["OK", ":2", "PONG"]);
     assert!(answers[3].starts_with("-ERR value is not an integer"), "{answers:?}");
@@ -173,9 +171,7 @@ fn any_member_takes_any_command() {
     assert!(second.ask("PTTL soon").starts_with(':'));
     assert_eq!(third.ask("FLUSHALL"), "OK");
     assert_eq!(first.ask("KEYS *"), "[]");
-    for command in ["CLIENT REPLY SKIP", "WAIT 0 0"] {
-        first.send(command);
-    }
+    first.send_each(&["CLIENT REPLY SKIP", "WAIT 0 0"]);
     assert!([":1", ":2"].contains(&&*first.ask("WAIT 1 0")));
     assert!(first.ask("REPLICAOF NO ONE").starts_with("-ERR this server is a member"));
 }

@@ -345,6 +345,20 @@ impl Client {
     pub fn ask_list(&mut self, commands: &str) -> String {
         commands.split(',').map(|command| self.ask(command)).collect::<Vec<_>>().join(" ")
     }
+
+    /// Sends commands, and reads no answer.
+    pub fn send_each(&mut self, commands: &[&str]) {
+        commands.iter().for_each(|command| self.send(command));
+    }
+
+    /// Sends commands one by one, and asserts that each answer has its beginning.
+    #[track_caller]
+    pub fn check_starts(&mut self, commands: &[(&str, &str)]) {
+        for (command, start) in commands {
+            let answer = self.ask(command);
+            assert!(answer.starts_with(start), "{command}: {answer}");
+        }
+    }
 }
 
 /// Parses an answer into text: `OK`, `-ERR ..`, `:1`, `'bytes'`, `nil`, `[a b]`, `{a b}`, `>[a b]` for a push. Does not

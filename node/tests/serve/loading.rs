@@ -43,7 +43,7 @@ fn clients_are_told_to_come_back_and_orders_are_taken() {
     let _holder = Server::start(&place.db(), &[]);
     let mut server = Opening::start(&place.db(), &["--secret-file", &secret]);
     let mut client = Client::to(server.address);
-    for (command, answer) in [
+    client.check_starts(&[
         ("PING", "-NOAUTH "),
         ("HELLO 3", "-NOAUTH "),
         ("HELLO 2 AUTH default wrong", "-WRONGPASS "),
@@ -66,10 +66,7 @@ fn clients_are_told_to_come_back_and_orders_are_taken() {
         ("REPLICAOF NO ONE", "OK"),
         ("SHUTDOWN SAVE NOSAVE", "-ERR syntax error"),
         ("SHUTDOWN ABORT", "-ERR No shutdown in progress."),
-    ] {
-        let found = client.ask(command);
-        assert!(found.starts_with(answer), "{command}: {found}");
-    }
+    ]);
     client.send("SHUTDOWN");
     assert!(server.ended().success());
 }
@@ -180,9 +177,7 @@ fn a_muted_client_gets_no_answers_without_a_store() {
     client.send("CLIENT REPLY SKIP");
     client.send("SET a 1");
     assert_eq!(client.ask("ECHO first"), "'first'");
-    for command in ["CLIENT REPLY OFF", "ECHO muted", "SET a 1"] {
-        client.send(command);
-    }
+    client.send_each(&["CLIENT REPLY OFF", "ECHO muted", "SET a 1"]);
     assert!(client.ask("CLIENT REPLY ON").starts_with("-LOADING "));
     assert_eq!(client.ask("ECHO last"), "'last'");
 }

@@ -31,7 +31,7 @@ fn has_all_hash_slots(server: &Server) {
 }
 
 fn keeps_the_limits(client: &mut Client) {
-    for (line, answer) in [
+    client.check_starts(&[
         ("CLUSTER KEYSLOT x{a}", ":15495"),
         ("MSET {a}1 1 {a}2 2", "OK"),
         ("MSET a 1 b 2", CROSS_SLOT),
@@ -61,10 +61,7 @@ fn keeps_the_limits(client: &mut Client) {
         ("READONLY", "OK"),
         ("MGET a b", CROSS_SLOT),
         ("ASKING", "OK"),
-    ] {
-        let found = client.ask(line);
-        assert!(found.starts_with(answer), "{line}: {found}");
-    }
+    ]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn each_way_to_a_key_of_another_group_is_refused() {
     groups.shift(0, 1, (A, A));
     let (mut client, moved) = (groups.client(0), groups.moved(A, 1));
     let script = "EVAL redis.call('set','b',1)~redis.pcall('set','a',1) 1 b";
-    for (line, answer) in [
+    client.check_starts(&[
         ("SET a 1", &*moved),
         ("GET x{a}", &moved),
         ("BLPOP a 0", &moved),
@@ -26,10 +26,7 @@ fn each_way_to_a_key_of_another_group_is_refused() {
         ("EXEC", "-EXECABORT"),
         ("READONLY", "OK"),
         ("GET a", &moved),
-    ] {
-        let found = client.ask(line);
-        assert!(found.starts_with(answer), "{line}: {found}");
-    }
+    ]);
     assert_eq!([groups.ask(1, "SET a 1"), groups.ask(1, "SET b 1")], ["OK", &groups.moved(B, 0)]);
 }
 
