@@ -8,6 +8,7 @@ use slotcask_raft::consensus::{Call, Members, Node, NodeConfig, NodeState, Trans
 use slotcask_raft::machine::{Handler, SnapshotPolicy, StateMachine};
 use slotcask_raft::store::{Command, Operation, Payload, Reply, StoreMachine};
 use slotcask_raft::{Entry, Error, GroupId, LogId, RaftLog, RaftLogConfig, Result, Vote};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -135,16 +136,13 @@ async fn commands_that_no_member_can_take_are_not_proposed() {
     let node = cluster.node(1);
     let large = Bytes::from(vec![1; node.command_len_max() + 1]);
     let error = cluster.write(&put(0, "k", large.clone())).await.unwrap_err();
-    assert!(matches!(error, Error::TooLarge { .. }), "{error}");
-    let error = node.propose(large).await.unwrap_err();
-    assert!(matches!(error, Error::TooLarge { .. }), "{error}");
-    let error = node.propose("hello".into()).await.unwrap_err();
-    assert!(matches!(error, Error::InvalidCommand { .. }), "{error}");
-    let invalid = cluster.write(&put(0, "", "v".into())).await.unwrap();
-    assert!(matches!(invalid, Reply::Invalid { .. }), "{invalid:?}");
+    assert_matches!(error, Error::TooLarge { .. });
+    assert_matches!(node.propose(large).await.unwrap_err(), Error::TooLarge { .. });
+    assert_matches!(node.propose("hello".into()).await.unwrap_err(), Error::InvalidCommand { .. });
+    assert_matches!(cluster.write(&put(0, "", "v".into())).await.unwrap(), Reply::Invalid { .. });
     let now_ms = Env::system(OsOptions::default()).clock.wall_ms();
     let error = cluster.write(&put(now_ms * 1000, "k", "v".into())).await.unwrap_err();
-    assert!(matches!(error, Error::ClockAhead { .. }), "{error}");
+    assert_matches!(error, Error::ClockAhead { .. });
     assert_eq!(cluster.write(&put(now_ms, "k", "w".into())).await.unwrap(), done);
     for id in 1..=3 {
         assert_eq!(cluster.node(id).state().stopped, None, "node {id}");

@@ -8,6 +8,7 @@ use slotcask::{
 use slotcask_format::file_name::{MERGE_RESERVE, ShardFile, shard_dir};
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions, sim_env};
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,10 +112,7 @@ fn the_other_files_are_merged() {
     let (disk, _env, clock, store, table) = with_data_files(is_even);
     damage(&disk, 1);
     let errors = a_minute(&store, &clock);
-    assert!(
-        matches!(&errors[..], [Error::Corrupt { path, .. }] if *path == segment(1)),
-        "{errors:?}"
-    );
+    assert_matches!(&errors[..], [Error::Corrupt { path, .. }] if *path == segment(1));
     assert!(disk.files().iter().any(|(path, _)| *path == segment(1)));
     assert!(store.stats().unwrap().shards[0].merges > 0);
     // Merges stop when at most a third of the space is dead, so some files may remain.
@@ -131,7 +129,7 @@ fn a_merge_of_all_files_merges_the_others_and_says_which_it_could_not_read() {
     damage(&disk, 2);
     for _ in 0..2 {
         let error = store.merge().unwrap_err();
-        assert!(matches!(&error, Error::Corrupt { path, .. } if *path == segment(2)), "{error}");
+        assert_matches!(&error, Error::Corrupt { path, .. } if *path == segment(2));
         check(&table, is_even);
     }
     assert_eq!(segments(&disk), [2]);
@@ -154,7 +152,7 @@ fn on_a_full_disk_others_give_space_back() {
             Err(error) => break error,
         }
     };
-    assert!(matches!(refused, Error::DiskFull { .. }), "{refused}");
+    assert_matches!(refused, Error::DiskFull { .. });
     assert!(store.stats().unwrap().shards[0].merges > 0);
     for key in (1..FILES * KEYS_EACH).step_by(2).skip(40) {
         assert!(table.delete(key.to_le_bytes()).unwrap(), "{key}");
@@ -343,7 +341,7 @@ fn a_merge_of_all_files_on_a_full_disk_says_which_it_could_not_read() {
     disk.flip_bit(&segment(1), 8 * 10_000);
     fill_disk(&*env.disk);
     let error = store.merge().unwrap_err();
-    assert!(matches!(&error, Error::Corrupt { path, .. } if *path == segment(1)), "{error}");
+    assert_matches!(&error, Error::Corrupt { path, .. } if *path == segment(1));
     check(&table, is_even);
 }
 
@@ -370,7 +368,7 @@ fn a_file_that_is_still_open_as_a_segment_is_left_out_too() {
         disk.inject(Fault::forever(read, 0, FaultError::Eio).on_path(part));
     }
     let errors = a_minute(&store, &clock);
-    assert!(matches!(&errors[..], [Error::Io(error)] if error.path == segment(1)), "{errors:?}");
+    assert_matches!(&errors[..], [Error::Io(error)] if error.path == segment(1));
     assert!(store.stats().unwrap().shards[0].merges > 0);
 }
 

@@ -6,6 +6,7 @@ use crate::models::tables::any::{Any, Kind, on};
 use slotcask::{CaskOptions, Error, FixedMap, TableOptions, WriteOptions};
 use slotcask_io::sim::{SimClock, env_of};
 use slotcask_io::{Env, SimDisk, SimOptions};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,7 +115,7 @@ fn tables_without_an_order_say_what_to_do() {
         fixed.delete_range([1]..[2]).map(drop).unwrap_err(),
         cask.delete_prefix("a").map(drop).unwrap_err(),
     ] {
-        assert!(matches!(error, Error::NotOrdered { .. }), "{error}");
+        assert_matches!(error, Error::NotOrdered { .. });
         crate::common::assert_says(&error, &["ordered", "create"]);
     }
     assert_eq!(before, disk.image_hash());
@@ -130,8 +131,7 @@ fn a_range_that_one_record_cannot_name_is_deleted_in_parts() {
     cask.put_many(&pairs).unwrap();
     assert_eq!(cask.delete_prefix("").unwrap(), 3000);
     assert!(cask.is_empty() && cask.first().unwrap().is_none());
-    let error = cask.delete_range(vec![1; 70_000]..).unwrap_err();
-    assert!(matches!(error, Error::KeyTooLong { .. }), "{error}");
+    assert_matches!(cask.delete_range(vec![1; 70_000]..).unwrap_err(), Error::KeyTooLong { .. });
 }
 
 #[test]
@@ -142,8 +142,7 @@ fn an_atomic_range_that_one_record_cannot_name_is_refused_whole() {
         ($map:expr, $value:expr, $error:ident) => {
             let map = $map;
             map.put_many(&(0..5000_u32).map(|key| (key, $value)).collect::<Vec<_>>()).unwrap();
-            let refused = map.delete_range(..);
-            assert!(matches!(refused, Err(Error::$error { .. })), "{refused:?}");
+            assert_matches!(map.delete_range(..), Err(Error::$error { .. }));
             assert_eq!((map.len(), map.delete_range(10..60).unwrap(), map.len()), (5000, 50, 4950));
         };
     }

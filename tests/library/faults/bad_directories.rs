@@ -11,6 +11,7 @@ use slotcask_format::manifest::MANIFEST_FILE_SIZE_MAX;
 use slotcask_format::superblock::{STORE_MAGIC, SUPERBLOCK_FILE_SIZE, Superblock};
 use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind, env_of};
 use slotcask_io::{Disk, OpenMode, SimDisk};
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use zerocopy::IntoBytes;
 
@@ -46,7 +47,7 @@ fn put_superblock(disk: &SimDisk, block: &Superblock) {
 #[test]
 fn an_empty_path_is_refused_by_name() {
     let error = slotcask::Store::open("").unwrap_err();
-    assert!(matches!(error, Error::Options { option: "path", .. }), "{error}");
+    assert_matches!(error, Error::Options { option: "path", .. });
     assert!(error.to_string().contains("empty"), "{error}");
 }
 
@@ -55,7 +56,7 @@ fn foreign_directories_are_no_stores() {
     let (_, disk) = world(1);
     disk.put_file(&Path::new(ROOT).join("letter.txt"), b"dear reader");
     let error = refused(&disk, tiny(1));
-    assert!(matches!(&error, Error::NotAStore { path, .. } if path == Path::new(ROOT)), "{error}");
+    assert_matches!(&error, Error::NotAStore { path, .. } if path == Path::new(ROOT));
     assert_says(&error, &[ROOT, "letter.txt"]);
 
     let (_, disk) = world(2);
@@ -64,7 +65,7 @@ fn foreign_directories_are_no_stores() {
 
     let (env, disk) = world(3);
     let error = tiny(1).create(false).open_in(env, ROOT).map(drop).unwrap_err();
-    assert!(matches!(error, Error::NotAStore { .. }), "{error}");
+    assert_matches!(error, Error::NotAStore { .. });
     assert!(disk.files().is_empty());
 }
 
@@ -171,7 +172,7 @@ fn newer_superblocks_are_refused() {
         block.checksum.set(seed.checksum(&block.as_bytes()[8..]));
         put_superblock(&disk, &block);
         let error = refused(&disk, tiny(2));
-        assert!(matches!(error, Error::NewerFormat { .. }), "{error}");
+        assert_matches!(error, Error::NewerFormat { .. });
         assert_says(&error, &["newer"]);
     }
 }
@@ -185,8 +186,7 @@ fn a_damaged_superblock_copy_is_survived_two_are_not() {
     assert!(opened.recovery().warnings.iter().any(|warning| warning.contains("superblock")));
     drop(opened);
     disk.flip_bit(&path, 8 * (SUPERBLOCK_FILE_SIZE as u64 / 2 + 40));
-    let error = refused(&disk, tiny(2));
-    assert!(matches!(&error, Error::Corrupt { path: found, .. } if *found == path), "{error}");
+    assert_matches!(&refused(&disk, tiny(2)), Error::Corrupt { path: found, .. } if *found == path);
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn other_options_than_at_creation_are_refused() {
         (tiny(2).log_size(2 * 7 * (32 << 10)).segment_size(32 << 10), "segment_size"),
     ] {
         let error = refused(&disk, options);
-        assert!(matches!(error, Error::Options { .. }), "{error}");
+        assert_matches!(error, Error::Options { .. });
         assert_says(&error, &[word]);
     }
     for same in [
@@ -276,7 +276,7 @@ fn files_that_are_longer_than_the_format_makes_them_are_refused_unread() {
         let found = (size_max + 4096).to_string();
         for options in [tiny(2), tiny(2).read_only(true)] {
             let error = options.open_in(env_of(99, &disk), ROOT).map(drop).unwrap_err();
-            assert!(matches!(&error, Error::Corrupt { path: at, .. } if *at == path), "{error}");
+            assert_matches!(&error, Error::Corrupt { path: at, .. } if *at == path);
             assert_says(&error, &[&found, &size_max.to_string()]);
         }
         let checked = slotcask::tools::check(&env_of(13, &disk), Path::new(ROOT), &mut |_, _| {});
@@ -303,8 +303,7 @@ fn a_spare_manifest_that_is_too_long_is_not_used() {
     let fault = Fault::forever(OpFilter::Kind(OpKind::Create), 0, FaultError::Enospc);
     disk.inject(fault.on_path("manifest-"));
     // On a full disk, recovery reuses this spare manifest if its size is valid. This one is too large.
-    let opened = reopen(&disk, 2).map(drop);
-    assert!(matches!(&opened, Err(error) if error.is_out_of_resources()), "{opened:?}");
+    assert_matches!(&reopen(&disk, 2).map(drop), Err(error) if error.is_out_of_resources());
 }
 
 #[test]
@@ -314,16 +313,13 @@ fn a_store_without_its_lock_file_is_no_copy() {
     disk.delete_file(&lock);
     for options in [tiny(2), tiny(2).create(false)] {
         let error = refused(&disk, options);
-        assert!(
-            matches!(&error, Error::LockMissing { path } if path == Path::new(ROOT)),
-            "{error}"
-        );
+        assert_matches!(&error, Error::LockMissing { path } if path == Path::new(ROOT));
         assert_says(&error, &[ROOT, "lock file", "missing", "no process has it open", "adopt"]);
         assert!(disk.read_all(&lock).is_none(), "a second attempt has to say the same");
     }
     for plan_only in [true, false] {
         let repaired = slotcask::tools::repair(&env_of(13, &disk), Path::new(ROOT), plan_only);
-        assert!(matches!(repaired, Err(Error::LockMissing { .. })), "{repaired:?}");
+        assert_matches!(repaired, Err(Error::LockMissing { .. }));
     }
     assert_eq!(keys_read(&disk, ROOT), 100);
     tiny(2).adopt_copy(true).open_in(env_of(13, &disk), ROOT).unwrap().close().unwrap();
@@ -428,10 +424,7 @@ fn a_read_only_file_system_is_said_to_be_one() {
     disk.inject(Fault::forever(OpFilter::Events, 0, FaultError::Erofs));
     disk.inject(Fault::forever(OpFilter::Kind(OpKind::Lock), 0, FaultError::Erofs));
     let error = refused(&disk, tiny(2));
-    assert!(
-        matches!(&error, Error::Io(io) if io.kind == slotcask_io::IoErrorKind::ReadOnly),
-        "{error}"
-    );
+    assert_matches!(&error, Error::Io(io) if io.kind == slotcask_io::IoErrorKind::ReadOnly);
     let store = tiny(2).read_only(true).open_in(env_of(1, &disk), ROOT).unwrap();
     assert_eq!(store.open_table("t").unwrap().get(b(5)).unwrap().unwrap(), b(5));
 }
@@ -449,7 +442,7 @@ fn reading_only_writes_nothing() {
     assert_eq!(t.get_durable(b(2)).unwrap(), None);
     assert_eq!(t.iter().count(), 1);
     let is_refused = |result: slotcask::Result<()>| {
-        assert!(matches!(result, Err(Error::ReadOnly { .. })), "{result:?}");
+        assert_matches!(result, Err(Error::ReadOnly { .. }));
     };
     is_refused(t.put(b(1), b(2)));
     is_refused(t.delete(b(1)).map(drop));
@@ -474,7 +467,7 @@ fn a_shard_that_is_not_there_is_damage() {
     drop(store);
     std::fs::rename(root.join("shard-001"), dir.path().join("away")).unwrap();
     let error = Store::open(&root).map(drop).unwrap_err();
-    assert!(matches!(error, Error::Corrupt { .. }), "{error}");
+    assert_matches!(error, Error::Corrupt { .. });
     assert_says(&error, &["shard-001", "put it back"]);
     let env = slotcask_io::Env::system(slotcask_io::OsOptions::default());
     let report = slotcask::tools::check(&env, &root, &mut |_, _| {}).unwrap();

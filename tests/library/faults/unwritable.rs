@@ -8,6 +8,7 @@ use slotcask::{Options, TableOptions};
 use slotcask_io::sim::env_of;
 use slotcask_io::{Env, IoError, IoErrorKind, OpenMode, SimDisk};
 use slotcask_testing::disk::{Call, hook_disk, without_pins};
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -69,8 +70,7 @@ fn a_writer_that_is_there_and_writes_is_noticed() {
         });
         tiny(2).read_only(true).open_in(env, ROOT)
     };
-    let error = open(Some(t)).map(drop).unwrap_err();
-    assert!(matches!(&error, Error::Locked { .. }), "{error}");
+    assert_matches!(&open(Some(t)).map(drop).unwrap_err(), Error::Locked { .. });
     // Without concurrent writes, all durable data can be read.
     let read = open(None).unwrap();
     assert!(!read.recovery().clean);
@@ -82,10 +82,7 @@ fn a_clean_store_opens_without_the_right_to_lock_it() {
     let (disk, env) = foreign(1, false);
     let before = picture(&disk);
     let error = tiny(2).open_in(env.clone(), ROOT).map(drop).unwrap_err();
-    assert!(
-        matches!(&error, Error::Io(error) if error.kind == IoErrorKind::PermissionDenied),
-        "{error}"
-    );
+    assert_matches!(&error, Error::Io(error) if error.kind == IoErrorKind::PermissionDenied);
     let store = tiny(2).read_only(true).open_in(env.clone(), ROOT).unwrap();
     assert_eq!(store.open_table("t").unwrap().get(b(7)).unwrap().unwrap(), b(7));
     let warnings = &store.recovery().warnings;
@@ -101,7 +98,7 @@ fn a_clean_store_opens_without_the_right_to_lock_it() {
 fn a_writer_that_comes_meanwhile_is_noticed() {
     let (_disk, env) = foreign(2, true);
     let error = tiny(2).read_only(true).open_in(env.clone(), ROOT).map(drop).unwrap_err();
-    assert!(matches!(&error, Error::Locked { .. }), "{error}");
+    assert_matches!(&error, Error::Locked { .. });
     let store = tiny(2).read_only(true).open_in(env, ROOT).unwrap();
     assert_eq!(store.open_table("t").unwrap().get(b(1)).unwrap().unwrap(), b(2));
 }
@@ -188,7 +185,7 @@ fn a_value_that_a_writer_wrote_over_is_not_called_damaged() {
         match c.get(b(n)) {
             Ok(value) => assert_eq!(value, Some(vec![0; 700])),
             Err(error) => {
-                assert!(matches!(&error, Error::Locked { .. }), "{error}");
+                assert_matches!(&error, Error::Locked { .. });
                 locked += 1;
             }
         }

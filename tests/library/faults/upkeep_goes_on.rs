@@ -7,6 +7,7 @@ use slotcask::{CaskOptions, Durability, Error, Options, Store, TableOptions, Wri
 use slotcask_format::BLOCK_SIZE;
 use slotcask_io::sim::{Fault, FaultError, OpFilter, OpKind, SimClock, env_of};
 use slotcask_io::{SimDisk, SimOptions, sim_env};
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -120,7 +121,7 @@ fn who_may_not_wait_does_not_wait_for_slots() {
     begin(&table);
     let refused = (FIRST..10_000).find_map(|n| Some((n, table.try_write(b(n), b(n)).err()?)));
     let (key, error) = refused.unwrap();
-    assert!(matches!(error, Error::WouldBlock), "{error}");
+    assert_matches!(error, Error::WouldBlock);
     assert_eq!(key, slots_of_four_pages(&store), "the log has room for more");
     store.poll().unwrap();
     drop(table.try_write(b(key), b(key)).unwrap());
@@ -162,7 +163,7 @@ fn a_batch_that_needs_more_slots_than_are_left_has_them_made() {
         let error = a_batch_of_two_in_one_slot(None, left_is_given_back);
         assert!(error.is_none(), "{error:?}");
         let error = a_batch_of_two_in_one_slot(Some(FaultError::Enospc), left_is_given_back);
-        assert!(matches!(error, Some(Error::DiskFull { .. })), "{error:?}");
+        assert_matches!(error, Some(Error::DiskFull { .. }));
     }
 }
 
@@ -206,8 +207,7 @@ fn who_waits_for_slots_keeps_to_the_timeout() {
     in_a_merge(&store, &disk, move || {
         let other = std::thread::Builder::new();
         let put = other.spawn(move || fixed.put_with(b(key), b(key), &at_once)).unwrap();
-        let error = put.join().unwrap().unwrap_err();
-        assert!(matches!(error, Error::TimedOut { accepted: false }), "{error}");
+        assert_matches!(put.join().unwrap().unwrap_err(), Error::TimedOut { accepted: false });
     });
 }
 
@@ -279,7 +279,6 @@ fn a_slow_merge_does_not_keep_writers_from_being_refused() {
         if refused.is_err() {
             store.close().unwrap();
         }
-        let refused = refused.expect("writers wait for the merge");
-        assert!(matches!(refused, Some(Error::DiskFull { .. })), "{refused:?}");
+        assert_matches!(refused.expect("writers wait for the merge"), Some(Error::DiskFull { .. }));
     });
 }

@@ -10,6 +10,7 @@ use crate::alone::alone;
 use crate::common::{ROOT, b, picture_of_dir, store, table};
 use slotcask::{CaskTable, Error, Options, Store, TableOptions};
 use slotcask_testing::files::copy_dir;
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -171,10 +172,7 @@ fn the_first_change_that_finds_out_says_so_by_name() {
     t.put(b(1), b(1)).unwrap();
     slotcask_io::Disk::remove(&disk, &Path::new(ROOT).join("LOCK")).unwrap();
     let error = store.create_table("u", TableOptions::fixed(8, 8)).map(drop).unwrap_err();
-    assert!(
-        matches!(&error, Error::Io(error) if error.kind == slotcask_io::IoErrorKind::Moved),
-        "{error}"
-    );
+    assert_matches!(&error, Error::Io(error) if error.kind == slotcask_io::IoErrorKind::Moved);
     assert!(!error.is_out_of_resources());
     assert!(matches!(t.put(b(2), b(2)), Err(Error::Poisoned { .. })));
     assert_eq!(t.get(b(1)).unwrap().as_deref(), Some(&b(1)[..]));

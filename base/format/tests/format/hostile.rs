@@ -9,6 +9,7 @@ use slotcask_format::manifest::DataFileState;
 use slotcask_format::record::{FLAG_LZ4, Record, RecordKind, SLOT_NONE, decode, record_seed};
 use slotcask_format::superblock::Superblock;
 use slotcask_format::{FORMAT_VERSION, Reason};
+use std::assert_matches;
 use zerocopy::FromBytes;
 
 /// Overwrites a field in every copy of the layout, repairs the checksums, and decodes the result.
@@ -152,10 +153,7 @@ fn flush_numbers_are_checked_against_each_other() {
         )
     };
     let range = |reason: Option<Reason>, field: &str| {
-        assert!(
-            matches!(&reason, Some(Reason::Range { what, .. }) if *what == field),
-            "{reason:?}"
-        );
+        assert_matches!(&reason, Some(Reason::Range { what, .. }) if *what == field);
     };
     assert_eq!(invalid(|_| ()), None);
     range(invalid(|header| header.first_sequence.set(u64::MAX)), "first sequence");
@@ -165,9 +163,9 @@ fn flush_numbers_are_checked_against_each_other() {
     range(invalid(|header| header.length.set(1 << 20)), "flush end");
     range(invalid(|header| header.wave_shards.set(256)), "shards of a wave");
     let reason = invalid(|header| header.count.set(0));
-    assert!(matches!(reason, Some(Reason::Mismatch { what: "flush length", .. })), "{reason:?}");
+    assert_matches!(reason, Some(Reason::Mismatch { what: "flush length", .. }));
     let reason = invalid(|header| header.flags.set(16));
-    assert!(matches!(reason, Some(Reason::Unknown { what: "flush flags", .. })), "{reason:?}");
+    assert_matches!(reason, Some(Reason::Unknown { what: "flush flags", .. }));
     // Accessors must not overflow on a header that `invalid` has not checked yet.
     let (mut header, _) = FlushHeader::read_from_prefix(&golden("flush").bytes).expect("whole");
     header.first_sequence.set(u64::MAX);

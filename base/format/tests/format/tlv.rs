@@ -6,6 +6,7 @@ use slotcask_format::history::{Epoch, EpochKind, History};
 use slotcask_format::manifest::ManifestState;
 use slotcask_format::record::{EVICTED, deadline_extension, deadline_of, is_evicted};
 use slotcask_format::schema::{Ddl, DdlAction, Placement, TableSchema};
+use std::assert_matches;
 
 fn schema_with(tag: u8, bytes: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
@@ -77,7 +78,7 @@ fn optional_items_are_passed_over_and_others_are_not() {
 #[test]
 fn an_item_stands_once_and_has_its_length() {
     let twice = TableSchema::decode(&schema_with(4, &9_u32.to_le_bytes()));
-    assert!(matches!(twice, Err(Reason::Mismatch { .. })), "{twice:?}");
+    assert_matches!(twice, Err(Reason::Mismatch { .. }));
     // The same schema with invalid items: a key length of five or three bytes, and an unknown flag,
     // kind and name.
     for (tag, item) in [
@@ -132,8 +133,7 @@ fn ddl_comes_back_and_has_numbers() {
         longer.push(0);
         assert!(Ddl::decode(&longer).is_err(), "a byte too many");
         for bad in [Ddl { number: 0, ..ddl.clone() }, Ddl { table: 0, ..ddl.clone() }] {
-            let result = Ddl::decode(&bad.encode());
-            assert!(matches!(result, Err(Reason::Range { found: 0, .. })), "{result:?}");
+            assert_matches!(Ddl::decode(&bad.encode()), Err(Reason::Range { found: 0, .. }));
         }
     }
 }
@@ -173,8 +173,7 @@ fn unknown_fields_of_a_manifest_state_are_passed_over() {
     }
     // A field that is out of order or duplicated is rejected.
     bytes.extend_from_slice(&[9, 0, 0, 0, 0, 0]);
-    let result = ManifestState::decode(&bytes);
-    assert!(matches!(result, Err(Reason::Range { .. })), "{result:?}");
+    assert_matches!(ManifestState::decode(&bytes), Err(Reason::Range { .. }));
 }
 
 #[test]
@@ -191,8 +190,7 @@ fn kept_history_leads_up_to_the_log() {
     for spoil in spoiled {
         let mut bad = state.clone();
         spoil(&mut bad);
-        let result = ManifestState::decode(&bad.encode());
-        assert!(matches!(result, Err(Reason::Range { .. })), "{result:?}");
+        assert_matches!(ManifestState::decode(&bad.encode()), Err(Reason::Range { .. }));
     }
 }
 
@@ -205,12 +203,12 @@ fn slots_belong_to_a_fixed_table_and_are_whole() {
         let mut bad = state.clone();
         bad.tables[0].slots = Some(vec![0; len].into());
         let result = ManifestState::decode(&bad.encode());
-        assert!(matches!(result, Err(Reason::Range { what: "bytes of slots", .. })), "{result:?}");
+        assert_matches!(result, Err(Reason::Range { what: "bytes of slots", .. }));
     }
     let mut bad = state;
     bad.tables[0].schema = crate::samples::cask_schema();
     let result = ManifestState::decode(&bad.encode());
-    assert!(matches!(result, Err(Reason::Unknown { what: "table of slots", .. })), "{result:?}");
+    assert_matches!(result, Err(Reason::Unknown { what: "table of slots", .. }));
 }
 
 #[test]
@@ -239,11 +237,9 @@ fn a_count_is_not_believed() {
     let mut bytes = ManifestState::default().encode();
     let at = bytes.len() - 8;
     bytes[at..at + 4].copy_from_slice(&u32::MAX.to_le_bytes());
-    let result = ManifestState::decode(&bytes);
-    assert!(matches!(result, Err(Reason::Range { what: "tables", .. })), "{result:?}");
+    assert_matches!(ManifestState::decode(&bytes), Err(Reason::Range { what: "tables", .. }));
     bytes[at..].copy_from_slice(&[0, 0, 0, 0, 1, 0, 0, 0]);
-    let result = ManifestState::decode(&bytes);
-    assert!(matches!(result, Err(Reason::Range { what: "data files", .. })), "{result:?}");
+    assert_matches!(ManifestState::decode(&bytes), Err(Reason::Range { what: "data files", .. }));
 }
 
 #[test]
@@ -256,7 +252,7 @@ fn data_files_ascend_and_are_no_segments() {
             file.generation = generation;
         }
         let result = ManifestState::decode(&bad.encode());
-        assert!(matches!(result, Err(Reason::Range { what: "data file", .. })), "{result:?}");
+        assert_matches!(result, Err(Reason::Range { what: "data file", .. }));
     }
 }
 
@@ -300,7 +296,7 @@ fn histories_come_back_and_filter() {
         crate::samples::STORE,
         4,
     );
-    assert!(matches!(result, Err(Reason::Mismatch { what: "shards", .. })), "{result:?}");
+    assert_matches!(result, Err(Reason::Mismatch { what: "shards", .. }));
     for numbers in [[1, 1], [2, 1], [0, 1]] {
         let epochs = numbers.map(|number| Epoch {
             number,

@@ -6,6 +6,7 @@ use slotcask::{Expiry, Store, WriteOptions};
 use slotcask_raft::cluster::watch::EventKind;
 use slotcask_raft::cluster::{Lock, leave};
 use slotcask_raft::{Cluster, Error};
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -90,7 +91,7 @@ fn a_write_beside_the_transaction_is_refused() {
     let (cluster, _dir) = sole();
     let map = settled(|| cluster.map::<String, u32>("map")).unwrap();
     let error = settled(|| cluster.transact(|_| map.put("key", &1))).unwrap_err();
-    assert!(matches!(error, Error::Store(slotcask::Error::InTransaction)), "{error}");
+    assert_matches!(error, Error::Store(slotcask::Error::InTransaction));
     assert_eq!(settled(|| map.get("key")).unwrap(), None);
 }
 
@@ -212,10 +213,7 @@ fn values_end_with_their_lease() {
         leases.keep_alive(lease).unwrap_err(),
         hosts.put_with("late", "", &with(lease)).unwrap_err(),
     ] {
-        assert!(
-            matches!(error, Error::Store(slotcask::Error::NoSuchLease { id }) if id == lease),
-            "{error}"
-        );
+        assert_matches!(error, Error::Store(slotcask::Error::NoSuchLease { id }) if id == lease);
     }
     // A lock that is not renewed passes to the next candidate.
     let lock = |ttl| Lock::new(&hosts, "lock", ttl);

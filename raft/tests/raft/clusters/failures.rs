@@ -10,6 +10,7 @@ use slotcask_raft::cluster::{Change, Lock};
 use slotcask_raft::machine::StateMachine;
 use slotcask_raft::store::{Head, Payload, Stamp, TableMachine, WriteSet};
 use slotcask_raft::{Entry, Error, LogId};
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ fn a_write_whose_answer_is_lost_is_not_repeated() {
     let name = follower.to_string();
     let outcome = ask(trio.member(follower), name.clone());
     // The request succeeds if the follower has become the leader meanwhile.
-    assert!(matches!(outcome, Err(Error::Consensus { .. }) | Ok(_)), "{outcome:?}");
+    assert_matches!(outcome, Err(Error::Consensus { .. }) | Ok(_));
     settled(|| ask(trio.member(follower), "later")).unwrap();
     assert_eq!(trio.values(&name), [1; 3]);
 }
@@ -41,8 +42,7 @@ fn a_leader_in_a_minority_answers_with_errors_and_no_stale_read() {
         let write = scope.spawn(|| stale.put("lost", &1));
         trio.leader_but(old);
         settled(|| current.put("key", &2)).unwrap();
-        let error = stale.get("key").unwrap_err();
-        assert!(matches!(error, Error::NotLeader { .. }), "{error}");
+        assert_matches!(stale.get("key").unwrap_err(), Error::NotLeader { .. });
         write.join().unwrap().unwrap_err();
     });
     assert_eq!(trio.member(old).status().leader, None);
@@ -300,7 +300,7 @@ fn a_full_disk_refuses_writes_before_they_are_proposed() {
         trio.start(at);
     }
     let error = wait_for("a refusal", || settled(|| map_of(&trio)?.put("key", &1)).err());
-    assert!(matches!(error, Error::DiskLow), "{error}");
+    assert_matches!(error, Error::DiskLow);
     assert_eq!(settled(|| map_of(&trio)?.get("key")).unwrap(), Some(1));
     // The leader hands over to the only member with free space.
     let roomy = (trio.leader() + 1) % 3;
@@ -322,8 +322,7 @@ fn a_nearly_full_disk_still_takes_deletes() {
         trio.stop(at);
         trio.start(at);
     }
-    let error = settled(|| map_of(&trio)?.put("other", &1)).unwrap_err();
-    assert!(matches!(error, Error::DiskLow), "{error}");
+    assert_matches!(settled(|| map_of(&trio)?.put("other", &1)).unwrap_err(), Error::DiskLow);
     settled(|| map_of(&trio)?.remove("key")).unwrap();
     assert_eq!(settled(|| map_of(&trio)?.get("key")).unwrap(), None);
 }
@@ -347,7 +346,7 @@ fn a_write_set_above_the_limit_is_refused_and_not_split() {
         |count: u64| (0..count as u32).map(|key| (key, vec![1_u8; 1000])).collect::<Vec<_>>();
     for count in [SEGMENT / 1000, 25_000] {
         let error = settled(|| map.put_many(&rows(count))).unwrap_err();
-        assert!(matches!(error, Error::TooLarge { what: "a write set", .. }), "{error}");
+        assert_matches!(error, Error::TooLarge { what: "a write set", .. });
     }
     assert_eq!(map.len(), 0);
     settled(|| map.put_many(&rows(SEGMENT / 1400))).unwrap();

@@ -4,6 +4,7 @@ use super::trio::{PATIENCE, RUNTIME, addresses, options, settled, wait_for};
 use slotcask::WriteOptions;
 use slotcask_io::{Env, OsOptions};
 use slotcask_raft::{Cluster, Error};
+use std::assert_matches;
 use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -30,8 +31,7 @@ fn refused_writes_keep_no_lease_alive() {
     let member = start(2 * Env::system(OsOptions::default()).disk.free_bytes(dir.path()).unwrap());
     let hosts = member.store().open_cask("hosts").unwrap();
     let write = || {
-        let error = settled(|| member.leases().grant(HOUR)).unwrap_err();
-        assert!(matches!(error, Error::DiskLow), "{error}");
+        assert_matches!(settled(|| member.leases().grant(HOUR)).unwrap_err(), Error::DiskLow);
         hosts.get("one").unwrap().is_none().then_some(())
     };
     wait_for("the end of the short lease", write);
@@ -52,8 +52,7 @@ fn unanswered_requests_keep_no_lease_alive() {
     });
     wait_for("the end of the lease", || {
         // This member has no application, so it repeats the request until it gives up.
-        let refused = RUNTIME.block_on(member.run("request"));
-        assert!(matches!(refused, Err(Error::NotLeader { .. })), "{refused:?}");
+        assert_matches!(RUNTIME.block_on(member.run("request")), Err(Error::NotLeader { .. }));
         settled(|| hosts.get("one")).unwrap().is_none().then_some(())
     });
 }

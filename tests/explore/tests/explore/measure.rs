@@ -6,6 +6,7 @@
 use slotcask_explore::mutants::{self, Bug, Miss, Outcome};
 use slotcask_explore::suite::table::{ROWS, Row};
 use slotcask_explore::suite::{Size, Suite};
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 /// Fails without a bug: the medium destroys blocks, and torn page protection is off.
@@ -53,8 +54,7 @@ fn only_the_expected_panic_is_a_catch() {
     let bug = bug("claim_without_listing");
     assert_eq!(search(bug).unwrap().cases, 1);
     for panic in [None, Some("another message")] {
-        let outcome = search(Bug { panic, ..bug });
-        assert!(matches!(outcome, Err(Miss::UnexpectedPanic(_))), "{outcome:?}");
+        assert_matches!(search(Bug { panic, ..bug }), Err(Miss::UnexpectedPanic(_)));
     }
 }
 
@@ -74,8 +74,7 @@ fn a_bug_whose_row_passes_is_missed() {
 #[test]
 fn a_row_without_a_report_or_without_cases_catches_nothing() {
     for command in ["--version", "reader --seeds 0"] {
-        let outcome = search_with("skip_log_sync", command);
-        assert!(matches!(outcome, Err(Miss::NoReport(_))), "{outcome:?}");
+        assert_matches!(search_with("skip_log_sync", command), Err(Miss::NoReport(_)));
     }
 }
 

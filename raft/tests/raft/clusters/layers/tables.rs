@@ -6,6 +6,7 @@ use super::shared::users::{EMAIL, User, check, own_user, users};
 use slotcask::{Index, Store, WriteOptions};
 use slotcask_raft::cluster::leave;
 use slotcask_raft::{Cluster, Error};
+use std::assert_matches;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -32,7 +33,7 @@ fn indexes_and_their_guards_survive_both_conversions() {
     member.rename_table("numbers", "renamed").unwrap();
     assert!(member.map::<u64, u8>("renamed").is_err());
     let refused = member.map::<u64, u64>("renamed").unwrap().put(&3, &3);
-    assert!(matches!(refused, Err(Error::IndexNotDeclared { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::IndexNotDeclared { .. }));
     let numbers = member.indexed_map::<u64, u64>("renamed", &[&LOW]).unwrap();
     assert_eq!(numbers.put(&3, &3).and_then(|()| numbers.verify_indexes()).unwrap(), 3);
     member.stop().unwrap();
@@ -100,7 +101,7 @@ fn a_range_beyond_a_transaction_is_deleted_in_parts() {
         map.put_many(&(first..first + 50).map(|n| ((n, &long), ())).collect::<Vec<_>>()).unwrap()
     });
     let at_once = member.transact(|tx| (0..count).try_for_each(|n| tx.delete(&map, &(n, &long))));
-    assert!(matches!(at_once, Err(Error::TooLarge { .. })), "{at_once:?}");
+    assert_matches!(at_once, Err(Error::TooLarge { .. }));
     assert_eq!((map.delete_range((1, "")..).unwrap(), map.len()), (u64::from(count) - 1, 1));
 }
 
@@ -114,8 +115,7 @@ fn an_atomic_range_beyond_a_transaction_is_refused_whole() {
     for first in (0..1000_u32).step_by(50) {
         map.put_many(&(first..first + 50).map(|n| ((n, &long), ())).collect::<Vec<_>>()).unwrap();
     }
-    let refused = map.delete_range(..);
-    assert!(matches!(refused, Err(Error::TooLarge { .. })), "{refused:?}");
+    assert_matches!(map.delete_range(..), Err(Error::TooLarge { .. }));
     assert_eq!((map.delete_range((990, "")..).unwrap(), map.len()), (10, 990));
 }
 
@@ -150,7 +150,7 @@ fn a_quiet_watch_resumes_after_a_purge() {
     });
     map.put(&1, &1).unwrap();
     let next = map.watch().from(changes.position()).start().unwrap().recv_timeout(PATIENCE);
-    assert!(matches!(next, Some(Ok(slotcask::MapChange::Put { key: 1, .. }))), "{next:?}");
+    assert_matches!(next, Some(Ok(slotcask::MapChange::Put { key: 1, .. })));
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_put_that_began_before_the_first_rename_meets_the_new_types() {
         }
         Ok(())
     });
-    assert!(matches!(put, Err(Error::Store(slotcask::Error::SchemaMismatch { .. }))), "{put:?}");
+    assert_matches!(put, Err(Error::Store(slotcask::Error::SchemaMismatch { .. })));
     assert_eq!(member.cask("live").unwrap().len(), 1);
 }
 
@@ -208,8 +208,5 @@ fn a_drop_right_after_a_start_needs_the_releases_of_all_members() {
     trio.start(other);
     let refusal = settled(|| trio.member(other).drop_table("old")).unwrap_err();
     let away = &trio.addresses[away];
-    assert!(
-        matches!(&refusal, Error::NotUpgraded { members, .. } if members.contains(away)),
-        "{refusal}"
-    );
+    assert_matches!(&refusal, Error::NotUpgraded { members, .. } if members.contains(away));
 }

@@ -5,6 +5,7 @@ use slotcask::archive::parts::writer::{BaseWriter, LogWriter};
 use slotcask::archive::parts::writer_of;
 use slotcask::archive::{Error, Phase, RestoreOptions};
 use slotcask_explore::archives::Site;
+use std::assert_matches;
 use std::time::Duration;
 
 #[test]
@@ -109,10 +110,7 @@ fn a_lost_base_from_before_a_take_over_is_reported() {
         let done = site.memory.names("base/").into_iter().find(|name| name.ends_with("/done"));
         site.memory.state().objects.remove(&done.unwrap());
         for found in [findings(), archive.list().unwrap().troubles] {
-            assert!(
-                matches!(&found[..], [Error::Missing { object, .. }] if object.ends_with("/done")),
-                "{found:?}"
-            );
+            assert_matches!(&found[..], [Error::Missing { object, .. }] if object.ends_with("/done"));
         }
         assert_eq!(value_at(&mut site, None).unwrap(), "first");
     }
