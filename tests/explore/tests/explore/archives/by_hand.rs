@@ -1,16 +1,11 @@
 //! Pruning by hand, and the times for which keys are needed.
 
-use super::{DAY, archived, count_up, findings, refusal, value_at};
+use super::{DAY, archived, count_up, findings, refusal, take_base, value_at};
 use slotcask::EncryptionKeys;
 use slotcask::archive::{Error, KeyNeed, PruneOptions, Pruned, Time};
 use slotcask_explore::archives::{Node, Operation, Site};
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
-
-fn add_base(site: &Site, node: &mut Node) {
-    node.writer.want_base();
-    site.pass(1000, &mut [node]);
-}
 
 /// An archive with five bases in three lines. Its newest value is 1.
 fn aged() -> (Site, Node, Time) {
@@ -20,7 +15,7 @@ fn aged() -> (Site, Node, Time) {
             node = site.open(node.close().unwrap()).unwrap();
         }
         count_up(&site, &mut node, 2);
-        add_base(&site, &mut node);
+        take_base(&site, &mut node);
     }
     (site, node, first)
 }
@@ -188,7 +183,7 @@ fn a_restore_fails_without_a_key_exactly_in_its_spans() {
         site.keys = Some(file.clone());
         let mut node = site.open(disk).unwrap();
         times.extend(count_up(&site, &mut node, 2));
-        add_base(&site, &mut node);
+        take_base(&site, &mut node);
         times.extend(count_up(&site, &mut node, 2));
         disk = node.close().unwrap();
     }

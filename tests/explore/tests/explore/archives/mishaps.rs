@@ -1,6 +1,9 @@
 //! Wrong clocks, clones, and buckets that are full or deny requests.
 
-use super::{archived, count_up, findings, put, refusal, refused, take_over, value_at};
+use super::{
+    archived, count_up, created, findings, put, refusal, refused, take_base, take_over, upload,
+    value_at,
+};
 use slotcask::archive::parts::writer::Settings;
 use slotcask::archive::{Phase, RestoreOptions, Time};
 use slotcask_explore::archives::mishaps::{MISHAPS, run};
@@ -28,11 +31,6 @@ fn noise(site: &mut Site, node: &Node) {
     }
 }
 
-fn take_base(site: &Site, node: &mut Node) {
-    node.writer.want_base();
-    site.pass(1000, &mut [node]);
-}
-
 #[test]
 fn the_archive_recovers_from_each_mishap() {
     let first_violation = |mishap| (1..=3).find_map(|seed| run(seed, &[mishap]).err());
@@ -49,8 +47,7 @@ fn a_time_that_two_clocks_have_shown_needs_its_line() {
     count_up(&site, &mut node, 1);
     let right = node.status().line.unwrap();
     node = restart(&mut site, node, -10_000);
-    put(&node, "k", "behind");
-    let twice = site.flush(&mut node).unwrap();
+    let twice = upload(&site, &mut node, "behind");
     let text = refusal(&mut site, Some(twice)).to_string();
     assert!(text.contains("clock") && text.contains(&right.to_string()), "{text}");
     let (disk, archive) = (site.disk(), site.archive().unwrap());
@@ -69,8 +66,7 @@ fn a_time_that_two_clocks_have_shown_needs_its_line() {
 #[test]
 fn retention_keeps_its_window_and_removes_the_times_of_a_wrong_clock() {
     for by_ms in [YEAR_MS, -YEAR_MS] {
-        let mut site = Site::new(1, 1);
-        let mut node = site.create().unwrap();
+        let (mut site, mut node) = created();
         for by_ms in [by_ms, -by_ms] {
             count_up(&site, &mut node, 2);
             node = restart(&mut site, node, by_ms);
@@ -158,8 +154,7 @@ fn log_that_has_waited_through_a_step_of_the_clock_gets_no_wrong_time() {
 #[test]
 fn a_backup_keeps_the_times_to_live_of_a_store_that_is_ahead() {
     for is_closed in [false, true] {
-        let mut site = Site::new(1, 1);
-        let node = site.create().unwrap();
+        let (mut site, node) = created();
         move_clock(&site, -YEAR_MS);
         let options = slotcask::WriteOptions::new().ttl(Duration::from_secs(60));
         node.store.cask("t").unwrap().put_with("k", "v", &options).unwrap();
@@ -353,8 +348,7 @@ fn a_corrected_clock_does_not_end_the_watch_of_a_clone() {
 
 #[test]
 fn a_bucket_without_room_for_a_line_or_a_mark_recovers() {
-    let mut site = Site::new(1, 1);
-    let mut node = site.create().unwrap();
+    let (mut site, mut node) = created();
     noise(&mut site, &node);
     (0..3).for_each(|_| take_base(&site, &mut node));
     let size = site.memory.state().size();
@@ -370,8 +364,7 @@ fn a_bucket_without_room_for_a_line_or_a_mark_recovers() {
 
 #[test]
 fn a_full_bucket_recovers_although_each_start_is_brief() {
-    let mut site = Site::new(1, 1);
-    let mut node = site.create().unwrap();
+    let (mut site, mut node) = created();
     noise(&mut site, &node);
     (0..6).for_each(|_| take_base(&site, &mut node));
     let size = site.memory.state().size();
@@ -405,8 +398,7 @@ fn the_parts_of_an_interrupted_base_make_room_for_the_next_one() {
 
 #[test]
 fn a_base_that_loses_parts_during_its_upload_is_taken_again() {
-    let mut site = Site::new(1, 1);
-    let mut node = site.create().unwrap();
+    let (mut site, mut node) = created();
     put(&node, "k", "first");
     node.log.step();
     node.bases.step();

@@ -1,6 +1,6 @@
 //! Outages of the back end, stops of the store, and the cost of waiting.
 
-use super::{archived, churn, put, refusal, value_at};
+use super::{archived, churn, put, refusal, upload, value_at};
 use slotcask::archive::parts::StoreBase;
 use slotcask::archive::parts::writer::{BaseReader, Settings};
 use slotcask::archive::{Error, Phase, RestoreOptions, Time};
@@ -27,8 +27,7 @@ fn stall_is_reported() {
     assert!(status.age >= Some(Duration::from_secs(20)) && status.backlog_bytes > 0, "{status:?}");
 
     site.memory.state().is_down = false;
-    put(&node, "k", "third");
-    site.flush(&mut node).unwrap();
+    upload(&site, &mut node, "third");
     assert_eq!((node.status().phase, node.status().gaps), (Phase::Archiving, 0));
     assert_eq!(value_at(&mut site, Some(second)).unwrap(), "second");
 }
@@ -59,8 +58,7 @@ fn outage_spares_the_disk() {
     assert_eq!(node.status().gaps, 1);
 
     site.memory.state().is_down = false;
-    put(&node, "k", "second");
-    site.flush(&mut node).unwrap();
+    upload(&site, &mut node, "second");
     assert_eq!(value_at(&mut site, None).unwrap(), "second");
     assert_eq!(value_at(&mut site, Some(first)).unwrap(), "first");
     assert!(matches!(
@@ -74,8 +72,7 @@ fn a_full_disk_shows_its_gap_during_the_outage() {
     let mut site = Site::new(1, 1);
     let disk = SimDisk::new(SimOptions { capacity_bytes: Some(1 << 20), ..SimOptions::default() });
     let mut node = site.open(disk).unwrap();
-    put(&node, "k", "first");
-    site.flush(&mut node).unwrap();
+    upload(&site, &mut node, "first");
     site.memory.state().is_down = true;
     for _ in 0..40 {
         churn(&node, 10);
@@ -84,8 +81,7 @@ fn a_full_disk_shows_its_gap_during_the_outage() {
     }
     assert_eq!((node.status().gaps, node.status().backlog_bytes), (1, 0));
     site.memory.state().is_down = false;
-    put(&node, "k", "second");
-    site.flush(&mut node).unwrap();
+    upload(&site, &mut node, "second");
     assert_eq!((&*value_at(&mut site, None).unwrap(), node.status().gaps), ("second", 1));
 }
 
@@ -228,8 +224,7 @@ fn an_archiver_notices_a_lost_chunk() {
     for restarts in [false, true] {
         let (mut site, mut node, _) = archived(1);
         for round in 0..3 {
-            put(&node, "k", &round.to_string());
-            site.flush(&mut node).unwrap();
+            upload(&site, &mut node, &round.to_string());
         }
         let chunks = site.memory.names("log/");
         site.memory.state().objects.remove(&chunks[chunks.len() - 2]);
@@ -252,8 +247,7 @@ fn an_archiver_notices_a_lost_chunk() {
 fn retention_spares_the_times_of_an_object_that_returns() {
     let (mut site, mut node, first) = archived(1);
     // This chunk records that a base has existed.
-    put(&node, "k", "second");
-    site.flush(&mut node).unwrap();
+    upload(&site, &mut node, "second");
     let done = site.memory.names("base/").into_iter().find(|name| name.ends_with("done")).unwrap();
     let content = site.memory.state().objects.remove(&done).unwrap();
     let mut node = site.open(node.close().unwrap()).unwrap();
@@ -294,8 +288,7 @@ fn lost_answer_is_repeated() {
         site.pass(5000, &mut [&mut node]);
         assert_eq!(node.status().phase, Phase::Stalled, "{start}");
         site.memory.state().loses_answers = None;
-        put(&node, "k", "second");
-        site.flush(&mut node).unwrap();
+        upload(&site, &mut node, "second");
         assert_eq!(site.memory.state().rewritten, None);
         assert_eq!(value_at(&mut site, None).unwrap(), "second");
         assert!(site.archive().unwrap().verify(&mut |_| true).unwrap().findings.is_empty());
@@ -307,8 +300,7 @@ fn idle_requests_are_bounded() {
     let mut site = Site::new(1, 2);
     site.settings = Settings::default();
     let mut node = site.create().unwrap();
-    put(&node, "k", "first");
-    site.flush(&mut node).unwrap();
+    upload(&site, &mut node, "first");
     site.pass(60_000, &mut [&mut node]);
     let before = site.memory.state().requests;
     site.pass(3_600_000, &mut [&mut node]);
@@ -324,8 +316,7 @@ fn retention_beside_restore() {
     (site.settings.grace, site.settings.object_size) = (Duration::from_secs(30), 256);
     let mut node = site.create().unwrap();
     (0..100).for_each(|number| put(&node, &number.to_string(), &"x".repeat(300)));
-    put(&node, "k", "first");
-    let first = site.flush(&mut node).unwrap();
+    let first = upload(&site, &mut node, "first");
     // While the restore reads its first object, its time leaves the kept window, and retention runs several times.
     let (beside, clock) = (Mutex::new(Some(node)), site.clock.clone());
     let options = RestoreOptions::new().at(first).progress(move |_, _| {

@@ -1,6 +1,6 @@
 //! An empty machine replaces the writer of an archive only after its end, and has its newest state.
 
-use super::{archived, count_up, put, refused, take_over, value_at};
+use super::{archived, count_up, put, refused, take_over, upload, value_at};
 use slotcask::EncryptionKeys;
 use slotcask::archive::parts::{Report, Successor};
 use slotcask::archive::{Error, NodeId, Phase, RestoreOptions, Result};
@@ -382,8 +382,7 @@ fn an_offer_is_void_once_the_writer_has_archived_more() {
     let mut new = start(&mut site, |_| {}).unwrap();
     // The writer uploads, and ends before it has seen the offer.
     let offered = std::mem::replace(&mut site.memory.state().objects, before);
-    put(&old, "k", "later");
-    site.flush(&mut old).unwrap();
+    upload(&site, &mut old, "later");
     site.memory.state().objects.extend(offered);
     refused(&site, &mut new, "restored or copied");
     assert_eq!(value_at(&mut site, None).unwrap(), "later");
@@ -424,8 +423,7 @@ fn the_late_take_over_of_a_losing_founder_does_not_end_the_winner() {
         let before = site.memory.state().objects.clone();
         pass_on().unwrap();
         let late = std::mem::replace(&mut site.memory.state().objects, before);
-        put(&old, "k", "later");
-        site.flush(&mut old).unwrap();
+        upload(&site, &mut old, "later");
         site.memory.state().objects.extend(late);
         assert!(matches!(pass_on(), Err(Error::Taken { .. })), "{place}");
         assert_eq!(served(&mut site, old), "later");

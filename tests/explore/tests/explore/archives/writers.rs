@@ -1,6 +1,6 @@
 //! Who may write to an archive.
 
-use super::{DAY, archived, put, refusal, refused, take_over, value_at};
+use super::{DAY, archived, put, refusal, refused, take_over, upload, value_at};
 use slotcask::archive::parts::writer::{BaseWriter, LogWriter};
 use slotcask::archive::parts::writer_of;
 use slotcask::archive::{Error, Phase, RestoreOptions};
@@ -11,12 +11,10 @@ use std::time::Duration;
 #[test]
 fn restored_store_archives_again() {
     let (mut site, mut node, first) = archived(2);
-    put(&node, "k", "mistake");
-    let mistake = site.flush(&mut node).unwrap();
+    let mistake = upload(&site, &mut node, "mistake");
     let mut restored = site.restore(Some(first)).unwrap();
     take_over(&mut site, &mut restored);
-    put(&restored, "k", "mended");
-    let mended = site.flush(&mut restored).unwrap();
+    let mended = upload(&site, &mut restored, "mended");
     // The former writer uploads until it notices, and that has no effect.
     put(&node, "k", "stale");
     refused(&site, &mut node, "restored store");
@@ -30,8 +28,7 @@ fn restored_store_archives_again() {
     }
     // The new writer needs no second take-over after a restart.
     let mut restored = site.open(restored.close().unwrap()).unwrap();
-    put(&restored, "k", "later");
-    site.flush(&mut restored).unwrap();
+    upload(&site, &mut restored, "later");
     assert_eq!((value_at(&mut site, None).unwrap().as_str(), restored.status().gaps), ("later", 0));
 }
 
@@ -39,11 +36,9 @@ fn restored_store_archives_again() {
 fn a_replaced_heir_does_not_undo_a_take_over() {
     let (mut site, mut old, _) = archived(1);
     let mut heir = site.promote_follower_of(&old).unwrap();
-    put(&heir, "k", "heir");
-    site.flush(&mut heir).unwrap();
+    upload(&site, &mut heir, "heir");
     take_over(&mut site, &mut old);
-    put(&old, "k", "chosen");
-    site.flush(&mut old).unwrap();
+    upload(&site, &mut old, "chosen");
     for _ in 0..2 {
         refused(&site, &mut heir, "another copy");
         // Later lines must remember the take-over.
@@ -61,8 +56,7 @@ fn a_replaced_heir_does_not_undo_a_take_over() {
 fn a_follower_of_the_former_leader_does_not_replace_the_heir() {
     let (mut site, old, _) = archived(1);
     let mut heir = site.promote_follower_of(&old).unwrap();
-    put(&heir, "k", "heir");
-    site.flush(&mut heir).unwrap();
+    upload(&site, &mut heir, "heir");
     put(&old, "k", "stale");
     let mut late = site.promote_follower_of(&old).unwrap();
     refused(&site, &mut late, "another copy");
@@ -97,8 +91,7 @@ fn a_lost_base_from_before_a_take_over_is_reported() {
     for keep in [DAY, Duration::from_secs(1)] {
         let (mut site, node, first) = archived(1);
         let mut node = site.open(node.close().unwrap()).unwrap();
-        put(&node, "k", "second");
-        site.flush(&mut node).unwrap();
+        upload(&site, &mut node, "second");
         (site.settings.keep, site.settings.retain_every) = (keep, Duration::from_secs(1));
         let mut restored = site.restore(Some(first)).unwrap();
         take_over(&mut site, &mut restored);
@@ -134,8 +127,7 @@ fn trial_restore_is_refused() {
     put(&trial, "k", "trial");
     refused(&site, &mut trial, "restored or copied");
     assert_eq!(site.memory.names(""), before);
-    put(&node, "k", "second");
-    site.flush(&mut node).unwrap();
+    upload(&site, &mut node, "second");
     assert_eq!(value_at(&mut site, None).unwrap(), "second");
 }
 
@@ -143,8 +135,7 @@ fn trial_restore_is_refused() {
 fn an_older_copy_of_the_writer_is_refused() {
     let (mut site, mut node, _) = archived(1);
     let snapshot = node.disk.after_kill();
-    put(&node, "k", "second");
-    site.flush(&mut node).unwrap();
+    upload(&site, &mut node, "second");
     let mut older = site.open(snapshot).unwrap();
     // Its new records take the sequences of those that the archive has.
     (0..5).for_each(|_| put(&older, "k", "other"));
