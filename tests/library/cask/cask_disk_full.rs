@@ -73,6 +73,17 @@ fn reopened(seed: u64, disk: &SimDisk) -> (Store, CaskTable) {
     (store, table)
 }
 
+/// Creates a store whose table `c` has filled its disk.
+fn filled(seed: u64) -> (SimDisk, Store, CaskTable, Model) {
+    let (env, disk) = limited_world(seed, 600);
+    let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
+    let table = store.create_cask("c", &CaskOptions::new()).unwrap();
+    let mut model = Model::new();
+    fill(&table, 2000, &mut model);
+    fill_disk(&disk);
+    (disk, store, table, model)
+}
+
 fn fill_delete_put(seed: u64, len: usize, segment: u64, order: impl Fn(&Model) -> Vec<u64>) {
     // Room for 150 segments. If they are encrypted, each of them and its hint has two hidden blocks.
     let hidden = if std::env::var_os(crate::common::ENCRYPTED).is_some() { 4 } else { 0 };
@@ -112,12 +123,7 @@ fn small_values_can_be_deleted_too() {
 
 #[test]
 fn a_store_that_was_closed_on_a_full_disk_opens_there() {
-    let (env, disk) = limited_world(200, 600);
-    let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
-    let table = store.create_cask("c", &CaskOptions::new()).unwrap();
-    let mut model = Model::new();
-    fill(&table, 2000, &mut model);
-    fill_disk(&disk);
+    let (disk, store, table, mut model) = filled(200);
     store.close().unwrap();
     drop((table, store));
     for round in 0..10 {
@@ -134,12 +140,7 @@ fn a_store_that_was_closed_on_a_full_disk_opens_there() {
 
 #[test]
 fn a_store_that_is_killed_again_and_again_on_a_full_disk_opens_there() {
-    let (env, disk) = limited_world(300, 600);
-    let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
-    let table = store.create_cask("c", &CaskOptions::new()).unwrap();
-    let mut model = Model::new();
-    fill(&table, 2000, &mut model);
-    fill_disk(&disk);
+    let (disk, store, table, mut model) = filled(300);
     let mut keys = scattered(&model);
     let mut image = crash(&disk);
     drop((table, store));
@@ -159,12 +160,7 @@ fn a_store_that_is_killed_again_and_again_on_a_full_disk_opens_there() {
 
 #[test]
 fn a_merge_on_a_full_disk_gives_space_back() {
-    let (env, disk) = limited_world(400, 600);
-    let store = tiny(SHARDS).open_in(env, ROOT).unwrap();
-    let table = store.create_cask("c", &CaskOptions::new()).unwrap();
-    let mut model = Model::new();
-    fill(&table, 2000, &mut model);
-    fill_disk(&disk);
+    let (disk, store, table, mut model) = filled(400);
     let half: Vec<u64> = model.keys().copied().filter(|key| key % 2 == 0).collect();
     delete_all(&table, &mut model, &half);
     store.merge().unwrap();

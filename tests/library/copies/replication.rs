@@ -1,6 +1,7 @@
 //! A leader and a follower in one process, over loopback.
 
-use crate::common::copies::{follow, lead};
+use crate::common::copies::{follow, follow_to_end, lead};
+use crate::common::real_store;
 use slotcask::{
     Durability, Error, Follower, FollowerOptions, Leader, LeaderOptions, Options, Store, Table,
     TableOptions, WriteOptions,
@@ -69,12 +70,10 @@ fn write(store: &Store, from: u64, to: u64) {
 
 #[test]
 fn a_follower_copies_goes_on_and_is_promoted() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = options().open(dir.path().join("leader")).expect("a store");
+    let (dir, store) = real_store(options());
     write(&store, 0, 500);
     let leader = lead(&store);
-    let follower = follow(dir.path().join("copy"), &leader, options());
-    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+    let follower = follow_to_end(dir.path().join("copy"), &leader, options());
     let copy = follower.store().expect("a copy");
     assert_same(&rows(&copy), &rows(&store));
     // Replication continues with tables that were created and dropped.
@@ -146,8 +145,7 @@ fn a_follower_that_was_away_goes_on() {
     let store = options().open(&here).expect("a store");
     write(&store, 0, 100);
     let leader = lead(&store);
-    let follower = follow(&there, &leader, options());
-    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+    let follower = follow_to_end(&there, &leader, options());
     drop(follower);
     write(&store, 100, 200);
     // Open the leader again, which begins an epoch.
@@ -197,8 +195,7 @@ fn an_older_copy_makes_room_for_a_new_one() {
     let store = small().open(&here).expect("a store");
     write(&store, 0, 100);
     let leader = lead(&store);
-    let follower = follow(&there, &leader, options());
-    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+    let follower = follow_to_end(&there, &leader, options());
     drop((follower, leader));
     // The leader writes without the follower.
     store.close().expect("closed");
@@ -221,8 +218,7 @@ fn an_older_copy_makes_room_for_a_new_one() {
 
 #[test]
 fn writes_wait_for_followers_where_that_is_asked_for() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = options().open(dir.path().join("leader")).expect("a store");
+    let (dir, store) = real_store(options());
     let users = users(&store);
     let address = ([127, 0, 0, 1], 0).into();
     let wait = |timeout| LeaderOptions::new(address).sync_replicas(1, timeout);
@@ -243,8 +239,7 @@ fn writes_wait_for_followers_where_that_is_asked_for() {
 
 #[test]
 fn what_cannot_be_is_said() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = options().open(dir.path().join("leader")).expect("a store");
+    let (dir, store) = real_store(options());
     let everywhere = Leader::start(&store, LeaderOptions::new(([0, 0, 0, 0], 0).into()));
     let text = everywhere.expect_err("others could connect").to_string();
     assert!(text.contains("secret"), "{text}");
@@ -268,12 +263,10 @@ fn what_cannot_be_is_said() {
 
 #[test]
 fn a_batch_that_deletes_a_key_and_puts_it_again_arrives() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let store = options().open(dir.path().join("leader")).expect("a store");
+    let (dir, store) = real_store(options());
     write(&store, 0, 10);
     let leader = lead(&store);
-    let follower = follow(dir.path().join("copy"), &leader, options());
-    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+    let follower = follow_to_end(dir.path().join("copy"), &leader, options());
     let (users, key) = (users(&store), 1_u64.to_le_bytes());
     let mut batch = store.batch();
     batch.delete(&users, key).expect("a delete");
@@ -290,8 +283,7 @@ fn a_copy_of_an_empty_store_that_fell_behind_is_made_anew() {
     let (here, there) = (dir.path().join("leader"), dir.path().join("copy"));
     let store = options().open(&here).expect("a store");
     let leader = lead(&store);
-    let follower = follow(&there, &leader, options());
-    assert!(follower.wait_until_current(PATIENCE), "{:?}", follower.status());
+    let follower = follow_to_end(&there, &leader, options());
     drop(follower);
     write(&store, 0, 500);
     // Remove the records that the follower needs next from the log.

@@ -32,17 +32,14 @@ fn without_a_follower_they_take_effect_and_fail() {
         store.drop_table("cask"),
         store.leases().revoke(lease),
     ];
-    for (call, result) in results.iter().enumerate() {
-        assert!(matches!(result, Err(Error::NotEnoughReplicas { .. })), "{call}: {result:?}");
-    }
+    assert_all_lack_followers(&results);
     let names: Vec<_> = store.tables().unwrap().into_iter().map(|table| table.name).collect();
     assert_eq!((names, table.len()), (vec!["fixed".to_owned(), "t".to_owned()], 0));
 }
 
 #[test]
 fn the_follower_has_them_when_they_return() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path().join("leader")).unwrap();
+    let (dir, store) = real_store(options());
     store.cask("first").unwrap();
     let leader = lead(&store, PATIENCE);
     let (path, address) = (dir.path().join("copy"), leader.address().to_string());
@@ -164,8 +161,7 @@ fn the_follower_shows_what_is_confirmed_at_either_level() {
 
 #[test]
 fn a_promoted_store_has_the_demand_of_its_options() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path().join("leader")).unwrap();
+    let (dir, store) = real_store(options());
     store.cask("t").unwrap();
     let leader = copies::lead(&store);
     let demanding = options().sync_replicas(1, Duration::ZERO).leader_addr(leader.address());
@@ -188,8 +184,7 @@ fn a_leader_ends_only_its_own_demand() {
 #[test]
 fn a_follower_learns_of_writes_after_the_stop_of_its_leader() {
     for writes_on in [false, true] {
-        let dir = tempfile::tempdir().unwrap();
-        let store = options().open(dir.path().join("leader")).unwrap();
+        let (dir, store) = real_store(options());
         let (table, leader) = (store.cask("t").unwrap(), lead(&store, PATIENCE));
         let follower = follow(dir.path(), &leader);
         table.put("key", "confirmed").unwrap();
@@ -205,8 +200,7 @@ fn a_follower_learns_of_writes_after_the_stop_of_its_leader() {
 
 #[test]
 fn a_follower_doubts_the_end_of_a_store_that_leads_again_elsewhere() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = options().open(dir.path().join("leader")).unwrap();
+    let (dir, store) = real_store(options());
     let (table, leader) = (store.cask("t").unwrap(), lead(&store, PATIENCE));
     let follower = follow(dir.path(), &leader);
     table.put("key", "confirmed").unwrap();
