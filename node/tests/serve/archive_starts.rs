@@ -1,7 +1,7 @@
 //! A server that its archive would refuse says so before it does harm.
 
 use crate::archives::{options, status, uploaded};
-use crate::common::{Place, Server, json, refusal, run, serve, slotcask, wait_until};
+use crate::common::{Place, Server, assert_fails, json, refusal, run, serve, slotcask, wait_until};
 use crate::replicated::{await_answer, lead};
 
 #[test]
@@ -50,8 +50,7 @@ fn a_switchover_that_stops_the_archive_is_announced() {
             wait_until("the check", || run(&["status", &address], 0).contains(cause));
             assert_eq!(status(&follower)["state"], "standby");
         }
-        let warning = refusal(&mut slotcask(&["switchover", &address]), 0);
-        assert!(warning.contains("the archive stops") && warning.contains(cause), "{warning}");
+        assert_fails(&mut slotcask(&["switchover", &address]), 0, &["the archive stops", cause]);
     }
 }
 

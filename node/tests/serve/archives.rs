@@ -2,7 +2,8 @@
 
 use crate::clusters::Trio;
 use crate::common::{
-    Place, Server, assert_has, json, refusal, run, serve, slotcask, stderr_of, wait_for, wait_until,
+    Place, Server, assert_fails, assert_has, json, refusal, run, serve, slotcask, stderr_of,
+    wait_for, wait_until,
 };
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, lead};
@@ -71,10 +72,8 @@ fn keys_return_after_flushall_and_the_restored_store_takes_over() {
     let node =
         message.rsplit_once(&format!("take-over {url} ")).unwrap().1.split('`').next().unwrap();
     let typo = format!("{}{}", u8::from(node.starts_with('0')), &node[1..]);
-    assert!(
-        refusal(&mut slotcask(&["archive", "take-over", &url, &typo]), 2)
-            .contains("a digit is wrong")
-    );
+    let message = refusal(&mut slotcask(&["archive", "take-over", &url, &typo]), 2);
+    assert_has(&message, &["a digit is wrong"]);
     run(&["archive", "take-over", &url, node], 0);
     let mut server = Server::start(&new, &options(&url));
     assert_eq!(server.client().ask("GET name"), "'Ann'");
@@ -198,10 +197,8 @@ fn bad_input_is_refused_with_advice() {
 
     let line = json(&["archive", "list", &url], 0)["lines"][0]["line"].as_str().unwrap().to_owned();
     std::fs::write(format!("{backup}/base/{line}/00000001/00000000"), "another file").unwrap();
-    assert!(
-        refusal(&mut slotcask(&["restore", &url, &place.at("next")]), 3)
-            .contains("is damaged or foreign")
-    );
+    let message = refusal(&mut slotcask(&["restore", &url, &place.at("next")]), 3);
+    assert_has(&message, &["is damaged or foreign"]);
     assert!(run(&["archive", "verify", &url], 1).contains("00000001/00000000 is damaged"));
 }
 
@@ -271,7 +268,7 @@ fn a_redirect_is_a_failed_request() {
             stream.write_all(answer.as_bytes()).unwrap();
         }
     });
-    assert_has(&refusal(&mut command, 6), &["303 See Other"]);
+    assert_fails(&mut command, 6, &["303 See Other"]);
 }
 
 #[test]

@@ -9,8 +9,7 @@ fn a_server_does_not_follow_itself() {
     let (server, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
     let mut client = server.client();
     assert_eq!(client.ask("SET a 1"), "OK");
-    let refused = client.ask(&format!("REPLICAOF 127.0.0.1 {}", port(&replicate)));
-    assert!(refused.starts_with("-ERR ") && refused.contains("itself"), "{refused}");
+    client.refuses(&format!("REPLICAOF 127.0.0.1 {}", port(&replicate)), "-ERR ", "itself");
     let refused = client.ask(&format!("REPLICAOF 127.0.0.1 {}", server.address.port()));
     assert!(refused.starts_with("-ERR ") && refused.contains("own clients"), "{refused}");
     assert_eq!(client.ask("SET a 2"), "OK");

@@ -44,8 +44,7 @@ fn a_pause_of_writes_stops_what_may_write() {
 
 #[test]
 fn a_pause_of_all_commands_ends_by_itself() {
-    let server = Server::fresh(&[]);
-    let (mut admin, mut client) = (server.client(), server.client());
+    let (_server, [mut admin, mut client]) = Server::with_clients(&[]);
     assert_eq!(admin.ask("CLIENT PAUSE 3600000"), "OK");
     client.send("GET a");
     await_blocked(&mut admin, 1);
@@ -57,8 +56,7 @@ fn a_pause_of_all_commands_ends_by_itself() {
 
 #[test]
 fn a_pause_within_a_transaction_begins_at_its_end() {
-    let server = Server::fresh(&[]);
-    let (mut admin, mut client) = (server.client(), server.client());
+    let (_server, [mut admin, mut client]) = Server::with_clients(&[]);
     admin.ask_each(&["MULTI", "SET a 1", "CLIENT PAUSE 3600000 WRITE", "SET b 2"]);
     assert_eq!(admin.ask("EXEC"), "[OK OK OK]");
     client.send("INCR a");
@@ -71,8 +69,7 @@ fn a_pause_within_a_transaction_begins_at_its_end() {
 /// The client closes its side of the connection before it has an answer.
 #[test]
 fn a_transaction_that_pauses_all_commands_ends_and_so_does_its_client() {
-    let server = Server::fresh(&[]);
-    let (mut admin, mut client, mut leaving) = (server.client(), server.client(), server.client());
+    let (_server, [mut admin, mut client, mut leaving]) = Server::with_clients(&[]);
     let commands = ["MULTI", "SET a 1", "CLIENT PAUSE 3600000", "PING", "EXEC"];
     leaving.raw(&commands.map(encode_line).concat());
     leaving.stream.shutdown(Shutdown::Write).expect("it is connected");

@@ -81,6 +81,12 @@ pub fn refusal(command: &mut Command, code: i32) -> String {
     message
 }
 
+/// Asserts the exit code of a command, and that its message contains all `parts`.
+#[track_caller]
+pub fn assert_fails(command: &mut Command, code: i32, parts: &[&str]) {
+    assert_has(&refusal(command, code), parts);
+}
+
 /// Asserts that a text contains all `parts`.
 #[track_caller]
 pub fn assert_has(text: &str, parts: &[&str]) {
@@ -130,6 +136,13 @@ impl Server {
         let server = Self::fresh(options);
         let client = server.client();
         (server, client)
+    }
+
+    /// As `fresh`, and connects several clients.
+    pub fn with_clients<const N: usize>(options: &[&str]) -> (Self, [Client; N]) {
+        let server = Self::fresh(options);
+        let clients = std::array::from_fn(|_| server.client());
+        (server, clients)
     }
 
     /// Starts a server, and reads its first line.
@@ -358,6 +371,13 @@ impl Client {
             let answer = self.ask(command);
             assert!(answer.starts_with(start), "{command}: {answer}");
         }
+    }
+
+    /// Asserts that the answer to a command begins with `start`, and contains `part`.
+    #[track_caller]
+    pub fn refuses(&mut self, command: &str, start: &str, part: &str) {
+        let answer = self.ask(command);
+        assert!(answer.starts_with(start) && answer.contains(part), "{answer}");
     }
 }
 

@@ -44,8 +44,7 @@ fn they_cost_nothing_but_themselves() {
     damage(&place.db(), b"key17value17");
     for _ in 0..2 {
         for key in ["key13", "key17"] {
-            let error = client.ask(&format!("GET {key}"));
-            assert!(error.starts_with("-ERR ") && error.contains("corrupt at "), "{error}");
+            client.refuses(&format!("GET {key}"), "-ERR ", "corrupt at ");
         }
     }
     // One of the damaged records still has an intact key, which is listed.

@@ -1,6 +1,6 @@
 //! A Redis or etcd server in the place of a leader is named, and so are the options of these servers.
 
-use crate::common::{Place, Server, assert_has, refusal, run, serve, wait_until};
+use crate::common::{Place, Server, assert_fails, run, serve, wait_until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 
@@ -42,8 +42,7 @@ fn replicaof_names_the_other_product_and_keeps_leading() {
         (imitate(redis_with_password), "is a Redis server"),
         (imitate(etcd), "slotcask etcd import"),
     ] {
-        let answer = client.ask(&format!("REPLICAOF 127.0.0.1 {}", other.port()));
-        assert!(answer.starts_with("-ERR") && answer.contains(expected), "{answer}");
+        client.refuses(&format!("REPLICAOF 127.0.0.1 {}", other.port()), "-ERR", expected);
         assert_eq!(client.ask("SET a 1"), "OK");
     }
 }
@@ -89,7 +88,7 @@ fn a_new_member_refuses_the_directory_of_another_product() {
         let dir = place.path(product);
         std::fs::create_dir(&dir).unwrap();
         std::fs::write(dir.join(file), "").unwrap();
-        assert_has(&refusal(&mut serve(dir.to_str().unwrap(), &options), 2), &["is not a store"]);
+        assert_fails(&mut serve(dir.to_str().unwrap(), &options), 2, &["is not a store"]);
         assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1);
     }
     // An existing member starts beside such a file.

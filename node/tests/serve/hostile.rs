@@ -174,8 +174,7 @@ fn a_client_that_sends_and_does_not_read_is_cut_off_too() {
 
 #[test]
 fn too_many_clients() {
-    let server = Server::fresh(&["--clients-max", "2"]);
-    let (mut first, mut second) = (server.client(), server.client());
+    let (server, [mut first, mut second]) = Server::with_clients(&["--clients-max", "2"]);
     assert_eq!((first.ask("PING"), second.ask("PING")), ("PONG".to_owned(), "PONG".to_owned()));
     let mut third = server.client();
     assert_eq!(third.text(), "-ERR max number of clients reached");

@@ -35,8 +35,7 @@ fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
 
 #[test]
 fn notifications_name_the_command_that_changed_a_list() {
-    let server = Server::fresh(&[]);
-    let (mut subscriber, mut client) = (server.client(), server.client());
+    let (_server, [mut subscriber, mut client]) = Server::with_clients(&[]);
     client.ask("CONFIG SET notify-keyspace-events Klg");
     subscriber.ask("SUBSCRIBE __keyspace@0__:l");
     for (command, name) in [("RPUSH l a b", "rpush"), ("EXPIRE l 99", "expire"), ("LPOP l", "lpop")]
@@ -51,8 +50,7 @@ fn notifications_name_the_command_that_changed_a_list() {
 
 #[test]
 fn waiters_get_items_in_the_order_of_their_arrival() {
-    let server = Server::fresh(&[]);
-    let (mut first, mut second, mut pusher) = (server.client(), server.client(), server.client());
+    let (server, [mut first, mut second, mut pusher]) = Server::with_clients(&[]);
     let mut gone = server.client();
     begin_pop(&mut gone, "BLPOP l 0");
     begin_pop(&mut first, "BLPOP other l 0");

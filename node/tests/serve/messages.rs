@@ -4,8 +4,7 @@ use crate::common::{Client, Server, encode, wait_until};
 
 #[test]
 fn messages_reach_channels_patterns_and_shard_channels() {
-    let server = Server::fresh(&[]);
-    let (mut publisher, mut one, mut all) = (server.client(), server.client(), server.client());
+    let (_server, [mut publisher, mut one, mut all]) = Server::with_clients(&[]);
     assert_eq!(one.ask("SUBSCRIBE news"), "['subscribe' 'news' :1]");
     assert_eq!(one.ask("SSUBSCRIBE news"), "['ssubscribe' 'news' :1]");
     assert_eq!(all.ask("PSUBSCRIBE n*"), "['psubscribe' 'n*' :1]");
@@ -111,8 +110,7 @@ fn messages_of_a_publisher_keep_their_order() {
 
 #[test]
 fn a_subscriber_that_does_not_read_is_disconnected_and_others_are_not() {
-    let server = Server::fresh(&[]);
-    let (mut slow, mut quick, mut publisher) = (server.client(), server.client(), server.client());
+    let (_server, [mut slow, mut quick, mut publisher]) = Server::with_clients(&[]);
     slow.ask("SUBSCRIBE c");
     quick.ask("SUBSCRIBE c");
     let message = encode(&[b"PUBLISH", b"c", &vec![b'x'; 1 << 20]]);

@@ -20,8 +20,7 @@ fn a_member_of_a_cluster_answers_as_redis_and_valkey_do() {
 
 #[test]
 fn a_read_of_the_last_entry_waits_for_one() {
-    let server = Server::fresh(&[]);
-    let (mut reader, mut writer) = (server.client(), server.client());
+    let (_server, [mut reader, mut writer]) = Server::with_clients(&[]);
     writer.ask("XADD old 1 a b");
     reader.send("XREAD BLOCK 0 STREAMS old new $ +");
     wait_until("the reader", || writer.ask("INFO clients").contains("blocked_clients:1"));

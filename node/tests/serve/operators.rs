@@ -29,8 +29,7 @@ fn the_server_reports_its_directory_and_memory() {
 
 #[test]
 fn old_and_idle_connections_can_be_closed() {
-    let server = Server::fresh(&[]);
-    let (mut old, mut admin) = (server.client(), server.client());
+    let (_server, [mut old, mut admin]) = Server::with_clients(&[]);
     assert_eq!([old.ask("PING"), admin.ask("CLIENT KILL MAXAGE 100000")], ["PONG", ":0"]);
     wait_until("the kill", || admin.ask("CLIENT KILL MAXAGE 1") == ":1");
     assert_eq!(old.receive(), None);

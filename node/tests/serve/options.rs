@@ -1,7 +1,7 @@
 //! The command line takes precedence over the environment, and the environment over the file. Errors name the invalid
 //! line of the file.
 
-use crate::common::{Place, Server, assert_has, refusal, serve, slotcask};
+use crate::common::{Place, Server, assert_fails, refusal, serve, slotcask};
 
 #[test]
 fn flag_before_environment_before_file() {
@@ -44,8 +44,7 @@ fn an_empty_variable_counts_as_unset() {
 fn a_leader_needs_a_port() {
     let place = Place::new();
     for address in ["127.0.0.1", "host:", ":7070", "host:0", "host:x", ""] {
-        let error = refusal(&mut serve(&place.db(), &["--leader-addr", address]), 2);
-        assert!(error.contains("--leader-addr"), "{error}");
+        assert_fails(&mut serve(&place.db(), &["--leader-addr", address]), 2, &["--leader-addr"]);
     }
     assert!(!place.path("db").exists(), "nothing was created");
 }
@@ -78,6 +77,6 @@ fn a_port_that_is_taken() {
     let other = place.path("other");
     let address = server.address.to_string();
     let arguments = ["serve", other.to_str().unwrap(), "--listen", &address];
-    assert_has(&refusal(&mut slotcask(&arguments), 5), &["another process listens there"]);
+    assert_fails(&mut slotcask(&arguments), 5, &["another process listens there"]);
     assert!(!other.exists(), "nothing was created");
 }

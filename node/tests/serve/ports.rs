@@ -62,8 +62,7 @@ fn replicaof_takes_the_port_for_clients() {
     let replicaof = |server: &Server| format!("REPLICAOF 127.0.0.1 {}", server.address.port());
     assert!(follower.client().ask(&replicaof(&leader)).starts_with("OK Already connected"));
     let alone = Server::start(&place.at("alone"), &[]);
-    let refused = follower.client().ask(&replicaof(&alone));
-    assert!(refused.starts_with("-ERR ") && refused.contains("--replicate"), "{refused}");
+    follower.client().refuses(&replicaof(&alone), "-ERR ", "--replicate");
     assert_has(&leader.client().ask(&replicaof(&follower)), &["follows this server"]);
     assert_eq!(follower.status()["leader"], *replicate);
 

@@ -50,8 +50,7 @@ fn integers_of_all_lengths_leave_the_stream_whole() {
 
 #[test]
 fn clients_that_listen_are_listed_by_type() {
-    let server = Server::fresh(&[]);
-    let (mut client, mut listener) = (server.client(), server.client());
+    let (_server, [mut client, mut listener]) = Server::with_clients(&[]);
     client.ask("CLIENT SETNAME asks");
     listener.ask("CLIENT SETNAME listens");
     listener.ask("SUBSCRIBE a");

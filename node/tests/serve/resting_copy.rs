@@ -1,6 +1,6 @@
 //! A follower's copy is served without a leader. It reports its state, and can be promoted.
 
-use crate::common::{Place, Server, assert_has, json, refusal, run, serve};
+use crate::common::{Place, Server, assert_fails, json, run, serve};
 use crate::replicated::{await_answer, follow_with_a, lead_with_a};
 
 /// Creates the directory of a follower without a running leader.
@@ -63,7 +63,7 @@ fn options_that_cannot_work_are_refused() {
         (&["--leader-addr", "db1.example"], "HOST:PORT"),
         (&["--leader-addr", "127.0.0.1:23999", "--replicate", "127.0.0.1:23999"], "itself"),
     ] {
-        assert_has(&refusal(&mut serve(&db, options), 2), &[part]);
+        assert_fails(&mut serve(&db, options), 2, &[part]);
     }
     assert!(!std::path::Path::new(&db).exists(), "nothing was made");
 }

@@ -105,8 +105,7 @@ fn write_together((log_size, cache): (&str, &str)) {
 
 #[test]
 fn a_waiter_is_served_before_the_next_command_of_a_pipeline() {
-    let server = Server::fresh(&[]);
-    let (mut waiter, mut client) = (server.client(), server.client());
+    let (_server, [mut waiter, mut client]) = Server::with_clients(&[]);
     waiter.send("BLPOP jobs 0");
     wait_until("the waiter", || client.ask("INFO clients").contains("blocked_clients:1\r"));
     let answers =
@@ -159,8 +158,7 @@ fn a_watch_gets_each_value_of_a_string() {
 
 #[test]
 fn a_watched_key_that_comes_and_goes_in_one_commit_ends_the_transaction() {
-    let server = Server::fresh(&[]);
-    let (mut watcher, mut client) = (server.client(), server.client());
+    let (_server, [mut watcher, mut client]) = Server::with_clients(&[]);
     for commands in ["RPUSH k a; LPOP k", "MULTI; SET k a; DEL k; EXEC"] {
         assert_eq!(watcher.ask("WATCH k"), "OK");
         client.pipeline(&lines(commands));

@@ -135,8 +135,7 @@ fn a_crash_keeps_whole_scripts() {
 
 #[test]
 fn a_script_without_end_is_ended_and_holds_up_no_other_client() {
-    let server = Server::fresh(&["--script-time", "300ms"]);
-    let (mut busy, mut client) = (server.client(), server.client());
+    let (_server, [mut busy, mut client]) = Server::with_clients(&["--script-time", "300ms"]);
     let answer = "-ERR the script ran for more than 300ms";
     for script in [
         "redis.call('set', 'a', 1) while true do end",
@@ -193,8 +192,7 @@ fn ends_with(busy: &mut Client, client: &mut Client, script: &str, answer: &str)
 
 #[test]
 fn clients_end_a_long_script() {
-    let server = Server::fresh(&["--script-time", "1h"]);
-    let (mut busy, mut client) = (server.client(), server.client());
+    let (_server, [mut busy, mut client]) = Server::with_clients(&["--script-time", "1h"]);
     assert_eq!(client.ask("SCRIPT KILL"), "-NOTBUSY No scripts in execution right now.");
     send(&mut busy, "redis.call('set', 'a', 1) while true do end", &[], &[]);
     wait_until("the script to run", || client.ask("SCRIPT KILL") == "OK");
@@ -219,8 +217,7 @@ fn long_and_short_scripts_of_one_pipeline_run_once_each() {
 
 #[test]
 fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
-    let server = Server::fresh(&["--script-time", "1h"]);
-    let (mut client, mut other) = (server.client(), server.client());
+    let (_server, [mut client, mut other]) = Server::with_clients(&["--script-time", "1h"]);
     let script = "while redis.call('pubsub', 'numpat') == 0 do end";
     let sha = eval(&mut other, "return redis.sha1hex(ARGV[1])", &[], &[script]);
     client.all_ok(["SET k first", "WATCH k", "MULTI"]);
@@ -238,8 +235,7 @@ fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
 
 #[test]
 fn messages_of_a_script_follow_its_writes() {
-    let server = Server::fresh(&[]);
-    let (mut subscriber, mut client) = (server.client(), server.client());
+    let (_server, [mut subscriber, mut client]) = Server::with_clients(&[]);
     assert_eq!(subscriber.ask("SUBSCRIBE c"), "['subscribe' 'c' :1]");
     let script =
         "local count = redis.call('publish', 'c', 'x') redis.call('set', 'a', count) error('late')";
@@ -251,8 +247,7 @@ fn messages_of_a_script_follow_its_writes() {
 
 #[test]
 fn writes_and_messages_of_a_script_are_limited_while_it_runs() {
-    let server = Server::fresh(&["--script-time", "1h"]);
-    let (mut busy, mut client) = (server.client(), server.client());
+    let (_server, [mut busy, mut client]) = Server::with_clients(&["--script-time", "1h"]);
     for command in ["set", "publish"] {
         let script = format!(
             "local s = ('x'):rep(1e6) for i = 1, 1e9 do redis.pcall('{command}', i, s) end"

@@ -172,8 +172,7 @@ fn an_earlier_store_gets_waves_only_for_a_write_that_needs_them() {
         };
         let (server, follower) = beside_older_follower(&place.db());
         write_single_keys(&server);
-        let refusal = server.client().ask(&spanning);
-        assert!(refusal.starts_with("-ERR") && refusal.contains("follower first"), "{refusal}");
+        server.client().refuses(&spanning, "-ERR", "follower first");
         assert_eq!(server.client().ask("DBSIZE"), ":24");
         drop((server, follower));
 

@@ -63,8 +63,7 @@ fn under_a_memory_limit_no_command_ends_the_server() {
     let script = "EVAL local~t={}~for~i=1,1e4~do~t[i]=string.rep('x',1e5)..i~end 0";
     assert_eq!(client.ask("SETRANGE long 150000000 x"), ":150000001");
     for command in [script, "GET long", "BITOP NOT other long"] {
-        let answer = client.ask(command);
-        assert!(answer.starts_with("-OOM") && answer.contains("ulimit -d"), "{answer}");
+        client.refuses(command, "-OOM", "ulimit -d");
     }
     let mut greedy = server.client();
     let word = [b"$1000000\r\n", &vec![b'x'; 1_000_000][..], b"\r\n"].concat();

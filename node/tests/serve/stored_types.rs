@@ -1,6 +1,6 @@
 //! The verbs of the command line on a store with collections, long strings and several databases.
 
-use crate::common::{Client, Place, Server, json, refusal, run, slotcask};
+use crate::common::{Client, Place, Server, assert_fails, json, run, slotcask};
 use slotcask::Store;
 
 fn with_server(db: &str, f: impl FnOnce(&mut Client)) {
@@ -31,8 +31,7 @@ fn filled(place: &Place) -> String {
 
 #[track_caller]
 fn refused(arguments: &[&str], reason: &str) {
-    let error = refusal(&mut slotcask(arguments), 2);
-    assert!(error.contains(reason), "{arguments:?}: {error}");
+    assert_fails(&mut slotcask(arguments), 2, &[reason]);
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -64,8 +64,7 @@ fn a_locked_key_delays_only_the_sweep_of_its_own_parts() {
 
 #[test]
 fn a_flush_frees_only_the_former_parts_of_its_database() {
-    let server = Server::fresh(&["--maxmemory", "100mb"]);
-    let (mut client, mut other) = (server.client(), server.client());
+    let (_server, [mut client, mut other]) = Server::with_clients(&["--maxmemory", "100mb"]);
     assert_eq!(other.ask("SELECT 1"), "OK");
     push(&mut other, "0", 10);
     for _ in 0..2 {

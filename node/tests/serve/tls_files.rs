@@ -1,7 +1,7 @@
 //! Certificates and keys: bad files at the start, and new ones while the server runs.
 
 use crate::certificates::{Authority, Files};
-use crate::common::{Place, Server, refusal, serve, slotcask, stderr_of, wait_until};
+use crate::common::{Place, Server, assert_fails, serve, slotcask, stderr_of, wait_until};
 use rcgen::date_time_ymd;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -43,8 +43,7 @@ fn what_is_wrong_with_the_options() {
             "--secret-file FILE",
         ),
     ] {
-        let error = refusal(&mut serve(&place.db(), options), 2);
-        assert!(error.contains(what) && error.contains(help), "{options:?}: {error}");
+        assert_fails(&mut serve(&place.db(), options), 2, &[what, help]);
     }
     assert!(!place.path("db").exists(), "nothing was created");
     let same = ["serve", &place.db(), "--listen", "127.0.0.1:1", "--tls-listen", "1"];

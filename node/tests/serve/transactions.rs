@@ -5,8 +5,7 @@ use std::process::Command;
 
 #[test]
 fn queued_commands_run_at_exec() {
-    let server = Server::fresh(&[]);
-    let (mut client, mut other) = (server.client(), server.client());
+    let (_server, [mut client, mut other]) = Server::with_clients(&[]);
     client.check(&[
         ("MULTI", "OK"),
         ("SET a 1", "QUEUED"),
@@ -52,8 +51,7 @@ fn a_refused_command_aborts_all() {
 
 #[test]
 fn exec_runs_nothing_after_a_watched_key_changed() {
-    let server = Server::fresh(&[]);
-    let (mut client, mut other) = (server.client(), server.client());
+    let (_server, [mut client, mut other]) = Server::with_clients(&[]);
     for (before, change) in [
         ("SET k 1", "SET k 1"),
         ("SET k 1", "DEL k"),

@@ -78,8 +78,7 @@ fn unknown_tags_and_incomplete_lists_are_refused_and_kept() {
         for (key, reason) in [("new", "unknown type tag 0x7f"), ("cut", "incomplete")] {
             for command in ["GET #", "APPEND # x", "SETBIT # 1 1", "DUMP #", "RPUSH # x", "LLEN #"]
             {
-                let answer = client.ask(&command.replace('#', key));
-                assert!(answer.starts_with("-WRONGTYPE ") && answer.contains(reason), "{answer}");
+                client.refuses(&command.replace('#', key), "-WRONGTYPE ", reason);
             }
             assert_eq!(client.ask(&format!("TYPE {key}")), "unknown");
             assert_eq!(client.ask(&format!("EXPIRE {key} 1000")), ":1");

@@ -1,7 +1,7 @@
 //! `--unixsocket`: the life of its file, and its clients over changes of role.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, json, refusal, serve, wait_until};
+use crate::common::{Client, Place, Server, assert_fails, json, serve, wait_until};
 use crate::replicated::lead_with_a;
 use std::io::{BufRead, BufReader};
 use std::os::fd::OwnedFd;
@@ -64,8 +64,7 @@ fn only_the_socket_of_an_ended_server_is_replaced() {
         (&place.at(&"x".repeat(108)), 2, "1 to 107 bytes"),
         (&place.at("a\nb"), 2, "control characters"),
     ] {
-        let error = refusal(&mut serve(&place.at("other"), &["--unixsocket", path]), code);
-        assert!(error.contains(reason), "{error}");
+        assert_fails(&mut serve(&place.at("other"), &["--unixsocket", path]), code, &[reason]);
     }
     assert_eq!(std::fs::read_to_string(file).unwrap(), "text");
     assert_eq!(connect(&socket).ask("SET a 1"), "OK");

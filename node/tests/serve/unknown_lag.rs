@@ -1,8 +1,8 @@
 //! A follower that cannot know how many records it lacks reports this, and is not promoted by default.
 
 use crate::common::{
-    Place, Server, assert_begins, assert_has, json, leader_and_follower, refusal, run, slotcask,
-    wait_for, wait_until,
+    Place, Server, assert_begins, assert_fails, assert_has, json, leader_and_follower, run,
+    slotcask, wait_for, wait_until,
 };
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, follow_with_a, lead, lead_with_a, start_with_a};
@@ -39,8 +39,7 @@ fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
 
     let dry = json(&["promote", &address, "--dry-run"], 1);
     assert!(dry["missing"].is_null() && dry["loss"].is_string(), "{dry}");
-    let error = refusal(&mut slotcask(&["promote", &address]), 1);
-    assert!(error.contains("is unknown") && error.contains("--accept-loss"), "{error}");
+    assert_fails(&mut slotcask(&["promote", &address]), 1, &["is unknown", "--accept-loss"]);
     assert_begins(&follower.client().ask("SLOTCASK PROMOTE"), "-LOSS ");
     run(&["promote", &address, "--accept-loss"], 0);
     assert_eq!(follower.client().ask("SET a 3"), "OK");

@@ -2,7 +2,7 @@
 
 use super::gateway::post;
 use super::*;
-use crate::common::{json, refusal, run, stderr_of};
+use crate::common::{assert_fails, json, run, stderr_of};
 use slotcask_bolt::sample::{self, Bucket};
 use slotcask_etcd::wire::{Permission, Role, User};
 use std::collections::BTreeMap;
@@ -117,8 +117,7 @@ fn damaged_cut_and_foreign_files_leave_no_store() {
     let (file, dir) = (place.file("file", ""), place.db());
     for (bytes, code, reason) in cases {
         std::fs::write(&file, bytes).unwrap();
-        let text = refusal(&mut slotcask(&["etcd", "restore", &file, &dir]), code);
-        assert!(text.contains(reason), "{reason}: {text}");
+        assert_fails(&mut slotcask(&["etcd", "restore", &file, &dir]), code, &[reason]);
         assert_eq!(place.path("").read_dir().unwrap().count(), 1);
     }
 }

@@ -3,7 +3,7 @@
 use super::gateway::{post, read, send};
 use super::*;
 use crate::certificates::Files;
-use crate::common::{refusal, run};
+use crate::common::{assert_fails, run};
 use serde_json::json;
 use slotcask_etcd::wire::{Member, MemberListRequest, MemberUpdateRequest, MembersResponse};
 use std::os::unix::fs::PermissionsExt;
@@ -49,8 +49,7 @@ fn a_certificate_for_one_address_does_not_open_another() {
         (format!("ftp://{taken}"), &[], "an IP address and port"),
     ] {
         let mut command = slotcask(&["serve", &place.db(), "--wait", "0", "--etcd", &list]);
-        let text = refusal(command.args(options), 2);
-        assert!(text.contains(expected), "{list}: {text}");
+        assert_fails(command.args(options), 2, &[expected]);
     }
 }
 
