@@ -462,6 +462,13 @@ impl Place {
         std::fs::write(self.path(name), text).expect("the file can be written");
         self.at(name)
     }
+
+    /// Starts a server on the store, and connects a client.
+    pub fn serve(&self, options: &[&str]) -> (Server, Client) {
+        let server = Server::start(&self.db(), options);
+        let client = server.client();
+        (server, client)
+    }
 }
 
 /// Starts a leader and a follower in the subdirectories `first` and `second` of `place`. Both have the key `a` and accept

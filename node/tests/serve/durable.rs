@@ -55,8 +55,7 @@ fn load_then(end: impl FnOnce(&mut Server)) {
     drop(server);
     let check = slotcask(&["check", &place.db()]).output().unwrap();
     assert!(check.status.success(), "{}", String::from_utf8_lossy(&check.stdout));
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     for (writer, (acknowledged, sent)) in (0..).zip(written) {
         for number in 1..=acknowledged {
             client.raw(&encode(&[b"GET", format!("{writer}:{number}").as_bytes()]));

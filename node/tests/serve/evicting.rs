@@ -71,8 +71,7 @@ fn keys_that_are_read_stay_and_a_restart_keeps_the_limit() {
     assert!(event.starts_with("['message' '__keyevent@0__:evicted' 'key:"), "{event}");
     // Kill and restart the server.
     drop(server);
-    let server = Server::start(&place.db(), &options);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&options);
     assert!(number(&mut client, "used_memory_dataset") <= 1 << 20);
     assert_eq!(fill(&mut client, 0..1000, ""), "OK");
     assert!(number(&mut client, "used_memory_dataset") <= 1 << 20);
@@ -205,8 +204,7 @@ fn the_parts_of_a_removed_key_cost_no_other_keys() {
 #[test]
 fn a_transaction_may_use_the_room_of_the_parts_that_it_removes() {
     let (place, value) = (four_shards(), "v".repeat(5000));
-    let server = Server::start(&place.db(), &["--maxmemory-policy", "allkeys-lru"]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&["--maxmemory-policy", "allkeys-lru"]);
     each(&mut client, 0..600, &format!("RPUSH big {value}"));
     let limit = number(&mut client, "used_memory_dataset") + 300_000;
     assert_eq!(client.ask(&format!("CONFIG SET maxmemory {limit}")), "OK");

@@ -150,8 +150,7 @@ fn a_follower_without_its_leader_hides_expired_fields() {
 #[test]
 fn check_reports_a_lost_timer_row_and_a_new_value_inherits_nothing_from_a_spent_hash() {
     let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = place.serve(&[]);
     for (key, time) in [("stays", "EX 9999"), ("a", "PX 700"), ("b", "PX 700")] {
         fill(&mut client, key, time, 1);
         client.ask(&format!("EXPIRE {key} 9999"));
@@ -169,8 +168,7 @@ fn check_reports_a_lost_timer_row_and_a_new_value_inherits_nothing_from_a_spent_
 #[test]
 fn the_sweeper_reads_no_other_keys_and_leaves_no_timer_rows() {
     let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = place.serve(&[]);
     (0..200).for_each(|at| _ = client.ask(&format!("SET {at} {}", "x".repeat(10_000))));
     for key in ["deleted", "replaced", "persisted", "flushed"] {
         fill(&mut client, key, "EX 9999", 1);

@@ -88,8 +88,7 @@ fn no_member_shows_the_flush_without_the_writes() {
 #[test]
 fn only_the_writes_after_the_flush_remain() {
     for place in [Place::new(), four_shards()] {
-        let server = Server::start(&place.db(), &[]);
-        let mut client = server.client();
+        let (server, mut client) = place.serve(&[]);
         let long = format!("RPUSH long{}", format!(" {:0200}", 0).repeat(100));
         for command in [FILL, "EXPIRE a 1000", "EXPIRE b 1000", &long, "COPY c other DB 1"] {
             assert!(!client.ask(command).starts_with('-'), "{command}");
@@ -98,8 +97,7 @@ fn only_the_writes_after_the_flush_remain() {
             ["INCR c", "SET early 1", "FLUSHALL", "INCR a", "SET b 2 KEEPTTL", "RPUSH long x"];
         assert_eq!(transaction(&mut client, &commands), "[:2 OK OK :1 OK :1]");
         drop((client, server));
-        let server = Server::start(&place.db(), &[]);
-        let mut client = server.client();
+        let (server, mut client) = place.serve(&[]);
         client.check(&[
             ("DBSIZE", ":3"),
             ("MGET a b c early", "['1' '2' nil nil]"),
@@ -118,8 +116,7 @@ fn only_the_writes_after_the_flush_remain() {
 fn deletes_beyond_a_batch_are_refused_and_a_flush_without_writes_is_not() {
     let place = Place::new();
     create_small(&place.db());
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     for group in 0..10 {
         let pairs = String::from_iter((0..200).map(|at| format!(" {group}-{at:0200} 1")));
         assert_eq!(client.ask(&format!("MSET{pairs}")), "OK");

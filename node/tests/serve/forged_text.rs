@@ -6,8 +6,7 @@ use crate::common::{Place, Server, run, serve};
 fn names_with_control_characters_are_refused() {
     let place = Place::new();
     let backups = place.path("backups");
-    let server = Server::start(&place.db(), &["--backups", backups.to_str().unwrap()]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&["--backups", backups.to_str().unwrap()]);
     for name in ["a\nforged", "a\r\nforged", "a\u{1b}[2J", "a\u{2028}forged", "a\u{202e}b"] {
         let answer = client.ask(&format!("SLOTCASK BACKUP {name}"));
         assert!(answer.starts_with("-ERR the name has a control character"), "{answer}");

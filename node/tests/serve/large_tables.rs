@@ -32,8 +32,7 @@ fn no_server_or_cluster_takes_a_large_table() {
     }
     // As with a user's table of another kind, the server keeps to database 0.
     let place = with_large("keys.db1");
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     let replies = [client.ask("SELECT 1"), client.ask("SET a 1")];
     assert!(replies.iter().any(|it| it.starts_with('-') && it.contains("keys.db1")), "{replies:?}");
 

@@ -113,8 +113,7 @@ fn values_of_all_types_end_as_without_a_transaction() {
 fn too_many_keys_are_refused_with_advice_and_nothing_is_written() {
     let place = Place::new();
     create_small(&place.db());
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     let answer = transaction(&mut client, &each(1500, &[&format!("HSET h# f {:0300}", 0)]));
     assert!(answer.starts_with("-ERR a batch or transaction of"), "{answer:.200}");
     assert!(answer.contains("Each changed key counts") && answer.contains("without MULTI"));

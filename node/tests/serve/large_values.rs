@@ -78,8 +78,7 @@ fn the_parts_of_a_key_go_however_the_key_goes() {
 #[test]
 fn values_survive_a_kill_and_a_sweep_goes_on_after_it() {
     let place = Place::new();
-    let mut server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (mut server, mut client) = place.serve(&[]);
     fill(&mut client, 2000);
     let filled = size(&mut client);
     assert_eq!([client.ask("COPY z gone"), client.ask("SET gone text")], [":1", "OK"]);
@@ -123,8 +122,7 @@ fn a_small_change_of_a_large_value_logs_little() {
     let place = Place::new();
     // The count below would include the growth of further logs.
     run(&["create", &place.db(), "--shards", "1"], 0);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = place.serve(&[]);
     fill(&mut client, 10_000);
     assert_eq!(client.ask(&format!("SET whole {}", "x".repeat(1 << 20))), "OK");
     assert_eq!(client.ask("EXPIRE whole 1000"), ":1");
@@ -340,8 +338,7 @@ fn a_cluster_builds_and_sweeps_also_under_a_new_leader() {
 fn a_collection_on_several_shards_grows_beyond_one_value() {
     let place = Place::new();
     create_keys(&place.db(), &["--shards", "4"]);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     fill(&mut client, 2000);
     for command in ["HSET h field", "SADD s", "ZADD z inf", "RPUSH l"] {
         let answer = client.ask(&format!("{command} {}", "x".repeat(60_000)));

@@ -12,8 +12,7 @@ fn begin_pop(client: &mut Client, command: &str) {
 #[test]
 fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
     let place = Place::new();
-    let mut server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (mut server, mut client) = place.serve(&[]);
     client.ask_each(&[
         "SET text a",
         "RPUSH old b c",
@@ -22,8 +21,7 @@ fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
         "RENAME old l",
     ]);
     server.kill();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     assert_eq!(client.ask("LRANGE l 0 -1"), "['a' 'b' 'c']");
     assert_eq!(client.ask("PERSIST l"), ":1");
     assert_eq!(client.ask("MGET l text"), "[nil 'a']");

@@ -18,8 +18,7 @@ fn options_set_the_name_and_the_keyspace_events() {
 #[test]
 fn the_server_reports_its_directory_and_memory() {
     let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     assert_eq!(client.ask("CONFIG GET dir"), format!("['dir' '{}']", place.db()));
     assert!(client.ask("CONFIG SET dir other").starts_with("-ERR CONFIG SET failed"));
     client.all_ok(["MSET a 1 b 2", "SELECT 3", "SET a 1"]);

@@ -117,8 +117,7 @@ fn a_crash_keeps_whole_scripts() {
     let script = "redis.call('set', 'a', ARGV[1]) redis.call('set', 'b', ARGV[1])";
     let mut last = 0_u64;
     for _ in 0..3 {
-        let mut server = Server::start(&place.db(), &[]);
-        let mut client = server.client();
+        let (mut server, mut client) = place.serve(&[]);
         let (a, b) = (client.ask("GET a"), client.ask("GET b"));
         assert_eq!(a, b);
         let number = a.trim_matches('\'').parse::<u64>().unwrap_or(0);
@@ -382,8 +381,7 @@ fn a_command_whose_answer_is_too_long_writes_nothing() {
 fn a_script_reaches_all_shards() {
     let place = Place::new();
     crate::common::run(&["create", &place.db(), "--shards", "4", "--log-size", "16M"], 0);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     let pairs: String = (0..32).map(|key| format!(" {key} {key}")).collect();
     assert_eq!(client.ask(&format!("MSET{pairs}")), "OK");
     let script = "redis.call('incr',0)~return~redis.call('del',unpack(ARGV,3))";

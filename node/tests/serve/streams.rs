@@ -31,8 +31,7 @@ fn a_member_of_a_cluster_answers_as_redis_does() {
 #[test]
 fn a_stream_with_parts_keeps_its_groups_after_a_kill_and_in_a_copy() {
     let place = Place::new();
-    let mut server = Server::start(&place.db(), &["--script-time", "10m"]);
-    let mut client = server.client();
+    let (mut server, mut client) = place.serve(&["--script-time", "10m"]);
     client.ask("EVAL for~i=1,1000~do~redis.call('xadd','s',i,'job',i)~end 0");
     client.ask("XGROUP CREATE s g 0");
     client.ask("XREADGROUP GROUP g a COUNT 600 STREAMS s >");
@@ -41,8 +40,7 @@ fn a_stream_with_parts_keeps_its_groups_after_a_kill_and_in_a_copy() {
     let before = client.ask("XINFO STREAM s FULL COUNT 0");
     server.kill();
 
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     assert_eq!(client.ask("COPY s copy"), ":1");
     assert_eq!(client.ask("XPENDING s g"), "[:598 '2-0' '600-0' [['a' '549'] ['b' '49']]]");
     let next = client.ask("XREADGROUP GROUP g a COUNT 1 STREAMS s >");

@@ -80,8 +80,7 @@ fn a_start_reads_nothing_and_later_removals_are_still_swept() {
     let filled = filled(&place);
     // The first of these servers is killed.
     assert_eq!(read_at_rest(&Server::start(&place.db(), &[])) / 16_000, 0);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = place.serve(&[]);
     // A write before the sweeper's start counts as one of the last server, and causes a scan.
     read_at_rest(&server);
     assert_eq!(client.ask("SET new key"), "OK");
@@ -101,8 +100,7 @@ fn a_start_reads_nothing_and_later_removals_are_still_swept() {
 fn a_string_of_any_size_frees_the_parts_of_its_key() {
     let place = Place::new();
     filled(&place);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     client.all_ok((1..=LISTS).map(|key| format!("SET {key} {}", "s".repeat(key))));
     wait_until("the sweeps", || size(&mut client) < LISTS * 250);
 }
@@ -111,8 +109,7 @@ fn a_string_of_any_size_frees_the_parts_of_its_key() {
 fn a_list_that_one_transaction_creates_and_replaces_is_swept() {
     let place = Place::new();
     let filled = filled(&place);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     let script = "redis.call('rpush','brief',('x'):rep(9000))~redis.call('set','brief',1)";
     assert_eq!(client.ask(&format!("EVAL {script} 0")), "nil");
     await_sweeps(&mut client, filled + 100, 0);

@@ -87,8 +87,7 @@ fn unfinished_handshakes_keep_no_client_out() {
 fn connections_without_the_secret_keep_no_client_out() {
     let place = Place::new();
     let secret = place.file("secret", "correct-horse");
-    let server = Server::start(&place.db(), &["--clients-max", "5", "--secret-file", &secret]);
-    let mut first = server.client();
+    let (server, mut first) = place.serve(&["--clients-max", "5", "--secret-file", &secret]);
     assert_eq!(first.ask("AUTH correct-horse"), "OK");
     let mut strangers: Vec<Client> = (0..20).map(|_| server.client()).collect();
     assert_eq!(server.client().ask("AUTH correct-horse"), "OK");

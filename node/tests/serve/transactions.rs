@@ -177,8 +177,7 @@ fn transactions_are_whole_for_others_and_after_a_kill() {
     assert!(killed.expect("there is kill").success());
     server.ended();
     let done: u64 = writers.into_iter().map(|writer| writer.join().expect("it ends")).sum();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     let (a, b) = (client.ask("GET a"), client.ask("GET b"));
     let count: u64 = a.trim_matches('\'').parse().expect("a number");
     // A writer may not have received its last answer.
@@ -190,8 +189,7 @@ fn transactions_are_whole_for_others_and_after_a_kill() {
 fn keys_of_several_shards() {
     let place = Place::new();
     create_keys(&place.db(), &["--shards", "4"]);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     let keys: Vec<String> = (0..20).map(|key| format!("k{key}")).collect();
     let pairs: Vec<String> = keys.iter().map(|key| format!("{key} 1")).collect();
     client.check(&[(&format!("MSETNX {}", pairs.join(" ")), ":1")]);

@@ -104,8 +104,7 @@ fn clients_get_the_announced_address() {
 #[test]
 fn the_option_is_refused_while_other_databases_have_keys() {
     let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = place.serve(&[]);
     assert_eq!(client.ask("CLUSTER SLOTS"), "-ERR This instance has cluster support disabled");
     assert_eq!([client.ask("SELECT 3"), client.ask("MSET a 1 b 2")], ["OK", "OK"]);
     drop(server);

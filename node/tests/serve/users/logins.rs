@@ -111,8 +111,7 @@ fn an_operator_recovers_from_a_lockout_and_verbs_log_in_as_users() {
     }
     drop(server);
 
-    let server = Server::start(&place.db(), &["--secret-file", &secret, "--acl-recover"]);
-    let mut admin = server.client();
+    let (server, mut admin) = place.serve(&["--secret-file", &secret, "--acl-recover"]);
     admin.gets("PING", "-NOAUTH ");
     admin.ok("AUTH a-secret");
     admin.ok("ACL SETUSER default on +@all");
@@ -126,8 +125,7 @@ fn an_operator_recovers_from_a_lockout_and_verbs_log_in_as_users() {
 fn a_file_replaces_all_users_or_none() {
     let place = Place::new();
     let file = place.at("users");
-    let server = Server::start(&place.db(), &["--acl-file", &file]);
-    let mut admin = server.client();
+    let (_server, mut admin) = place.serve(&["--acl-file", &file]);
     admin.gets("ACL LOAD", &format!("-ERR {file}: "));
     admin.ok("ACL SETUSER app on >word %R~a:* &b +@read -keys (+set ~c)");
     admin.ok("ACL SAVE");

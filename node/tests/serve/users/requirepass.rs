@@ -28,8 +28,7 @@ fn it_replaces_the_password_on_a_server_and_on_all_members() {
 #[test]
 fn it_does_not_pretend_to_replace_a_secret() {
     let (place, secret) = (Place::new(), "0123456789abcdef0123456789abcdef");
-    let server = Server::start(&place.db(), &["--secret-file", &place.file("secret", secret)]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&["--secret-file", &place.file("secret", secret)]);
     client.ok(&format!("AUTH {secret}"));
     assert!(client.say("CONFIG SET requirepass word").contains("--secret-file"));
 }
