@@ -19,8 +19,7 @@ fn memory(store: &Store) -> u64 {
 
 #[test]
 fn few_expired_keys_leave_the_tree_even_beside_a_snapshot() {
-    let world = World::new(options());
-    let store = world.open();
+    let (world, store) = World::opened(options());
     let table = store.create_cask("t", &CaskOptions::new().ordered(true)).unwrap();
     let long = |number| [&key(number)[..], &[0; 200]].concat();
     (1000..10_000).for_each(|number| table.put(long(number), [1]).unwrap());
@@ -54,8 +53,7 @@ fn a_quiet_store_frees_the_space_of_expired_rows() {
     const ROWS: u32 = 60_000;
     for_each_kind!(|open| {
         for reopens in [false, true] {
-            let world = World::new(options());
-            let mut store = world.open();
+            let (world, mut store) = World::opened(options());
             let mut table = open(&store);
             (0..10).for_each(|number| table.put(key(number), [1; 100]).unwrap());
             (10..ROWS).for_each(|number| table.put_with(key(number), [2; 100], &ttl(1)).unwrap());
@@ -92,8 +90,7 @@ fn a_quiet_store_frees_the_space_of_expired_rows() {
 
 #[test]
 fn a_keydir_shrinks_after_its_rows_have_expired() {
-    let world = World::new(options());
-    let store = world.open();
+    let (world, store) = World::opened(options());
     let table = store.create_cask("t", &CaskOptions::new()).unwrap();
     for number in 0..120_000 {
         let options = if number % 10 == 0 { WriteOptions::new() } else { ttl(1) };
@@ -111,8 +108,7 @@ fn a_keydir_shrinks_after_its_rows_have_expired() {
 
 #[test]
 fn a_fixed_table_survives_a_crash_at_each_step_of_shrinking() {
-    let world = World::new(options());
-    let store = world.open();
+    let (world, store) = World::opened(options());
     let options = TableOptions::fixed(4, 1000).deadlines(true);
     let table = store.create_table("t", &options).unwrap();
     (0..10).for_each(|number| table.put(key(number), [1; 1000]).unwrap());
@@ -141,8 +137,7 @@ fn a_fixed_table_survives_a_crash_at_each_step_of_shrinking() {
 fn followers_get_a_minute_to_read_each_record() {
     use slotcask_replication::store::LeaderStore;
 
-    let world = World::new(options());
-    let store = world.open();
+    let (world, store) = World::opened(options());
     let leader = slotcask::parts::ReplicaReader::new(&store).unwrap();
     let table = store.cask("t").unwrap();
     (0..6000).for_each(|number| table.put_with(key(number), [2; 1000], &ttl(1)).unwrap());
@@ -161,8 +156,7 @@ fn followers_get_a_minute_to_read_each_record() {
 #[test]
 fn a_followed_store_on_a_full_disk_removes_expired_rows_without_a_write() {
     let disk = SimDisk::new(SimOptions { capacity_bytes: Some(24 << 20), ..SimOptions::default() });
-    let world = World::new(options()).on(disk);
-    let store = world.open();
+    let (world, store) = World::opened(options()).on(disk);
     let _leader = slotcask::parts::ReplicaReader::new(&store).unwrap();
     let table = store.cask("t").unwrap();
     // A followed store logs whole keys, so these removals need more than the room that is kept for deletes.

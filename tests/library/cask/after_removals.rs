@@ -54,8 +54,7 @@ fn space_returns(is_fixed: bool) {
         for (end, left) in
             ["stay", "close", "crash"].into_iter().flat_map(|end| [(end, false), (end, true)])
         {
-            let mut world = World::new(options());
-            let mut store = world.open();
+            let (mut world, mut store) = World::opened(options());
             if is_fixed {
                 let options = TableOptions::fixed(4, VALUE.len()).ordered(ordered);
                 fill_and_remove!(store, store.create_table("t", &options), left, removal);
@@ -95,8 +94,7 @@ fn space_returns_from_fixed_tables() {
 
 #[test]
 fn slots_return_after_the_last_snapshot() {
-    let world = World::new(options());
-    let store = world.open();
+    let (world, store) = World::opened(options());
     let options = TableOptions::fixed(4, VALUE.len());
     fill_and_remove!(store, store.create_table("t", &options), true, Removal::Deletes);
     let snapshot = store.snapshot().unwrap();
@@ -107,8 +105,7 @@ fn slots_return_after_the_last_snapshot() {
 
 #[test]
 fn overwrites_and_few_deletes_leave_the_log_to_its_readers() {
-    let world = World::new(options());
-    let store = world.open();
+    let (world, store) = World::opened(options());
     let table = store.cask("t").unwrap();
     (0..ROWS).for_each(|key| table.put((key % 20).to_le_bytes(), VALUE).unwrap());
     table.delete([0; 4]).unwrap();
@@ -118,8 +115,7 @@ fn overwrites_and_few_deletes_leave_the_log_to_its_readers() {
 
 #[test]
 fn an_opening_leaves_the_log_to_readers_that_come_within_a_minute() {
-    let mut world = World::new(options());
-    let store = world.open();
+    let (mut world, store) = World::opened(options());
     fill_and_remove!(store, store.cask("t"), false, Removal::Clear);
     world.disk = crash(&world.disk);
     let store = world.open();
@@ -128,8 +124,7 @@ fn an_opening_leaves_the_log_to_readers_that_come_within_a_minute() {
 
 #[test]
 fn space_returns_after_a_failed_checkpoint() {
-    let world = World::new(options());
-    let store = world.open();
+    let (world, store) = World::opened(options());
     let options = TableOptions::fixed(4, VALUE.len());
     fill_and_remove!(store, store.create_table("t", &options), true, Removal::Deletes);
     world.disk.inject(no_descriptors());
@@ -144,8 +139,7 @@ fn space_returns_after_a_failed_checkpoint() {
 
 #[test]
 fn a_failing_checkpoint_does_not_use_up_the_log() {
-    let world = World::new(options());
-    let store = world.open();
+    let (world, store) = World::opened(options());
     let options = TableOptions::fixed(4, VALUE.len());
     fill_and_remove!(store, store.create_table("t", &options), true, Removal::Deletes);
     let (trickle, segment) =
@@ -163,8 +157,7 @@ fn a_failing_checkpoint_does_not_use_up_the_log() {
 
 #[test]
 fn an_opening_leaves_the_deletes_of_a_large_table_to_readers() {
-    let mut world = World::new(options());
-    let store = world.open();
+    let (mut world, store) = World::opened(options());
     fill_and_remove!(store, store.large("t"), false, Removal::Deletes);
     world.disk = crash(&world.disk);
     let store = world.open();
@@ -176,8 +169,7 @@ fn an_opening_leaves_the_deletes_of_a_large_table_to_readers() {
 
 #[test]
 fn merges_of_overwritten_large_rows_leave_the_log_to_its_readers() {
-    let world = World::new(options());
-    let store = world.open();
+    let (world, store) = World::opened(options());
     let table = store.large("t").unwrap();
     for _ in 0..7 {
         (0..ROWS / 8).for_each(|key| table.put(key.to_le_bytes(), VALUE).unwrap());

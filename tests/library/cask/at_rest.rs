@@ -14,8 +14,7 @@ fn options(segment_size: u64) -> Options {
 fn check(rows: u32, puts: u32) {
     let size_max = u64::from(rows) * 4000 * 3 / 2 + 4 * MIB;
     for closes in [true, false] {
-        let world = World::new(options(16 * MIB));
-        let store = world.open();
+        let (world, store) = World::opened(options(16 * MIB));
         let map = store.map::<u32, Vec<u8>>("rows").unwrap();
         (0..puts).for_each(|n| map.put(&(n % rows), &[(n / rows) as u8; 4000]).unwrap());
         world.wait(&store, 10);
@@ -47,8 +46,7 @@ fn the_reserve_does_not_double_a_small_store() {
 
 #[test]
 fn a_queue_reads_back_only_the_segments_with_jobs() {
-    let world = World::new(options(MIB));
-    let store = world.open();
+    let (world, store) = World::opened(options(MIB));
     let jobs = store.map::<u32, Vec<u8>>("jobs").unwrap();
     // Another table has a dead row in a data file, and the queue has jobs there that will die.
     let other = store.map::<u32, Vec<u8>>("other").unwrap();
@@ -74,8 +72,7 @@ fn a_queue_reads_back_only_the_segments_with_jobs() {
 
 #[test]
 fn a_segment_of_deletes_is_read_while_a_data_file_has_their_rows() {
-    let world = World::new(options(MIB));
-    let store = world.open();
+    let (world, store) = World::opened(options(MIB));
     let map = store.map::<u32, Vec<u8>>("rows").unwrap();
     (0..200).for_each(|key| map.put(&key, &[1; 4000]).unwrap());
     store.rotate().and_then(|()| store.checkpoint()).unwrap();
@@ -88,8 +85,7 @@ fn a_segment_of_deletes_is_read_while_a_data_file_has_their_rows() {
 
 #[test]
 fn an_idle_store_keeps_overwritten_rows_for_a_slow_watcher_and_one_that_has_left() {
-    let world = World::new(options(16 * MIB));
-    let store = world.open();
+    let (world, store) = World::opened(options(16 * MIB));
     let map = store.map::<u32, Vec<u8>>("rows").unwrap();
     let watcher = map.watch().start().unwrap();
     let position = watcher.position();

@@ -30,8 +30,7 @@ fn batch(store: &Store, fill: impl FnOnce(&mut Batch) -> Result<()>) -> Result<(
 
 #[test]
 fn every_call_refuses_what_is_too_long_and_changes_nothing() {
-    let world = World::new(buffered());
-    let store = world.open();
+    let (world, store) = World::opened(buffered());
     let limits = CaskOptions::new().key_len_max(10).value_len_max(100).ordered(true);
     let table = store.create_cask("c", &limits).unwrap();
     let puts: [(&str, Call); 9] = [

@@ -19,6 +19,13 @@ impl World {
         Self { disk: SimDisk::new(SimOptions::default()), clock: Arc::default(), options }
     }
 
+    /// Creates a world, and opens its store.
+    pub fn opened(options: Options) -> (Self, Store) {
+        let world = Self::new(options);
+        let store = world.open();
+        (world, store)
+    }
+
     /// The same clock and options with another disk.
     pub fn on(&self, disk: SimDisk) -> Self {
         Self { disk, clock: self.clock.clone(), options: self.options.clone() }

@@ -73,8 +73,7 @@ fn fill(store: &Store) {
 #[test]
 fn a_backup_holds_what_the_store_holds_and_goes_its_own_way() {
     for shards in [1, 3] {
-        let world = World::new(options(shards));
-        let store = world.open();
+        let (world, store) = World::opened(options(shards));
         fill(&store);
         let before = contents(&store);
         let report = store.backup(TO).unwrap();
@@ -106,8 +105,7 @@ fn a_backup_holds_what_the_store_holds_and_goes_its_own_way() {
 
 #[test]
 fn counters_that_are_written_together_are_equal_in_every_backup() {
-    let world = World::new(options(1).durability(Durability::Buffered));
-    let store = world.open();
+    let (world, store) = World::opened(options(1).durability(Durability::Buffered));
     let cask = store.cask("c").unwrap();
     let fixed = store.create_table("f", TableOptions::fixed(8, 8)).unwrap();
     let stop = AtomicBool::new(false);
@@ -143,8 +141,7 @@ fn counters_that_are_written_together_are_equal_in_every_backup() {
 
 #[test]
 fn all_shards_of_a_backup_are_of_one_moment() {
-    let world = World::new(options(2).durability(Durability::Buffered));
-    let store = world.open();
+    let (world, store) = World::opened(options(2).durability(Durability::Buffered));
     let on_shard = |name, shard| store.create_cask(name, &CaskOptions::new().pinned(shard));
     let (first, second) = (on_shard("first", 0).unwrap(), on_shard("second", 1).unwrap());
     let stop = AtomicBool::new(false);
@@ -176,8 +173,7 @@ fn all_shards_of_a_backup_are_of_one_moment() {
 
 #[test]
 fn a_directory_that_holds_something_is_refused() {
-    let world = World::new(options(1));
-    let store = world.open();
+    let (world, store) = World::opened(options(1));
     store.cask("c").unwrap().put("a", "b").unwrap();
     store.backup(TO).unwrap();
     let error = store.backup(TO).unwrap_err();
@@ -189,8 +185,7 @@ fn a_directory_that_holds_something_is_refused() {
 #[test]
 fn a_backup_gives_no_id_again_that_a_dropped_table_had() {
     for drops_last in [true, false] {
-        let world = World::new(options(2));
-        let store = world.open();
+        let (world, store) = World::opened(options(2));
         store.create_table("stays", TableOptions::fixed(8, 8)).unwrap();
         let (first, last) = ("dropped first", "dropped last");
         for name in [first, last] {
@@ -217,8 +212,7 @@ fn a_backup_gives_no_id_again_that_a_dropped_table_had() {
 #[test]
 fn backups_beside_a_program_that_creates_and_drops_tables() {
     for round in 0..10 {
-        let world = World::new(tiny(1).segment_size(1 << 20).log_size(16 << 20));
-        let store = world.open();
+        let (world, store) = World::opened(tiny(1).segment_size(1 << 20).log_size(16 << 20));
         let is_done = AtomicBool::new(false);
         let made = std::thread::scope(|scope| {
             scope.spawn(|| {
@@ -250,8 +244,7 @@ fn backups_beside_a_program_that_creates_and_drops_tables() {
 
 #[test]
 fn an_interrupted_backup_is_no_store() {
-    let world = World::new(options(1));
-    let store = world.open();
+    let (world, store) = World::opened(options(1));
     fill(&store);
     let killed = std::sync::Mutex::new(None);
     store.backup_with(TO, &|_| *killed.lock().unwrap() = Some(world.disk.after_kill())).unwrap();
