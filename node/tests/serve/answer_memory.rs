@@ -28,9 +28,7 @@ fn request(server: &Server, count: usize) -> Vec<Client> {
 
 /// Highest memory of the server so far, in MiB.
 fn peak(server: &Server) -> usize {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.child.id())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak");
-    line.split_whitespace().next().unwrap().parse::<usize>().unwrap() >> 10
+    server.figure("status", "VmHWM") as usize >> 10
 }
 
 #[test]

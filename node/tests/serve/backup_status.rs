@@ -1,6 +1,6 @@
 //! The status and the metrics of a server's backups survive its restart.
 
-use crate::common::{Place, Server, run};
+use crate::common::{Place, Server, run, wait_until};
 use crate::pages::{get, pages_of};
 
 #[test]
@@ -49,9 +49,7 @@ fn a_backup_that_a_kill_ends_counts_as_failed() {
         drop(std::fs::remove_file(place.path("db/last-backup")));
         let server = start();
         server.client().ask("SLOTCASK BACKUP monday");
-        crate::common::wait_for("the record", || {
-            place.path("db/last-backup").exists().then_some(())
-        });
+        wait_until("the record", || place.path("db/last-backup").exists());
         drop(server);
         let server = start();
         let status = server.status();

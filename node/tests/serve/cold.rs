@@ -1,6 +1,6 @@
 //! Commands that must read values from disk run on other threads. Their answers still arrive in order.
 
-use crate::common::Server;
+use crate::common::{Server, field};
 
 #[test]
 fn commands_on_values_that_are_not_in_memory() {
@@ -24,9 +24,6 @@ fn commands_on_values_that_are_not_in_memory() {
         }
     }
     // A command that was moved to another thread is counted once.
-    let count = |info: &str| {
-        let text = info.split("total_commands_processed:").nth(1).unwrap();
-        text.split('\r').next().unwrap().parse::<u64>().unwrap()
-    };
+    let count = |info: &str| field::<u64>(info, "total_commands_processed");
     assert_eq!(count(&client.ask("INFO stats")) - count(&before), 200 * 9 + 1);
 }

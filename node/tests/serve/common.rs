@@ -1,10 +1,12 @@
 //! Starts servers for tests, and provides a client.
 
 use serde_json::Value;
+use std::fmt::Debug;
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::str::FromStr;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -99,6 +101,14 @@ pub fn assert_has(text: &str, parts: &[&str]) {
 #[track_caller]
 pub fn assert_begins(text: &str, start: &str) {
     assert!(text.starts_with(start), "{start:?} does not begin {text}");
+}
+
+/// Parses the first word after `name:` in a text with one field per line.
+#[track_caller]
+pub fn field<T: FromStr<Err: Debug>>(text: &str, name: &str) -> T {
+    let rest = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    let word = rest.and_then(|rest| rest.split_whitespace().next());
+    word.unwrap_or_else(|| panic!("{name} is not in {text}")).parse().expect(name)
 }
 
 /// Number of repetitions of a slow test: the value of `variable`, or `few`.
@@ -233,6 +243,11 @@ impl Server {
     #[track_caller]
     pub fn await_part(&self, what: &str, command: &str, part: &str) {
         wait_until(what, || self.client().ask(command).contains(part));
+    }
+
+    /// Returns a number from a file of the process in `/proc`, such as `VmRSS` of `status`.
+    pub fn figure(&self, file: &str, name: &str) -> u64 {
+        field(&std::fs::read_to_string(format!("/proc/{}/{file}", self.child.id())).unwrap(), name)
     }
 }
 
@@ -378,6 +393,20 @@ impl Client {
     pub fn refuses(&mut self, command: &str, start: &str, part: &str) {
         let answer = self.ask(command);
         assert!(answer.starts_with(start) && answer.contains(part), "{answer}");
+    }
+
+    /// Sends commands one by one, and asserts that no answer is an error.
+    #[track_caller]
+    pub fn all_succeed(&mut self, commands: &[&str]) {
+        for command in commands {
+            assert!(!self.ask(command).starts_with('-'), "{command}");
+        }
+    }
+
+    /// Returns a field of the answer to `command`, which is `INFO` with or without a section.
+    #[track_caller]
+    pub fn field<T: FromStr<Err: Debug>>(&mut self, command: &str, name: &str) -> T {
+        field(&self.ask(command), name)
     }
 }
 

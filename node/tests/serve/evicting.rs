@@ -1,20 +1,13 @@
 //! `--maxmemory`: at the limit, keys are evicted or writes are refused.
 
-use crate::common::{Client, Place, Server, assert_begins};
+use crate::common::{Client, Place, Server, assert_begins, wait_until};
 use crate::replicated::{await_answer, follow, lead};
 use crate::several_shards::four_shards;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
 
-/// The value of a field of `INFO`.
-fn field(client: &mut Client, name: &str) -> String {
-    let info = client.ask("INFO");
-    let found = info.split("\r\n").find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    found.unwrap_or_else(|| panic!("{name} is not in {info}")).to_owned()
-}
-
 fn number(client: &mut Client, name: &str) -> u64 {
-    field(client, name).parse().expect("a number")
+    client.field("INFO", name)
 }
 
 /// Sets keys with values of 1000 bytes, in one pipeline. Returns the last answer.
@@ -89,11 +82,9 @@ fn the_settings_change_while_the_server_runs() {
         assert_begins(&client.ask(&format!("CONFIG SET {wrong}")), "-ERR CONFIG SET failed");
     }
     assert_eq!(client.ask("CONFIG SET maxmemory-policy volatile-ttl maxmemory 1800kb"), "OK");
-    assert_eq!(field(&mut client, "maxmemory_policy"), "volatile-ttl");
+    assert_eq!(client.field::<String>("INFO", "maxmemory_policy"), "volatile-ttl");
     let limit = 1800 << 10;
-    crate::common::wait_for("keys to leave", || {
-        (number(&mut client, "used_memory_dataset") <= limit).then_some(())
-    });
+    await_limit(&mut client, limit);
     // Only keys with a time to live were evicted.
     let there: Vec<String> = (0..1000).map(|key| format!("key:{key}")).collect();
     assert_eq!(client.ask(&format!("EXISTS {}", there.join(" "))), ":1000");
@@ -111,10 +102,9 @@ fn the_settings_change_while_the_server_runs() {
 #[test]
 fn a_follower_loses_the_same_keys() {
     let place = Place::new();
-    let path = |name: &str| place.path(name).to_str().expect("UTF-8").to_owned();
     let limit = ["--maxmemory", "200K", "--maxmemory-policy", "allkeys-random"];
-    let (leader, address) = lead(&path("first"), "127.0.0.1:0", &limit);
-    let follower = follow(&path("second"), &address);
+    let (leader, address) = lead(&place.at("first"), "127.0.0.1:0", &limit);
+    let follower = follow(&place.at("second"), &address);
     let mut client = leader.client();
     assert_eq!(fill(&mut client, 0..1000, ""), "OK");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
@@ -141,9 +131,7 @@ fn policies() -> Vec<String> {
 }
 
 fn await_limit(client: &mut Client, limit: u64) {
-    crate::common::wait_for("keys to leave", || {
-        (number(client, "used_memory_dataset") <= limit).then_some(())
-    });
+    wait_until("keys to leave", || number(client, "used_memory_dataset") <= limit);
 }
 
 #[test]

@@ -90,9 +90,7 @@ fn only_the_writes_after_the_flush_remain() {
     for place in [Place::new(), four_shards()] {
         let (server, mut client) = place.serve(&[]);
         let long = format!("RPUSH long{}", format!(" {:0200}", 0).repeat(100));
-        for command in [FILL, "EXPIRE a 1000", "EXPIRE b 1000", &long, "COPY c other DB 1"] {
-            assert!(!client.ask(command).starts_with('-'), "{command}");
-        }
+        client.all_succeed(&[FILL, "EXPIRE a 1000", "EXPIRE b 1000", &long, "COPY c other DB 1"]);
         let commands =
             ["INCR c", "SET early 1", "FLUSHALL", "INCR a", "SET b 2 KEEPTTL", "RPUSH long x"];
         assert_eq!(transaction(&mut client, &commands), "[:2 OK OK :1 OK :1]");

@@ -144,8 +144,7 @@ fn a_client_that_does_not_read_is_cut_off() {
         while writer.write_all(&get).is_ok() {}
     });
     wait_until("the connection to end", || {
-        let info = other.ask("INFO clients");
-        info.contains("connected_clients:1\r")
+        other.ask("INFO clients").contains("connected_clients:1\r")
     });
     greedy.join().unwrap();
     drop(client);

@@ -1,7 +1,6 @@
 //! An import writes a large value about once.
 
 use crate::common::{Place, Server, run};
-use crate::sweeping::io_count;
 
 /// Writes a dump with one key `k`. `item` returns the bytes of each item.
 fn dump(place: &Place, code: u8, len: u32, item: impl Fn(u32) -> Vec<u8>) -> String {
@@ -28,10 +27,10 @@ fn a_set_a_hash_a_sorted_set_and_a_list_are_written_about_once() {
             _ => member(number),
         });
         let server = Server::start(&place.db(), &[]);
-        let before = io_count(&server, "wchar");
+        let before = server.figure("io", "wchar");
         run(&["redis", "import", &file, &server.address.to_string()], 0);
         let (written, size) =
-            (io_count(&server, "wchar") - before, std::fs::metadata(&file).unwrap().len());
+            (server.figure("io", "wchar") - before, std::fs::metadata(&file).unwrap().len());
         assert_eq!(server.client().ask(&format!("{count} k")), format!(":{LEN}"));
         assert!(written < 6 * size, "{count}: {written} bytes for {size}");
     }

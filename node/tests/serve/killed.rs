@@ -4,6 +4,7 @@
 use crate::common::{
     Client, PATIENCE, Place, Server, encode, json, run, slotcask, times, wait_until,
 };
+use slotcask_testing::wait::Stop;
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -86,13 +87,6 @@ fn either_is_killed_under_load() {
     let acknowledged: Vec<AtomicU64> = (0..WRITERS).map(|_| AtomicU64::new(0)).collect();
     let all = || acknowledged.iter().map(|last| last.load(Ordering::Relaxed)).collect::<Vec<_>>();
     let stop = AtomicBool::new(false);
-    /// Stops the writers, also after a failed assertion.
-    struct Stop<'a>(&'a AtomicBool);
-    impl Drop for Stop<'_> {
-        fn drop(&mut self) {
-            self.0.store(true, Ordering::Relaxed);
-        }
-    }
     std::thread::scope(|scope| {
         let stopping = Stop(&stop);
         for (writer, acknowledged) in (0..).zip(&acknowledged) {
@@ -101,8 +95,7 @@ fn either_is_killed_under_load() {
         }
         let more = |than: &[u64]| {
             wait_until("writes of all", || {
-                let is_more = all().iter().zip(than).all(|(now, before)| *now > before + 50);
-                is_more
+                all().iter().zip(than).all(|(now, before)| *now > before + 50)
             });
         };
         for round in 0..times("SLOTCASK_TEST_KILLS", 2) {

@@ -40,12 +40,7 @@ fn assert_filled(client: &mut Client, len: usize) {
 
 /// Bytes of all keys and parts.
 fn size(client: &mut Client) -> usize {
-    let info = client.ask("INFO memory");
-    info.lines()
-        .find_map(|line| line.strip_prefix("used_memory_dataset:"))
-        .unwrap()
-        .parse()
-        .unwrap()
+    client.field("INFO memory", "used_memory_dataset")
 }
 
 fn await_size_below(client: &mut Client, max: usize) {
@@ -63,11 +58,14 @@ fn the_parts_of_a_key_go_however_the_key_goes() {
     let (_server, mut client) = Server::with_client(&[]);
     fill(&mut client, 2000);
     assert!(size(&mut client) > 150_000);
-    for command in
-        ["DEL h", "SET s text", "PEXPIRE z 1", "RENAME l moved", "MOVE moved 5", "RENAME s t"]
-    {
-        assert!(!client.ask(command).starts_with('-'), "{command}");
-    }
+    client.all_succeed(&[
+        "DEL h",
+        "SET s text",
+        "PEXPIRE z 1",
+        "RENAME l moved",
+        "MOVE moved 5",
+        "RENAME s t",
+    ]);
     await_size_below(&mut client, 30_000);
     client.ask("SELECT 5");
     assert_eq!(client.ask("LRANGE moved 0 -1"), format!("[{}]", words("'i#'", 0..2000)));
@@ -127,10 +125,7 @@ fn a_small_change_of_a_large_value_logs_little() {
     assert_eq!(client.ask(&format!("SET whole {}", "x".repeat(1 << 20))), "OK");
     assert_eq!(client.ask("EXPIRE whole 1000"), ":1");
     assert_eq!(client.ask("SETBIT bits 4294967295 1"), ":0");
-    let logged = || {
-        let io = std::fs::read_to_string(format!("/proc/{}/io", server.child.id())).unwrap();
-        io.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse::<usize>().unwrap()
-    };
+    let logged = || server.figure("io", "wchar");
     let changes = "APPEND t x,SETRANGE t 9 y,EXPIRE whole 999,SETBIT bits 7 1,EXPIRE z 999,RENAME z y,ZADD y 5 m,HDEL h f000007,LSET l 5000 x";
     let before = logged();
     changes
@@ -198,9 +193,7 @@ fn a_lone_list_does_not_outgrow_maxmemory() {
     let (mut client, mut subscriber) = (server.client(), server.client());
     let push = format!("RPUSH queue {}", "x".repeat(9000));
     // The list has no time to live, although its table has counted one. Only the other database has a key to evict.
-    for command in ["SET gone 1 EX 999", "DEL gone", "SET other 1 EX 999", "MOVE other 1"] {
-        assert!(!client.ask(command).starts_with('-'), "{command}");
-    }
+    client.all_succeed(&["SET gone 1 EX 999", "DEL gone", "SET other 1 EX 999", "MOVE other 1"]);
     let mut accepted = (0..30).filter(|_| !client.ask(&push).starts_with("-OOM")).count();
     wait_until("a refusal", || {
         let is_refused = client.ask("RPUSH queue x").starts_with("-OOM");

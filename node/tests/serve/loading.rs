@@ -149,7 +149,7 @@ fn a_connection_stays_when_a_follower_gets_its_copy() {
     let follower = Server::start(&copy, &["--leader-addr", "127.0.0.1:1"]);
     let mut client = follower.client();
     assert!(client.ask("GET a").starts_with("-LOADING "));
-    let (leader, replicate) = lead_with_a(&place.db());
+    let (_leader, replicate) = lead_with_a(&place.db());
     // The server switches to another leader, and then serves the copy that it receives.
     let (host, port) = replicate.split_once(':').unwrap();
     assert_eq!(follower.client().ask(&format!("REPLICAOF {host} {port}")), "OK");

@@ -84,7 +84,7 @@ fn each_line_of_a_json_log_is_an_object() {
 #[test]
 fn a_first_copy_is_logged() {
     let (first, second) = (Place::new(), Place::new());
-    let (leader, replicate) = lead_with_a(&first.db());
+    let (_leader, replicate) = lead_with_a(&first.db());
     let log = log_of(&second, &["--leader-addr", &replicate], |follower| {
         await_answer(follower.address, "GET a", "'1'");
         follower.signal("TERM");

@@ -3,8 +3,10 @@
 use crate::common::{Client, Place, Server, encode, encode_line, wait_until};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+const PATIENT: [&str; 4] = ["--script-time", "1m", "--value-cache", "0"];
+
 fn start(place: &Place) -> Server {
-    Server::start(&place.db(), &["--script-time", "1m", "--value-cache", "0"])
+    Server::start(&place.db(), &PATIENT)
 }
 
 fn eval(client: &mut Client, script: &str, keys: &[&str]) {
@@ -14,8 +16,7 @@ fn eval(client: &mut Client, script: &str, keys: &[&str]) {
 }
 
 fn blocked(client: &mut Client) -> usize {
-    let info = client.ask("INFO clients");
-    info.lines().find_map(|line| line.strip_prefix("blocked_clients:")).unwrap().parse().unwrap()
+    client.field("INFO clients", "blocked_clients")
 }
 
 /// Runs `during` while a script has locked the key `k`. The script then ends with `end`. Returns its answer.
@@ -52,8 +53,7 @@ fn send_waiting(server: &Server, client: &mut Client, commands: &[&str]) -> Vec<
 
 #[test]
 fn writers_of_a_locked_key_wait_without_a_thread_and_all_others_go_on() {
-    let place = Place::new();
-    let server = start(&place);
+    let server = Server::fresh(&PATIENT);
     assert_eq!(server.client().ask("HSET tables exist yes"), ":1");
     assert_eq!(server.client().ask("RPUSH k first"), ":1");
     let mut waiting = Vec::new();
@@ -72,8 +72,7 @@ fn writers_of_a_locked_key_wait_without_a_thread_and_all_others_go_on() {
 
 #[test]
 fn a_flush_follows_a_long_write() {
-    let place = Place::new();
-    let server = start(&place);
+    let server = Server::fresh(&PATIENT);
     let mut flush = Vec::new();
     let answer = while_locked(&server, "return redis.call('incr', 'k')", |client| {
         flush = send_waiting(&server, client, &["FLUSHALL"]);
@@ -83,8 +82,7 @@ fn a_flush_follows_a_long_write() {
 
 #[test]
 fn the_sweeper_spares_a_key_that_expires_under_its_lock() {
-    let place = Place::new();
-    let server = start(&place);
+    let server = Server::fresh(&PATIENT);
     let mut client = server.client();
     let fields: Vec<_> = (0..1000).map(|at| format!("field{at} {at}")).collect();
     let script = "
@@ -104,8 +102,7 @@ fn the_sweeper_spares_a_key_that_expires_under_its_lock() {
 
 #[test]
 fn long_scripts_that_cross_their_keys_or_hide_them_lose_no_write() {
-    let place = Place::new();
-    let server = start(&place);
+    let server = Server::fresh(&PATIENT);
     let script = "
         local function now() local t = redis.call('time') return t[1] * 1000 + t[2] / 1000 end
         local a, b, ends = redis.call('get', 'a') or 0, redis.call('get', 'b') or 0, now() + 3
@@ -141,10 +138,7 @@ fn a_long_command_reads_its_collection_once_beside_a_writer() {
     // Without a cache, each push reads a few blocks too. A busy machine lets more of them run beside one command.
     let pushes = AtomicU64::new(0);
     let mut read_by = |command: String| {
-        let read = || -> u64 {
-            let io = std::fs::read_to_string(format!("/proc/{}/io", server.child.id())).unwrap();
-            io.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
-        };
+        let read = || server.figure("io", "rchar");
         let (earlier, before) = (pushes.load(Ordering::SeqCst), read());
         assert!(client.ask(&command).starts_with(':'), "{command}");
         (read() - before).saturating_sub((pushes.load(Ordering::SeqCst) - earlier) * (12 << 10))

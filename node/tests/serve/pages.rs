@@ -81,7 +81,7 @@ fn the_pages_are_ready_before_the_server_announces_itself() {
 fn every_sample_has_a_type_and_a_help_text() {
     let place = Place::new();
     let pages = ["--metrics", "127.0.0.1:0", "--backups", &place.at("backups")];
-    let (leader, replicate) = lead_with_a(&place.at("leader"));
+    let (_leader, replicate) = lead_with_a(&place.at("leader"));
     let mut follower =
         Server::start(&place.at("copy"), &[&pages[..], &["--leader-addr", &replicate]].concat());
     let address = pages_of(&mut follower);

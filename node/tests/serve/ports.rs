@@ -9,10 +9,8 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
     let place = Place::new();
     let (leader, replicate) = lead(&place.at("db"), "127.0.0.1:0", &[]);
     let mut watched = Server::start(&place.at("watched"), &["--metrics", "127.0.0.1:0"]);
-    let mut line = String::new();
-    watched.output.read_line(&mut line).unwrap();
-    let metrics = line.trim().strip_prefix("metrics on http://").unwrap();
-    let metrics = metrics.strip_suffix("/metrics").unwrap();
+    let metrics = crate::pages::pages_of(&mut watched);
+    let metrics = metrics.as_str();
 
     let clients = leader.address.to_string();
     for (address, option) in [(clients.as_str(), "--listen"), (metrics, "--metrics")] {
@@ -21,9 +19,7 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
             let status = follower.status();
             status["last_error"].as_str().map(str::to_owned)
         });
-        for part in [address, option, "--replicate"] {
-            assert!(error.contains(part), "{part}: {error}");
-        }
+        assert_has(&error, &[address, option, "--replicate"]);
     }
     // As in Redis, the `REPLICAOF` command itself succeeds.
     let turned = Server::start(&place.at("turned"), &[]);
@@ -44,7 +40,7 @@ fn a_port_that_was_not_meant_says_what_it_is_for() {
 #[test]
 fn a_follower_says_where_its_own_followers_connect() {
     let place = Place::new();
-    let (leader, replicate) = lead_with_a(&place.at("first"));
+    let (_leader, replicate) = lead_with_a(&place.at("first"));
     let options = ["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
     let mut follower = Server::start(&place.at("second"), &options);
     let mut line = String::new();

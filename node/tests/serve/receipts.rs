@@ -52,28 +52,22 @@ fn stalled_pop(server: &Server, key: &str) -> Client {
     stall(server, &[&format!("BRPOP {key} 0")], key)
 }
 
-fn ask_all(client: &mut Client, commands: &[&str]) {
-    for command in commands {
-        assert!(!client.ask(command).starts_with('-'), "{command}");
-    }
-}
-
 #[test]
 fn a_client_that_leaves_before_its_answer_returns_the_elements() {
     let (trio, [leader, other, _]) = cluster();
     let mut client = trio.client(leader);
-    ask_all(&mut client, &["RPUSH l a b c d e f", "ZADD z 1 a 2.5 b 3 c inf d", "RPUSH first x"]);
-    ask_all(&mut client, &["RPUSH typed x", "RPUSH dated x", "EXPIREAT dated 9999999999"]);
-    ask_all(&mut client, &["SELECT 1", "RPUSH flushed x", "SELECT 2", "RPUSH swapped x"]);
+    client.all_succeed(&["RPUSH l a b c d e f", "ZADD z 1 a 2.5 b 3 c inf d", "RPUSH first x"]);
+    client.all_succeed(&["RPUSH typed x", "RPUSH dated x", "EXPIREAT dated 9999999999"]);
+    client.all_succeed(&["SELECT 1", "RPUSH flushed x", "SELECT 2", "RPUSH swapped x"]);
     client.raw(&encode(&[b"RPUSH", b"large", &vec![b'y'; 1 << 20]]));
     assert_eq!(client.text(), ":1");
-    ask_all(&mut client, &["SELECT 0", "RPUSH last x"]);
+    client.all_succeed(&["SELECT 0", "RPUSH last x"]);
     let lists = ["BLPOP first 0", "BLPOP l 0", "BRPOP l 0", "BLMPOP 0 1 l RIGHT COUNT 3"];
     let sets = ["BZPOPMAX z 0", "BZMPOP 0 1 z MIN COUNT 2", "BZPOPMIN z 0"];
     let keys = ["BLPOP typed 0", "BLPOP dated 0", "SELECT 1", "BLPOP flushed 0", "SELECT 2"];
     let rest = ["BLPOP swapped 0", "BLPOP large 0", "SELECT 0", "BLPOP last 0"];
     let stalled = stall(&trio.servers[other], &[&lists[..], &sets, &keys, &rest].concat(), "last");
-    ask_all(&mut client, &["SET typed v", "ZADD z 7 c", "SELECT 1", "FLUSHDB", "SWAPDB 2 3"]);
+    client.all_succeed(&["SET typed v", "ZADD z 7 c", "SELECT 1", "FLUSHDB", "SWAPDB 2 3"]);
     // The first pop returns last, and wakes this waiter.
     let mut waiter = trio.client(leader);
     waiter.send("BLPOP first 0");
@@ -100,8 +94,8 @@ fn a_client_that_closes_during_its_pop_returns_the_element_unless_it_reads_on() 
     let (trio, [leader, other, _]) = cluster();
     let (mut client, mut subscriber) = (trio.client(leader), trio.client(leader));
     // A new leader lets no blocking command take an item at first, and a client that has closed its side does not wait.
-    ask_all(&mut client, &["RPUSH jobs first a b", "BLPOP jobs 0"]);
-    ask_all(&mut client, &["CONFIG SET notify-keyspace-events Kl"]);
+    client.all_succeed(&["RPUSH jobs first a b", "BLPOP jobs 0"]);
+    client.all_succeed(&["CONFIG SET notify-keyspace-events Kl"]);
     subscriber.ask("SUBSCRIBE __keyspace@0__:jobs");
     // The command leaves together with the end of the stream.
     let corked = || {
@@ -124,7 +118,7 @@ fn a_client_that_closes_during_its_pop_returns_the_element_unless_it_reads_on() 
 fn the_leader_is_killed() {
     let (mut trio, [leader, other, third]) = cluster();
     let mut client = trio.client(other);
-    ask_all(&mut client, &["RPUSH answered job"]);
+    client.all_succeed(&["RPUSH answered job"]);
     assert_eq!(client.ask("BLPOP answered 0"), "['answered' 'job']");
     let mut slow = stalled_pop(&trio.servers[third], "slow");
     let _lost = stalled_pop(&trio.servers[leader], "lost");
@@ -139,7 +133,7 @@ fn the_leader_is_killed() {
 fn members_pause_and_stop() {
     let (mut trio, [leader, paused, heir]) = cluster();
     let mut client = trio.client(leader);
-    ask_all(&mut client, &["RPUSH answered a b"]);
+    client.all_succeed(&["RPUSH answered a b"]);
     assert_eq!(client.ask("BLPOP answered 0"), "['answered' 'a']");
     run(&["switchover", &trio.servers[heir].address.to_string()], 0);
     client.send("BLPOP answered 0");

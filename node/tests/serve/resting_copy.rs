@@ -5,7 +5,7 @@ use crate::replicated::{await_answer, follow_with_a, lead_with_a};
 
 /// Creates the directory of a follower without a running leader.
 fn copy(dir: &tempfile::TempDir) -> String {
-    let (leader, replicate) = lead_with_a(&place.at("first"));
+    let (_leader, replicate) = lead_with_a(&place.at("first"));
     let mut follower = follow_with_a(&place.at("second"), &replicate);
     follower.stop();
     place.at("second")

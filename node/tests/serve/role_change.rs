@@ -7,7 +7,7 @@ use crate::replicated::{await_answer, follow_with_a, lead, lead_with_a};
 #[test]
 fn a_client_of_a_follower_stays_when_it_is_promoted() {
     let place = Place::new();
-    let (leader, replicate) = lead_with_a(&place.db());
+    let (_leader, replicate) = lead_with_a(&place.db());
     let follower = follow_with_a(&place.at("copy"), &replicate);
     let mut client = follower.client();
     assert!(client.ask("SET a 2").starts_with("-READONLY "));
@@ -27,7 +27,7 @@ fn a_client_of_a_follower_stays_when_it_is_promoted() {
 #[test]
 fn sentinel_promotes_a_follower() {
     let place = Place::new();
-    let (leader, replicate) = lead_with_a(&place.db());
+    let (_leader, replicate) = lead_with_a(&place.db());
     let follower = follow_with_a(&place.at("copy"), &replicate);
     let mut sentinel = follower.client();
     for command in ["MULTI", "SLAVEOF NO ONE", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "EXEC"]

@@ -2,7 +2,7 @@
 //! space stay within their limits. `SLOTCASK_TEST_SOAK` sets the duration in seconds: 1200 for a real test, 90 for a
 //! quick one.
 
-use crate::common::{Client, Place, Server, create_keys, encode, json, times};
+use crate::common::{Client, Place, Server, create_keys, encode, times};
 use crate::replicated::lead;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,9 +26,7 @@ const MEMORY_GROWTH: u64 = 64 << 20;
 const CACHE: &str = "--value-cache=16M";
 
 fn memory(server: &Server) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.child.id())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.split_whitespace().next().unwrap().parse::<u64>().unwrap() << 10
+    server.figure("status", "VmRSS") << 10
 }
 
 /// Bytes on disk. Skips files that are removed in the meantime.
@@ -104,10 +102,8 @@ fn memory_and_disk_stay_within_their_limits() {
         stop.store(true, Ordering::Relaxed);
     });
     for server in [&steady, &killed] {
-        let address = server.address.to_string();
-        crate::common::wait_for("the followers to catch up", || {
-            let status = json(&["status", &address], 0);
-            (status["state"] == "following" && status["lag_records"] == 0).then_some(())
+        server.await_status("the followers to catch up", |status| {
+            status["state"] == "following" && status["lag_records"] == 0
         });
     }
 }

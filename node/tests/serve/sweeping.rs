@@ -2,25 +2,13 @@
 
 use crate::clusters::Trio;
 use crate::common::{
-    Client, Place, Server, json, leader_and_follower, run, stop, wait_for, wait_until,
+    Client, Place, Server, field, json, leader_and_follower, run, stop, wait_for, wait_until,
 };
 use crate::replicated::await_answer;
-use std::path::Path;
 
 /// Number of the lists that [`fill`] writes, and a lower bound on the bytes of the parts of each.
 const LISTS: usize = 300;
 const LIST_SIZE: usize = 3000;
-
-fn field(path: &Path, name: &str) -> u64 {
-    let text = std::fs::read_to_string(path).unwrap();
-    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    value.unwrap().trim().parse().unwrap()
-}
-
-/// A counter of the server's system calls.
-pub fn io_count(server: &Server, name: &str) -> u64 {
-    field(format!("/proc/{}/io", server.child.id()).as_ref(), name)
-}
 
 /// A counter of the sweeper's thread.
 fn sweeper_count(server: &Server, file: &str, name: &str) -> u64 {
@@ -29,7 +17,7 @@ fn sweeper_count(server: &Server, file: &str, name: &str) -> u64 {
         let mut paths = threads.flatten().map(|thread| thread.path());
         paths.find(|it| std::fs::read(it.join("comm")).is_ok_and(|name| name == b"sweeper\n"))
     });
-    field(&thread.join(file), name)
+    field(&std::fs::read_to_string(thread.join(file)).unwrap(), name)
 }
 
 /// Returns the bytes that the sweeper has read, after it has slept some more times.
@@ -51,8 +39,7 @@ fn fill(client: &mut Client) {
 }
 
 pub fn info(client: &mut Client, name: &str) -> usize {
-    let text = client.ask("INFO");
-    text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap()
+    client.field("INFO", name)
 }
 
 pub fn size(client: &mut Client) -> usize {
@@ -85,9 +72,7 @@ fn a_start_reads_nothing_and_later_removals_are_still_swept() {
     read_at_rest(&server);
     assert_eq!(client.ask("SET new key"), "OK");
     assert_eq!(read_at_rest(&server) / 16_000, 0);
-    for command in ["SET 1 text", "DEL 2", "PEXPIRE 3 1", "RENAME 4 5", "COPY 6 7 REPLACE"] {
-        assert!(!client.ask(command).starts_with('-'), "{command}");
-    }
+    client.all_succeed(&["SET 1 text", "DEL 2", "PEXPIRE 3 1", "RENAME 4 5", "COPY 6 7 REPLACE"]);
     await_sweeps(&mut client, filled, 4);
     read_at_rest(&server);
     stop(server);

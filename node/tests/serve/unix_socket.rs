@@ -77,7 +77,7 @@ fn only_the_socket_of_an_ended_server_is_replaced() {
 #[test]
 fn a_client_stays_through_a_copy_and_a_promotion() {
     let place = Place::new();
-    let (leader, replicate) = lead_with_a(&place.db());
+    let (_leader, replicate) = lead_with_a(&place.db());
     let socket = place.at("socket");
     let _follower = start(&place.at("copy"), &socket, &["--leader-addr", &replicate]);
     let mut client = connect(&socket);

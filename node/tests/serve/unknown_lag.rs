@@ -204,7 +204,7 @@ fn a_link_that_was_slow_from_the_start_hides_no_lag() {
 #[test]
 fn lag_grows_while_the_link_is_silent() {
     let place = Place::new();
-    let (leader, replicate) = lead_with_a(&place.at("first"));
+    let (_leader, replicate) = lead_with_a(&place.at("first"));
     let relay = Relay::to(&replicate);
     let follower = follow_with_a(&place.at("second"), &relay.address);
     let address = follower.address.to_string();
@@ -261,7 +261,7 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     let db = place.at("second");
     let options = ["--leader-addr", &relay.address, "--replicate", &replicate];
     drop(middle);
-    let middle = start_with_a(&db, &options);
+    let _middle = start_with_a(&db, &options);
     wait_until("the end of the leader to be unknown", || {
         let status = last.status();
         let link = &status["shards"][0];

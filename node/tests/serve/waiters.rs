@@ -7,9 +7,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 fn blocked(server: &Server) -> usize {
-    let info = server.client().ask("INFO clients");
-    let count = info.lines().find_map(|line| line.strip_prefix("blocked_clients:"));
-    count.unwrap().trim().parse().unwrap()
+    server.client().field("INFO clients", "blocked_clients")
 }
 
 fn await_blocked(server: &Server, count: usize) {
