@@ -58,8 +58,7 @@ fn a_new_archive_in_place_of_an_old_one_shows_in_the_log_and_in_health() {
 fn a_cluster_that_begins_empty_says_so() {
     let mut trio = Trio::unstarted();
     let url = unmounted(&trio.place);
-    trio.options = with(&url, &[RESTORE]).into_iter().map(str::to_owned).collect();
-    trio.start_all();
+    trio.start_with(&with(&url, &[RESTORE]));
     trio.servers.iter().for_each(|server| await_problem(server, "archive_new"));
 }
 

@@ -131,8 +131,7 @@ fn a_promoted_follower_continues_the_archive() {
 fn the_next_leader_of_a_cluster_continues_the_archive() {
     let mut trio = Trio::unstarted();
     let (url, new) = (trio.place.at("archive"), trio.place.at("new"));
-    trio.options = options(&url).map(str::to_owned).into();
-    trio.start_all();
+    trio.start_with(&options(&url));
     let old = trio.leader(0);
     uploaded(&trio.servers[old]);
     assert_eq!(trio.client(old).ask("RPUSH jobs a b"), ":2");

@@ -80,6 +80,13 @@ impl Files {
     pub fn client(&self, address: SocketAddr) -> Secure {
         Secure::to(address, &self.authority, None).expect("the handshake succeeds")
     }
+
+    /// As `new`, in a new temporary directory.
+    pub fn in_new_place() -> (Place, Self) {
+        let place = Place::new();
+        let files = Self::new(&place);
+        (place, files)
+    }
 }
 
 /// A connection with TLS.

@@ -52,8 +52,8 @@ fn replicate(server: &Server) -> String {
 }
 
 /// Starts a leader and a chain of followers, each following the previous server.
-fn chain(dir: &tempfile::TempDir, followers: usize) -> Vec<Server> {
-    let path = |number: usize| dir.path().join(number.to_string()).to_str().unwrap().to_owned();
+fn chain(place: &Place, followers: usize) -> Vec<Server> {
+    let path = |number: usize| place.at(&number.to_string());
     let (leader, mut address) = lead_with_a(&path(0));
     let mut servers = vec![leader];
     for number in 1..=followers {
@@ -71,8 +71,8 @@ fn chain(dir: &tempfile::TempDir, followers: usize) -> Vec<Server> {
 #[test]
 fn a_leader_does_not_follow_its_followers() {
     for followers in 1..=3 {
-        let dir = tempfile::tempdir().unwrap();
-        let servers = chain(&dir, followers);
+        let place = Place::new();
+        let servers = chain(&place, followers);
         let last = replicate(&servers[followers]);
         let order = format!("REPLICAOF 127.0.0.1 {}", port(&last));
         wait_until("the last one to know whom it follows", || {
@@ -87,12 +87,11 @@ fn a_leader_does_not_follow_its_followers() {
 /// Each of the two servers is configured to follow the other.
 #[test]
 fn a_leader_is_not_started_as_a_follower_of_its_follower() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut servers = chain(&dir, 1);
+    let place = Place::new();
+    let mut servers = chain(&place, 1);
     let (follower, leader) = (servers.pop().unwrap(), servers.pop().unwrap());
-    let (address, db) = (replicate(&leader), dir.path().join("0"));
+    let (address, db) = (replicate(&leader), &place.at("0"));
     drop(leader);
-    let db = db.to_str().unwrap();
     let options = ["--leader-addr", &replicate(&follower), "--replicate", &address];
     let refused = serve(db, &options).output().unwrap();
     let error = String::from_utf8(refused.stderr).unwrap();
@@ -107,15 +106,14 @@ fn a_leader_is_not_started_as_a_follower_of_its_follower() {
 /// The follower is down when its leader starts, so nobody can refuse the cycle in advance.
 #[test]
 fn a_circle_that_nobody_saw_coming_is_named_by_both() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut servers = chain(&dir, 1);
+    let place = Place::new();
+    let mut servers = chain(&place, 1);
     let (follower, leader) = (servers.pop().unwrap(), servers.pop().unwrap());
     let (first, second) = (replicate(&leader), replicate(&follower));
     drop((leader, follower));
-    let path = |number: &str| dir.path().join(number).to_str().unwrap().to_owned();
     let options = ["--leader-addr", &first, "--replicate", &second];
-    let leader = Server::start(&path("0"), &["--leader-addr", &second, "--replicate", &first]);
-    let follower = Server::start(&path("1"), &options);
+    let leader = Server::start(&place.at("0"), &["--leader-addr", &second, "--replicate", &first]);
+    let follower = Server::start(&place.at("1"), &options);
     for server in [&leader, &follower] {
         wait_until("the circle to be named", || {
             server.client().ask_or_end("INFO replication").contains("follow each other")

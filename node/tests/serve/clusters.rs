@@ -49,9 +49,14 @@ impl Trio {
 
     pub fn with(options: &[&str]) -> Self {
         let mut trio = Self::unstarted();
-        trio.options = options.iter().map(|option| (*option).to_owned()).collect();
-        trio.start_all();
+        trio.start_with(options);
         trio
+    }
+
+    /// Starts all members with these options.
+    pub fn start_with(&mut self, options: &[&str]) {
+        self.options = options.iter().map(|option| (*option).to_owned()).collect();
+        self.start_all();
     }
 
     pub fn relayed() -> Self {

@@ -181,8 +181,7 @@ fn a_pause_of_clients_is_a_problem() {
 
 #[test]
 fn an_ended_authority_of_clients_is_a_problem_until_it_has_a_successor() {
-    let place = Place::new();
-    let files = crate::certificates::Files::new(&place);
+    let (place, files) = crate::certificates::Files::in_new_place();
     let mut ended = rcgen::CertificateParams::default();
     ended.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     ended.not_after = rcgen::date_time_ymd(2001, 1, 1);
@@ -218,8 +217,7 @@ fn each_member_reports_on_the_others() {
 
 #[test]
 fn unusable_files_and_an_ended_intermediate_certificate_are_problems() {
-    let place = Place::new();
-    let files = crate::certificates::Files::new(&place);
+    let (place, files) = crate::certificates::Files::in_new_place();
     let server = Server::start(&place.db(), &files.options());
     let good = std::fs::read_to_string(&files.certificate).unwrap();
     let ended = files.authority.sign_with(|it| it.not_after = rcgen::date_time_ymd(2001, 1, 1));

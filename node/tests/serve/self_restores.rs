@@ -110,8 +110,7 @@ fn a_founder_inherits_the_take_over_and_an_empty_one_is_refused() {
     assert!(refusal(empty.args(FOUND_AT_ONCE), 2).contains("--restore-if-empty"));
 
     run(&["restore", &url, &trio.db(1), "--take-over"], 0);
-    trio.options = options(&url).map(str::to_owned).into();
-    trio.start_all();
+    trio.start_with(&options(&url));
     await_answer(trio.servers[0].address, "GET name", "'Ann'");
     uploaded(&trio.servers[trio.leader(0)]);
 }
@@ -121,8 +120,7 @@ fn the_first_start_of_a_cluster_begins_its_archive() {
     let mut trio = Trio::unstarted();
     let url = trio.place.at("archive");
     std::fs::create_dir(&url).unwrap();
-    trio.options = restoring(&url).into_iter().map(str::to_owned).collect();
-    trio.start_all();
+    trio.start_with(&restoring(&url));
     uploaded(&trio.servers[trio.leader(0)]);
 }
 

@@ -17,8 +17,7 @@ pub fn both(place: &Place, files: &Files, options: &[&str]) -> (Server, SocketAd
 
 #[test]
 fn commands_and_messages() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let (server, address) = both(&place, &files, &["--metrics", "0"]);
     let (mut client, mut plain) = (files.client(address), server.client());
     assert!(client.ask("HELLO 3 SETNAME me").contains("'proto' :3"));
@@ -38,8 +37,7 @@ fn commands_and_messages() {
 
 #[test]
 fn with_tls_alone() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let server = Server::start(&place.db(), &files.only());
     let mut client = files.client(server.address);
     assert_eq!(client.ask("CONFIG GET port"), "['port' '0']");
@@ -49,8 +47,7 @@ fn with_tls_alone() {
 /// The client sends all commands before it reads, and the answers exceed all buffers between it and the server.
 #[test]
 fn a_pipeline_that_is_larger_than_all_buffers() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let server = Server::start(&place.db(), &files.only());
     let mut client = files.client(server.address);
     let value = "v".repeat(1 << 20);
@@ -70,8 +67,7 @@ fn a_pipeline_that_is_larger_than_all_buffers() {
 /// The server stops while a client has not read its answers yet.
 #[test]
 fn answers_arrive_although_the_server_ends() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let mut server = Server::start(&place.db(), &files.only());
     let mut client = files.client(server.address);
     let value = "v".repeat(1 << 20);

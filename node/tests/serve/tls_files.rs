@@ -1,15 +1,14 @@
 //! Certificates and keys: bad files at the start, and new ones while the server runs.
 
 use crate::certificates::{Authority, Files};
-use crate::common::{Place, Server, assert_fails, serve, slotcask, stderr_of, wait_until};
+use crate::common::{Server, assert_fails, serve, slotcask, stderr_of, wait_until};
 use rcgen::date_time_ymd;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 #[test]
 fn what_is_wrong_with_the_options() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let other = place.file("other.pem", &Authority::new().sign().key);
     let (cert, key) = (files.certificate.as_str(), files.key.as_str());
     let listen = ["--tls-listen", "0"];
@@ -53,8 +52,7 @@ fn what_is_wrong_with_the_options() {
 
 #[test]
 fn a_hangup_reads_the_files_again() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let mut command = serve(&place.db(), &files.only());
     let mut server = Server::of(command.stderr(Stdio::piped()));
     let mut log = BufReader::new(server.child.stderr.take().unwrap()).lines().map(Result::unwrap);
@@ -77,8 +75,7 @@ fn a_hangup_reads_the_files_again() {
 
 #[test]
 fn an_expired_certificate_is_used_with_a_warning() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let expired = files.authority.sign_with(|parameters| {
         parameters.not_before = date_time_ymd(2020, 1, 1);
         parameters.not_after = date_time_ymd(2021, 1, 1);

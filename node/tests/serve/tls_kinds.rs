@@ -245,8 +245,7 @@ fn a_listed_authority_needs_its_dates() {
 
 #[test]
 fn a_renewed_certificate_is_used_without_a_signal() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let server = Server::start(&place.db(), &files.only());
     let authority = Authority::new();
     let renewed = authority.sign();

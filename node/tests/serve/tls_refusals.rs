@@ -26,8 +26,7 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 
 #[test]
 fn the_wrong_port() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let mut command = serve(&place.db(), &files.options());
     let mut server = Server::of(command.stderr(Stdio::piped()));
     let mut line = String::new();
@@ -48,8 +47,7 @@ fn the_wrong_port() {
 
 #[test]
 fn clients_need_a_certificate() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let (known, unknown) = (files.authority.sign(), Authority::new().sign());
     let ca = ["--tls-ca-cert-file", &files.ca];
     let ask = |server: &Server, identity| {
@@ -70,8 +68,7 @@ fn clients_need_a_certificate() {
 
 #[test]
 fn unfinished_handshakes_keep_no_client_out() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let (server, address) = both(&place, &files, &["--clients-max", "20"]);
     let (mut first, mut plain) = (files.client(address), server.client());
     assert_eq!((first.ask("PING").as_str(), plain.ask("PING").as_str()), ("PONG", "PONG"));
@@ -97,8 +94,7 @@ fn connections_without_the_secret_keep_no_client_out() {
 
 #[test]
 fn a_handshake_has_a_timeout() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let options = ["--request-timeout", "300ms", "--metrics", "0"];
     let (mut server, address) = both(&place, &files, &options);
     let mut silent = TcpStream::connect(address).unwrap();

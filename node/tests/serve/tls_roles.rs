@@ -2,7 +2,7 @@
 
 use crate::addresses::free_address;
 use crate::certificates::{Files, Secure};
-use crate::common::{Place, Server, encode, wait_for, wait_until};
+use crate::common::{Server, encode, wait_for, wait_until};
 use crate::loading::Opening;
 use crate::replicated::lead_with_a;
 use std::net::TcpStream;
@@ -20,8 +20,7 @@ fn ask_until(client: &mut Secure, command: &str, expected: &str) {
 
 #[test]
 fn while_the_store_is_opened() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let holder = Server::start(&place.db(), &[]);
     let address = free_address();
     let text = address.to_string();
@@ -42,8 +41,7 @@ fn while_the_store_is_opened() {
 
 #[test]
 fn after_a_promotion() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let (leader, replicate) = lead_with_a(&place.db());
     let copy = place.at("copy");
     let follower =

@@ -1,14 +1,13 @@
 //! Commands that talk to a server with TLS.
 
 use crate::certificates::{Authority, Files};
-use crate::common::{Place, Server, json, run, slotcask};
+use crate::common::{Server, json, run, slotcask};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 #[test]
 fn status_and_watch() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let client = files.authority.sign();
     let cert = place.file("client.pem", &client.certificate);
     let key = place.file("client-key.pem", &client.key);
@@ -31,8 +30,7 @@ fn status_and_watch() {
 
 #[test]
 fn what_prevents_a_connection() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let foreign = place.file("foreign.pem", &Authority::new().pem());
     let plain = Server::start(&place.db(), &[]);
     let other = place.at("other");

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::certificates::{Authority, Files};
-use crate::common::{run, wait_for};
+use crate::common::{Place, run, wait_for};
 use std::io::{Read, Write};
 
 #[test]
@@ -35,8 +35,7 @@ fn unsafe_and_contradicting_options_are_refused_by_name() {
 
 #[test]
 fn only_clients_with_a_certificate_of_the_authority_are_served() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let Files { ca, certificate, key, .. } = &files;
     let options =
         ["--etcd-cert-file", certificate, "--etcd-key-file", key, "--etcd-trusted-ca-file", ca];
