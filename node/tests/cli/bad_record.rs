@@ -6,8 +6,7 @@ use crate::common::{Place, slotcask, slotcask_with_input};
 /// Loads a file with a valid row before the invalid one. Checks the error and the loaded row.
 #[track_caller]
 fn refused(format: &str, more: &[&str], text: &[u8], line: u64, why: &str) {
-    let place = Place::with_table(4, 8);
-    let db = place.db();
+    let (_place, db) = Place::with_table(4, 8).and_db();
     let load = [&["--json", "load", &db, "t", "--pad", "--format", format], more].concat();
     let run = slotcask_with_input(&load, text).fails(2);
     let report = run.json();

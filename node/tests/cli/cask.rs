@@ -4,8 +4,7 @@ use crate::common::{Place, slotcask, sorted, wait_until_gone};
 
 #[test]
 fn rows_of_any_length_go_in_and_out() {
-    let place = Place::new();
-    let db = place.db();
+    let (place, db) = Place::new().and_db();
     slotcask(&["create", &db, "--table", "pages", "--kind", "cask"]).exits(0);
     slotcask(&["put", &db, "pages", "/", "<h1>hello</h1>"]).exits(0);
     slotcask(&["put", &db, "pages", "/empty", ""]).exits(0);
@@ -38,8 +37,7 @@ fn rows_of_any_length_go_in_and_out() {
 
 #[test]
 fn keys_and_values_that_are_too_long_are_refused() {
-    let place = Place::new();
-    let db = place.db();
+    let (place, db) = Place::new().and_db();
     let limits = ["--key-len", "8", "--value-len", "16"];
     slotcask(&[&["create", &db, "--table", "c", "--kind", "cask"], &limits[..]].concat()).exits(0);
     slotcask(&["put", &db, "c", "12345678", "1234567890123456"]).exits(0);
@@ -56,8 +54,7 @@ fn keys_and_values_that_are_too_long_are_refused() {
 /// `check` reports a damaged data file, even though opening the store skips the file if its hint is intact.
 #[test]
 fn check_names_a_damaged_data_file() {
-    let place = Place::new();
-    let db = place.db();
+    let (place, db) = Place::new().and_db();
     slotcask(&["create", &db, "--shards", "1", "--table", "c", "--kind", "cask"]).exits(0);
     let lines: String = (0..500).map(|n| format!("key-{n}\t{}\n", "v".repeat(n))).collect();
     let rows = place.file("rows.tsv", lines.as_bytes());
@@ -83,8 +80,7 @@ fn check_names_a_damaged_data_file() {
 
 #[test]
 fn load_refuses_a_table_that_is_not_as_asked_for() {
-    let place = Place::new();
-    let db = place.db();
+    let (place, db) = Place::new().and_db();
     let file = place.file("rows.tsv", b"a\tb\n");
     slotcask(&["load", &db, "pages", &file, "--kind", "cask"]).exits(0);
     for option in [&["--ordered"][..], &["--compression", "lz4"], &["--expiry"], &["--pinned", "0"]]
@@ -103,8 +99,7 @@ fn load_refuses_a_table_that_is_not_as_asked_for() {
 
 #[test]
 fn a_compressed_table_is_named_one_and_reads_as_others() {
-    let place = Place::new();
-    let db = place.db();
+    let (place, db) = Place::new().and_db();
     let create = ["create", &db, "--table", "texts", "--kind", "cask", "--compression", "lz4"];
     slotcask(&create).exits(0);
     let lines: String = (1..200).map(|n| format!("key-{n}\t{}\n", "word ".repeat(n))).collect();
@@ -118,8 +113,7 @@ fn a_compressed_table_is_named_one_and_reads_as_others() {
 
 #[test]
 fn a_load_creates_the_table_and_a_value_vanishes() {
-    let place = Place::new();
-    let db = place.db();
+    let (place, db) = Place::new().and_db();
     let file = place.file("rows.tsv", b"a\tone\nb\ttwo\n");
     slotcask(&["load", &db, "t", &file, "--kind", "cask"]).exits(0);
     slotcask(&["put", &db, "t", "short", "lived", "--ttl", "1ms"]).exits(0);

@@ -39,8 +39,7 @@ fn the_column_called_key_is_the_key() {
 fn the_report_names_the_key() {
     let run = loads(&CSV_HEADER, "id,name,city\n7,ann,Oslo\n", &["7\tann,Oslo"]);
     run.prints("key: id, value: name, city");
-    let place = Place::with_cask();
-    let db = place.db();
+    let (_place, db) = Place::with_cask().and_db();
     let json = [&["--json", "load", &db, "t"], &CSV_HEADER[..]].concat();
     let report = slotcask_with_input(&json, b"id,name\n7,ann\n").exits(0).json();
     assert_eq!(report["key_column"], "id");
@@ -93,8 +92,7 @@ fn lines_that_are_no_objects_say_what_they_are() {
         &["line 1", "an object takes one line"],
     );
     refuses(&ndjson, "```json\n", &["line 1", "a row is a JSON object"]);
-    let place = Place::with_cask();
-    let db = place.db();
+    let (_place, db) = Place::with_cask().and_db();
     let latin = ["load", &db, "t", "--format", "ndjson"];
     let latin = slotcask_with_input(&latin, b"{\"key\":\"a\",\"value\":\"gr\xfcn\"}\n");
     latin.fails(2).says("--encoding windows-1252").says("--key-field");

@@ -11,8 +11,7 @@ fn is_quiet(run: &Run) {
 
 #[test]
 fn a_name_stays_on_its_line() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     let name = "x\u{1b}[31mred\u{9b}0m\nshard 9: damaged";
     let shown = "x\\x1b[31mred\\xc2\\x9b0m\\nshard 9: damaged";
     let created = slotcask(&["create", &db, "--table", name, "--kind", "cask"]).exits(0);
@@ -42,8 +41,7 @@ fn a_name_stays_on_its_line() {
 
 #[test]
 fn values_are_escaped_on_terminals_and_themselves_in_json() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     slotcask(&["create", &db, "--table", "t", "--kind", "cask"]).exits(0);
     let value = "two\nlines\\ \u{9b}31m\u{7f}";
     slotcask(&["put", &db, "t", "k", value]).exits(0);

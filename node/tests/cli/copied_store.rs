@@ -20,8 +20,7 @@ fn a_copy_is_refused_until_it_is_adopted() {
 
 #[test]
 fn a_lock_file_that_was_removed_is_missed() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (_place, db) = Place::with_table(4, 4).and_db();
     slotcask(&["put", &db, "t", "abcd", "efgh"]).exits(0);
     let lock = std::path::Path::new(&db).join("LOCK");
     std::fs::remove_file(&lock).unwrap();
@@ -40,8 +39,7 @@ fn a_lock_file_that_was_removed_is_missed() {
 
 #[test]
 fn a_time_that_is_right_may_be_reset() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (_place, db) = Place::with_table(4, 4).and_db();
     slotcask(&["put", &db, "t", "abcd", "efgh"]).exits(0);
     slotcask(&["repair", &db, "--reset-time"]).exits(1).prints("follow this machine's clock");
     slotcask(&["repair", &db, "--reset-time", "--yes"]).exits(0).prints("done");

@@ -4,8 +4,7 @@ use crate::common::{Place, slotcask, slotcask_with_input};
 
 #[test]
 fn a_store_then_a_table() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     let made = slotcask(&["--json", "create", &db, "--shards", "2", "--log-size", "16M"]);
     let made = made.exits(0).json();
     assert_eq!(made["store_created"], true);
@@ -23,8 +22,7 @@ fn a_store_then_a_table() {
 
 #[test]
 fn a_store_that_was_made_for_a_table_that_was_not_is_told_of() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     let name = "t".repeat(256);
     let plain = ["create", &db, "--table", &name, "--kind", "cask"];
     let both = [&plain[..], &["--shards", "2"]].concat();
@@ -42,8 +40,7 @@ fn a_store_that_was_made_for_a_table_that_was_not_is_told_of() {
 /// Older scripts assume one shard per core, and may name a shard that does not exist.
 #[test]
 fn a_table_is_pinned_to_the_first_shard_where_there_is_no_such_one() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     let shape = ["--kind", "cask", "--pinned", "3"];
     slotcask(&[&["create", &db, "--table", "t"], &shape[..]].concat()).exits(0);
     let stat = slotcask(&["--json", "stat", &db]).exits(0).json();
@@ -54,8 +51,7 @@ fn a_table_is_pinned_to_the_first_shard_where_there_is_no_such_one() {
 
 #[test]
 fn options_that_make_no_sense_create_nothing() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     slotcask(&["create", &db, "--log-size", "12X"]).fails(2);
     slotcask(&["create", &db, "--shards", "0"]).fails(2);
     slotcask(&["create", &db, "--expiry"]).fails(2).says("needs a kind or lengths");
@@ -76,8 +72,7 @@ fn options_that_make_no_sense_create_nothing() {
 
 #[test]
 fn load_makes_a_table_when_its_lengths_are_given() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (place, db) = Place::with_table(4, 4).and_db();
     let file = place.file("rows.tsv", b"a\t1\n");
     slotcask(&["load", &db, "new", &file, "--pad"]).fails(2).says("--key-len");
     let load = ["load", &db, "new", &file, "--pad", "--key-len", "4", "--value-len", "4"];
@@ -92,8 +87,7 @@ fn load_makes_a_table_when_its_lengths_are_given() {
 
 #[test]
 fn a_load_that_is_refused_at_its_first_row_leaves_no_table() {
-    let place = Place::new();
-    let db = place.db();
+    let (place, db) = Place::new().and_db();
     let (bad, good) = (place.file("bad.csv", b"ann\nbob\n"), place.file("good.csv", b"ann,17\n"));
     let cask = ["load", &db, "people", &bad, "--kind", "cask"];
     slotcask(&cask).fails(2).prints("no row was loaded");

@@ -5,8 +5,7 @@ use std::path::Path;
 
 #[test]
 fn all_are_listed_and_the_others_are_exported() {
-    let place = Place::with_cask();
-    let db = place.db();
+    let (_place, db) = Place::with_cask().and_db();
     // Write more than the log holds, so that the first rows move to data files, which opening the store does not read.
     let fill = "x".repeat(2000);
     let rows: String = (0..12_000).map(|at| format!("k{at:07}\tvalue-{at:010}{fill}\n")).collect();

@@ -37,8 +37,7 @@ fn rows_of(db: &str, table: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
 /// Stores the rows, exports them in every format, and loads each file into a new table.
 #[track_caller]
 fn come_back(rows: &[(&[u8], &[u8])]) {
-    let place = Place::with_cask();
-    let db = place.db();
+    let (place, db) = Place::with_cask().and_db();
     let store = slotcask::Options::new().create(false).open(&db).unwrap();
     let table = store.open_cask("t").unwrap();
     rows.iter().for_each(|(key, value)| table.put(key, value).unwrap());
@@ -70,8 +69,7 @@ fn all_of_them_come_back_together() {
 
 #[test]
 fn a_pipe_needs_no_option_either() {
-    let place = Place::with_table(16, 16);
-    let db = place.db();
+    let (_place, db) = Place::with_table(16, 16).and_db();
     slotcask(&["put", &db, "t", "C:\\new", "a\tb", "--pad"]).exits(0);
     let exported = command(&["export", &db, "t"]).output().unwrap().stdout;
     let lengths = ["--key-len", "16", "--value-len", "16"];
@@ -86,8 +84,7 @@ fn a_pipe_needs_no_option_either() {
 
 #[test]
 fn lines_without_escapes_are_taken_as_they_stand() {
-    let place = Place::with_cask();
-    let db = place.db();
+    let (_place, db) = Place::with_cask().and_db();
     let load = ["load", &db, "t"];
     slotcask_with_input(&load, b"path\tC:\\new\\\\x41\n").exits(0);
     assert_eq!(slotcask(&["get", &db, "t", "path", "--raw"]).exits(0).stdout, "C:\\new\\\\x41");

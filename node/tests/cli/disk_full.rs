@@ -4,8 +4,7 @@ use crate::common::{Place, slotcask, slotcask_after, sorted, tsv};
 
 #[test]
 fn a_limit_on_file_sizes_is_no_room() {
-    let place = Place::with_table(8, 16);
-    let db = place.db();
+    let (place, db) = Place::with_table(8, 16).and_db();
     let text = tsv(200_000);
     let file = place.file("rows.tsv", text.as_bytes());
     // A POSIX shell counts blocks of 512 bytes: the limit is 4 MiB, and the table needs at least 12 MB.

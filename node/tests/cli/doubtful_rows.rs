@@ -5,8 +5,7 @@ use crate::common::{Place, slotcask, slotcask_with_input};
 
 #[test]
 fn text_in_another_encoding() {
-    let place = Place::with_cask();
-    let db = place.db();
+    let (_place, db) = Place::with_cask().and_db();
     let latin = b"bob\tgr\xfcne Birnen\n";
     let load = ["load", &db, "t"];
     let run = slotcask_with_input(&load, latin).exits(0);
@@ -29,8 +28,7 @@ fn text_in_another_encoding() {
 
 #[test]
 fn empty_keys_and_quotes() {
-    let place = Place::with_cask();
-    let db = place.db();
+    let (_place, db) = Place::with_cask().and_db();
     let load = ["load", &db, "t"];
     let run = slotcask_with_input(&load, b"a\tb\n   \n\t\n").exits(0);
     run.says("line 3 has an empty key");

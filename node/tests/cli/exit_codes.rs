@@ -64,8 +64,7 @@ fn locked_is_5() {
 
 #[test]
 fn commands_that_read_run_side_by_side() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (_place, db) = Place::with_table(4, 4).and_db();
     slotcask(&["put", &db, "t", "abcd", "efgh"]).exits(0);
     let held = slotcask::Options::new().read_only(true).open(&db).unwrap();
     let readers: [&[&str]; 6] = [

@@ -11,8 +11,7 @@ fn without_threads(arguments: &[&str]) -> Run {
 
 #[test]
 fn no_thread_is_no_panic() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     let create = ["create", &db, "--shards", "4", "--log-size", "16M", "--table", "t"];
     slotcask(&[&create[..], &["--kind", "cask"]].concat()).exits(0);
     slotcask(&["put", &db, "t", "a", "1"]).exits(0);

@@ -51,8 +51,7 @@ fn directories_of_other_databases_are_named() {
 
 #[test]
 fn a_url_is_no_path() {
-    let place = Place::with_cask();
-    let db = place.db();
+    let (place, db) = Place::with_cask().and_db();
     let run = |arguments: &[&str]| {
         Run::from_output(command(arguments).current_dir(place.path("")).output().unwrap())
     };

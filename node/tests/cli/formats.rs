@@ -4,8 +4,7 @@ use crate::common::{Place, command, slotcask, slotcask_with_input, sorted, wait_
 
 /// Creates a cask table `t` with bytes in keys and values that at least one format must escape.
 fn awkward() -> Place {
-    let place = Place::new();
-    let db = place.db();
+    let (place, db) = Place::new().and_db();
     slotcask(&["create", &db, "--shards", "1", "--table", "t", "--kind", "cask"]).exits(0);
     let mut rows: Vec<Vec<u8>> = (0..=255).map(|byte| vec![byte]).collect();
     rows.extend([0, 9, 10, 13, 32, 34, 44, 92, 239].map(|byte| vec![byte, byte, b'x', byte]));
@@ -72,8 +71,7 @@ fn any_bytes_come_back_from_ndjson() {
 
 #[test]
 fn a_mark_of_utf8_at_the_very_beginning_comes_back() {
-    let place = Place::with_cask();
-    let db = place.db();
+    let (_place, db) = Place::with_cask().and_db();
     slotcask(&["put", &db, "t", "\u{feff}k", "v"]).exits(0);
     let file = bytes_of(&["export", &db, "t", "--format", "csv"]);
     slotcask_with_input(&["load", &db, "u", "--kind", "cask", "--format", "csv"], &file).exits(0);
@@ -82,8 +80,7 @@ fn a_mark_of_utf8_at_the_very_beginning_comes_back() {
 
 #[test]
 fn the_ending_of_the_file_says_the_format() {
-    let place = Place::with_table(4, 8);
-    let db = place.db();
+    let (place, db) = Place::with_table(4, 8).and_db();
     slotcask(&["put", &db, "t", "a,b", "say \"x\"", "--pad"]).exits(0);
     let export = |name: &str, more: &[&str]| {
         let path = place.path(name);
@@ -135,8 +132,7 @@ fn keys_of_records_come_from_columns_numbers_and_hashes() {
 
 #[test]
 fn times_to_live_go_with_ndjson() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     let lines = "{\"key\":\"a\",\"value\":\"1\",\"ttl_ms\":3600000}\n{\"key\":\"b\",\"value\":\"2\"}\n\
                  {\"key\":\"c\",\"value\":\"3\",\"ttl_ms\":1}\n\n";
     for durability in ["sync", "buffered"] {
@@ -168,8 +164,7 @@ fn times_to_live_go_with_ndjson() {
 
 #[test]
 fn what_a_format_has_not_is_refused() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (place, db) = Place::with_table(4, 4).and_db();
     let refused = |arguments: &[&str], why: &str| {
         slotcask(arguments).fails(2).says(why);
     };
@@ -192,8 +187,7 @@ fn what_a_format_has_not_is_refused() {
 
 #[test]
 fn times_to_live_of_fixed_tables_go_with_ndjson() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     let shape = ["--key-len", "1", "--value-len", "1", "--expiry"];
     let load = |table: &str, text: &str| {
         let load = ["load", &db, table, "--format", "ndjson"];

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 #[test]
 fn leave_the_store_sound() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (_place, db) = Place::with_table(4, 4).and_db();
     for _ in 0..5 {
         slotcask(&["put", &db, "t", "wrong length", "efgh"]).fails(2);
         slotcask(&["del", &db, "t", "none"]).exits(1);

@@ -7,8 +7,7 @@ use std::process::Command;
 
 #[test]
 fn leaves_no_part_of_a_file() {
-    let place = Place::with_table(8, 16);
-    let db = place.db();
+    let (place, db) = Place::with_table(8, 16).and_db();
     slotcask_with_input(&["load", &db, "t"], tsv(200_000).as_bytes()).exits(0);
     std::fs::create_dir(place.path("out")).unwrap();
     let file = place.path("out/rows.tsv");

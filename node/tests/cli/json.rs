@@ -9,8 +9,7 @@ fn keys(value: &serde_json::Value) -> Vec<&str> {
 
 #[test]
 fn every_verb() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (_place, db) = Place::with_table(4, 4).and_db();
     let json = |arguments: &[&str], code: i32| {
         slotcask(&[&["--json"], arguments].concat()).exits(code).json()
     };

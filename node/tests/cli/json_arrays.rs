@@ -14,8 +14,7 @@ fn an_array_is_read_whatever_its_layout() {
         ),
     ] {
         for options in [&[][..], &["--format", "ndjson"]] {
-            let place = Place::with_cask();
-            let db = place.db();
+            let (place, db) = Place::with_cask().and_db();
             let load = [&["load", &db, "t", "-"], options].concat();
             slotcask_with_input(&load, text.as_bytes()).exits(0);
             let found = slotcask(&["scan", &place.db(), "t"]).exits(0).stdout;

@@ -4,8 +4,7 @@ use crate::common::{Place, slotcask};
 
 #[test]
 fn put_get_and_del_check_lengths() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (_place, db) = Place::with_table(4, 4).and_db();
     slotcask(&["put", &db, "t", "abc", "defg"]).fails(2).says("the key has 3 bytes");
     slotcask(&["put", &db, "t", "abcd", "efghi"]).fails(2).says("the value has 5 bytes");
     slotcask(&["put", &db, "t", "abcde", "f", "--pad"]).fails(2).says("the key has 5 bytes");
@@ -15,8 +14,7 @@ fn put_get_and_del_check_lengths() {
 
 #[test]
 fn padded_rows_are_found_and_deleted() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (_place, db) = Place::with_table(4, 4).and_db();
     slotcask(&["put", &db, "t", "k", "v", "--pad"]).exits(0);
     assert_eq!(slotcask(&["get", &db, "t", "k", "--pad"]).exits(0).stdout, "v\\0\\0\\0\n");
     assert_eq!(slotcask(&["get", &db, "t", "k", "--pad", "--unpad"]).exits(0).stdout, "v\n");

@@ -6,8 +6,7 @@ use crate::common::{Place, slotcask};
 #[test]
 fn ranges_are_scanned_and_deleted() {
     for kind in [&["--kind", "cask"][..], &["--key-len", "3", "--value-len", "1"][..]] {
-        let place = Place::new();
-        let db = place.db();
+        let (place, db) = Place::new().and_db();
         let create = [&["create", &db, "--table", "t", "--ordered"][..], kind].concat();
         slotcask(&create).exits(0);
         let lines: String = (0..300).rev().map(|n| format!("{n:03}\tv\n")).collect();
@@ -31,8 +30,7 @@ fn ranges_are_scanned_and_deleted() {
 
 #[test]
 fn a_table_without_an_order_and_half_a_request_are_refused() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     slotcask(&["create", &db, "--table", "t", "--kind", "cask"]).exits(0);
     slotcask(&["scan", &db, "t", "--from", "a"]).fails(2);
     slotcask(&["del", &db, "t", "--prefix", "a", "--yes"]).fails(2);
@@ -44,8 +42,7 @@ fn a_table_without_an_order_and_half_a_request_are_refused() {
 #[test]
 fn rows_by_their_keys_say_when_they_vanish() {
     for kind in [&["--kind", "cask"][..], &["--key-len", "3", "--value-len", "1", "--expiry"][..]] {
-        let place = Place::new();
-        let db = place.db();
+        let (_place, db) = Place::new().and_db();
         slotcask(&[&["create", &db, "--table", "t", "--ordered"][..], kind].concat()).exits(0);
         slotcask(&["put", &db, "t", "new", "v"]).exits(0);
         slotcask(&["put", &db, "t", "end", "v", "--ttl", "1h"]).exits(0);

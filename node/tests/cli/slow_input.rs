@@ -21,8 +21,7 @@ fn is_logged(db: &str) -> bool {
 #[test]
 fn rows_are_written_while_more_is_awaited() {
     for signal in ["-INT", "-TERM", "-KILL"] {
-        let place = Place::with_table(4, VALUE.len());
-        let db = place.db();
+        let (_place, db) = Place::with_table(4, VALUE.len()).and_db();
         let mut child = spawn(&["--json", "load", &db, "t", "--durability", "sync"]);
         let mut stdin = child.stdin.take().unwrap();
         // The second row is incomplete.

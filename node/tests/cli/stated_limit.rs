@@ -4,8 +4,7 @@ use crate::common::{Place, slotcask, slotcask_with_input};
 
 #[test]
 fn what_stat_says_is_taken_and_a_byte_more_is_not() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     let store = ["create", &db, "--shards", "2", "--log-size", "1M"];
     slotcask(&[&store[..], &["--table", "t", "--kind", "cask"]].concat()).exits(0);
     let table = slotcask(&["--json", "stat", &db]).exits(0).json()["tables"][0].clone();

@@ -4,8 +4,7 @@ use crate::common::{Place, slotcask, slotcask_with_input, sorted, tsv};
 
 #[test]
 fn nothing_goes_without_yes() {
-    let place = Place::with_table(8, 16);
-    let db = place.db();
+    let (_place, db) = Place::with_table(8, 16).and_db();
     slotcask_with_input(&["load", &db, "t"], tsv(3).as_bytes()).exits(0);
     for verb in ["clear", "drop"] {
         let run = slotcask(&[verb, &db, "t"]).exits(1);

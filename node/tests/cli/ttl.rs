@@ -4,8 +4,7 @@ use crate::common::{Place, slotcask, wait_until_gone};
 
 #[test]
 fn a_time_to_live_is_shown_set_and_cleared() {
-    let place = Place::new();
-    let db = place.db();
+    let (_place, db) = Place::new().and_db();
     slotcask(&["create", &db, "--table", "c", "--kind", "cask"]).exits(0);
     let lengths = ["--key-len", "4", "--value-len", "4"];
     slotcask(&[&["create", &db, "--table", "f", "--expiry"], &lengths[..]].concat()).exits(0);
@@ -40,8 +39,7 @@ fn a_time_to_live_is_shown_set_and_cleared() {
 
 #[test]
 fn what_cannot_be_is_refused() {
-    let place = Place::with_table(4, 4);
-    let db = place.db();
+    let (_place, db) = Place::with_table(4, 4).and_db();
     slotcask(&["put", &db, "t", "kept", "some"]).exits(0);
     slotcask(&["put", &db, "t", "kept", "some", "--ttl", "1s"]).fails(2).says("--expiry");
     slotcask(&["ttl", &db, "t", "kept", "--set", "1s"]).fails(2).says("--expiry");

@@ -166,6 +166,12 @@ impl Place {
         std::fs::write(&path, bytes).expect("the file can be written");
         path
     }
+
+    /// Returns this directory, which must outlive its use, and the path of its store.
+    pub fn and_db(self) -> (Self, String) {
+        let db = self.db();
+        (self, db)
+    }
 }
 
 /// `count` lines with a key of 8 bytes, a tab, and a value of 16 bytes.
