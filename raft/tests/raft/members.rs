@@ -121,6 +121,10 @@ impl Cluster<StoreMachine> {
     }
 }
 
+fn has(node: &Node<StoreMachine>, key: &'static str) -> bool {
+    node.handler().machine().get("t", key).unwrap().is_some()
+}
+
 fn put(time_ms: u64, key: &str, value: Bytes) -> Command {
     let key = Bytes::copy_from_slice(key.as_bytes());
     let put = Operation::Put { table: "t".to_owned(), key, value, expires_ms: None };
@@ -155,9 +159,6 @@ async fn a_member_that_lost_its_directory_does_not_vote() {
     let mut cluster = Cluster::new(store).await;
     cluster.write(&put(0, "old", "v".into())).await.unwrap();
     // A leader's published state may lag behind its answers, so the test waits for keys, not for indexes.
-    let has = |node: &Node<StoreMachine>, key: &'static str| {
-        node.handler().machine().get("t", key).unwrap().is_some()
-    };
     cluster.node(3).wait_until(PATIENCE, |_| has(&cluster.node(3), "old")).await.unwrap();
     cluster.stop(3).await;
     cluster.write(&put(0, "acknowledged", "v".into())).await.unwrap();
@@ -189,9 +190,6 @@ async fn a_member_that_lost_its_directory_does_not_vote() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_snapshot_replaces_a_shorter_log_of_a_later_term() {
     let mut cluster = Cluster::new(store).await;
-    let has = |node: &Node<StoreMachine>, key: &'static str| {
-        node.handler().machine().get("t", key).unwrap().is_some()
-    };
     cluster.write(&put(0, "old", "v".into())).await.unwrap();
     cluster.node(3).wait_until(PATIENCE, |_| has(&cluster.node(3), "old")).await.unwrap();
     cluster.stop(3).await;
