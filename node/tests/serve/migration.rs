@@ -110,7 +110,7 @@ fn a_dump_goes_into_a_directory_and_back_to_redis() {
     let imported = json(&["redis", "import", &place.at("redis/dump.rdb"), &place.db()], 0);
     assert_eq!(imported["keys"], 17);
     std::fs::create_dir(other.path("redis")).unwrap();
-    let dump = path(&other, "redis/dump.rdb");
+    let dump = other.at("redis/dump.rdb");
     assert_eq!(
         json(&["redis", "export", &place.db(), &dump, "--rdb-version", "10"], 0)["keys"],
         17
@@ -442,7 +442,7 @@ fn unix_sockets_serve_as_source_and_target() {
     let places = [Place::new(), Place::new()];
     let [from, to] = places.each_ref().map(|place| place.at("socket"));
     let servers =
-        places.each_ref().map(|it| Server::start(&it.db(), &["--unixsocket", &path(it, "socket")]));
+        places.each_ref().map(|it| Server::start(&it.db(), &["--unixsocket", &it.at("socket")]));
     assert_eq!(servers[0].client().ask("SET a 1"), "OK");
     assert_eq!(json(&["redis", "import", &from, &to], 0)["keys"], 1);
     assert_eq!(json(&["redis", "export", &to, &places[1].at("dump")], 0)["keys"], 1);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::certificates::{Authority, Files};
-use crate::common::{Place, run, wait_for};
+use crate::common::{run, wait_for};
 use std::io::{Read, Write};
 
 #[test]

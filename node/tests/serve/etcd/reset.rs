@@ -1,7 +1,7 @@
 //! A cluster that is made from a backup gives out no revision again, nor does the copy of a member. A cluster that is made from an import skips none.
 
 use super::*;
-use crate::common::{Place, run, serve, wait_for};
+use crate::common::{run, serve, wait_for};
 
 #[tokio::test]
 async fn revisions_of_a_cluster_continue_above_those_that_its_backup_lacks() {
@@ -41,7 +41,6 @@ async fn a_resharded_copy_of_a_member_takes_writes_and_repeats_no_revision() {
     let write = async || client.call::<_, PutResponse>(PUT, pair("key", "lost", 0)).await.ok();
     let lost = until("a write", write).await.header.unwrap().revision;
     old.running.clear();
-    let path = |place: &Place, name: &str| place.path(name).display().to_string();
     let left = old.place.at("left");
     run(&["cluster", "leave", &old.place.at("db-2"), &left], 0);
     for source in [&left, &old.place.at("db-2/data/store-0")] {

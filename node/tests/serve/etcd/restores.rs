@@ -1,22 +1,21 @@
 //! Revisions never go back after a restore, and watchers learn that they have missed events.
 
 use super::*;
-use crate::common::{Place, run};
+use crate::common::run;
 
 #[tokio::test]
 async fn a_restored_backup_continues_above_all_earlier_revisions() {
     let mut source = Servers::start(1, &[]);
     let saved = put(&source.client(0).await, "key", "saved", 0).await;
     source.kill(0);
-    let path = |place: &Place, name| place.path(name).display().to_string();
     let (restored, resharded, unrestored) = (Place::new(), Place::new(), Place::new());
-    let backup = path(&unrestored, "db-0");
+    let backup = unrestored.at("db-0");
     run(&["backup", &source.place.at("db-0"), &backup], 0);
     source.restart(0);
     let mut seen = put(&source.client(0).await, "key", "lost", 0).await;
     assert_eq!(seen, saved + 1);
-    run(&["restore", &backup, &path(&restored, "db-0")], 0);
-    run(&["reshard", &backup, &path(&resharded, "db-0"), "--shards", "1"], 0);
+    run(&["restore", &backup, &restored.at("db-0")], 0);
+    run(&["reshard", &backup, &resharded.at("db-0"), "--shards", "1"], 0);
     // A server may also be started on the backup itself.
     for place in [restored, resharded, unrestored] {
         let mut servers = Servers::start_in(place, 1, &[]);
