@@ -160,7 +160,7 @@ fn a_store_that_is_killed_again_and_again_on_a_full_disk_opens_there() {
 
 #[test]
 fn a_merge_on_a_full_disk_gives_space_back() {
-    let (disk, store, table, mut model) = filled(400);
+    let (_disk, store, table, mut model) = filled(400);
     let half: Vec<u64> = model.keys().copied().filter(|key| key % 2 == 0).collect();
     delete_all(&table, &mut model, &half);
     store.merge().unwrap();
