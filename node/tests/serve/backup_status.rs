@@ -1,22 +1,15 @@
 //! The status and the metrics of a server's backups survive its restart.
 
-use crate::common::{Place, Server, json, run};
+use crate::common::{Place, Server, run, wait_until};
 use crate::pages::{get, pages_of};
 
 #[test]
 fn a_restart_keeps_the_last_success_and_the_last_failure() {
     let place = Place::new();
-    let (backups, key) = (place.path("backups"), place.file("key", &"5e".repeat(32)));
+    let (backups, key) = (place.at("backups"), place.file("key", &"5e".repeat(32)));
     run(&["create", &place.db(), "--log-size", "1M", "--key-file", &key], 0);
     let start = || {
-        let options = [
-            "--backups",
-            backups.to_str().unwrap(),
-            "--metrics",
-            "127.0.0.1:0",
-            "--key-file",
-            &key,
-        ];
+        let options = ["--backups", &backups, "--metrics", "127.0.0.1:0", "--key-file", &key];
         let mut server = Server::start(&place.db(), &options);
         let pages = pages_of(&mut server);
         (server, pages)
@@ -27,7 +20,7 @@ fn a_restart_keeps_the_last_success_and_the_last_failure() {
             let name = format!("slotcask_backup_{name} ");
             metrics.lines().find_map(|line| line.strip_prefix(&name)?.parse::<f64>().ok())
         });
-        let status = json(&["status", &server.address.to_string()], 0);
+        let status = server.status();
         (saved, metrics, ["to", "error", "sequences"].map(|field| status["backup"][field].clone()))
     };
     for (name, code, failed) in [("monday", 0, 0.0), ("file/in/the/way", 2, 1.0)] {
@@ -56,12 +49,10 @@ fn a_backup_that_a_kill_ends_counts_as_failed() {
         drop(std::fs::remove_file(place.path("db/last-backup")));
         let server = start();
         server.client().ask("SLOTCASK BACKUP monday");
-        crate::common::wait_for("the record", || {
-            place.path("db/last-backup").exists().then_some(())
-        });
+        wait_until("the record", || place.path("db/last-backup").exists());
         drop(server);
         let server = start();
-        let status = json(&["status", &server.address.to_string()], 0);
+        let status = server.status();
         status["backup"]["error"].as_str().unwrap().contains("server ended").then_some(server)
     });
     drop(held);

@@ -1,38 +1,32 @@
 //! `CLIENT PAUSE`, `REPLY` and other modes, and `SLOWLOG`.
 
-use crate::common::{Client, Place, Server, encode_line, wait_for};
+use crate::common::{Client, Place, Server, encode_line, wait_until};
 use std::net::Shutdown;
 
 /// Waits until this number of clients is blocked.
 #[track_caller]
 fn await_blocked(client: &mut Client, count: usize) {
     let expected = format!("blocked_clients:{count}\r\n");
-    wait_for("blocked clients", || client.ask("INFO clients").contains(&expected).then_some(()));
+    wait_until("blocked clients", || client.ask("INFO clients").contains(&expected));
 }
 
 #[test]
 fn a_pause_of_writes_stops_what_may_write() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut admin = server.client();
+    let (server, mut admin) = Server::with_client(&[]);
     assert_eq!(admin.ask("SET a 1"), "OK");
     let mut queued = server.client();
-    for command in ["MULTI", "GET a", "INCR a"] {
-        queued.ask(command);
-    }
+    queued.ask_each(&["MULTI", "GET a", "INCR a"]);
     assert_eq!(admin.ask("CLIENT PAUSE 3600000 WRITE"), "OK");
     // A shorter pause changes nothing.
     assert_eq!(admin.ask("CLIENT PAUSE 1 WRITE"), "OK");
     let refused = "-ERR wrong number of arguments for 'set' command";
-    for (command, answer) in [
+    admin.check(&[
         ("GET a", "'1'"),
         ("PING", "PONG"),
         ("EVAL_RO return~1 0", ":1"),
         ("EVAL #!lua~flags=no-writes\nreturn~2 0", ":2"),
         ("SET a", refused),
-    ] {
-        assert_eq!(admin.ask(command), answer, "{command}");
-    }
+    ]);
     let commands = ["SET b 1", "PUBLISH c x", "EVAL return~1 0"];
     let mut clients = commands.map(|command| {
         let mut client = server.client();
@@ -50,9 +44,7 @@ fn a_pause_of_writes_stops_what_may_write() {
 
 #[test]
 fn a_pause_of_all_commands_ends_by_itself() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let (mut admin, mut client) = (server.client(), server.client());
+    let (_server, [mut admin, mut client]) = Server::with_clients(&[]);
     assert_eq!(admin.ask("CLIENT PAUSE 3600000"), "OK");
     client.send("GET a");
     await_blocked(&mut admin, 1);
@@ -64,12 +56,8 @@ fn a_pause_of_all_commands_ends_by_itself() {
 
 #[test]
 fn a_pause_within_a_transaction_begins_at_its_end() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let (mut admin, mut client) = (server.client(), server.client());
-    for command in ["MULTI", "SET a 1", "CLIENT PAUSE 3600000 WRITE", "SET b 2"] {
-        admin.ask(command);
-    }
+    let (_server, [mut admin, mut client]) = Server::with_clients(&[]);
+    admin.ask_each(&["MULTI", "SET a 1", "CLIENT PAUSE 3600000 WRITE", "SET b 2"]);
     assert_eq!(admin.ask("EXEC"), "[OK OK OK]");
     client.send("INCR a");
     await_blocked(&mut admin, 1);
@@ -81,9 +69,7 @@ fn a_pause_within_a_transaction_begins_at_its_end() {
 /// The client closes its side of the connection before it has an answer.
 #[test]
 fn a_transaction_that_pauses_all_commands_ends_and_so_does_its_client() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let (mut admin, mut client, mut leaving) = (server.client(), server.client(), server.client());
+    let (_server, [mut admin, mut client, mut leaving]) = Server::with_clients(&[]);
     let commands = ["MULTI", "SET a 1", "CLIENT PAUSE 3600000", "PING", "EXEC"];
     leaving.raw(&commands.map(encode_line).concat());
     leaving.stream.shutdown(Shutdown::Write).expect("it is connected");
@@ -94,9 +80,7 @@ fn a_transaction_that_pauses_all_commands_ends_and_so_does_its_client() {
     await_blocked(&mut admin, 1);
     assert_eq!(admin.ask("CLIENT UNPAUSE"), "OK");
     assert_eq!(client.text(), ":2");
-    for command in ["MULTI", "CLIENT PAUSE 3600000", "CLIENT UNPAUSE"] {
-        admin.ask(command);
-    }
+    admin.ask_each(&["MULTI", "CLIENT PAUSE 3600000", "CLIENT UNPAUSE"]);
     assert_eq!(admin.ask("EXEC"), "[OK OK]");
     assert_eq!(client.ask("GET a"), "'2'");
 }
@@ -118,16 +102,12 @@ fn a_server_ends_during_a_pause() {
 
 #[test]
 fn a_client_gets_only_the_answers_that_it_wants() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     client.send("CLIENT REPLY SKIP");
     client.send("SET a 1");
     assert_eq!(client.ask("GET a"), "'1'");
     client.send("CLIENT REPLY OFF");
-    for command in ["INCR a", "nonsense", "CLIENT REPLY SKIP", "INCR a", "INCR a"] {
-        client.send(command);
-    }
+    client.send_each(&["INCR a", "nonsense", "CLIENT REPLY SKIP", "INCR a", "INCR a"]);
     assert_eq!(client.ask("CLIENT REPLY ON"), "OK");
     assert_eq!(client.ask("GET a"), "'4'");
     assert_eq!(client.ask("CLIENT REPLY x"), "-ERR syntax error");
@@ -135,17 +115,17 @@ fn a_client_gets_only_the_answers_that_it_wants() {
 
 #[test]
 fn no_answer_comes_later_than_the_client_wants_it() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
-    for command in ["CLIENT REPLY SKIP", "WAIT 0 0"] {
-        client.send(command);
-    }
+    let (_server, mut client) = Server::with_client(&[]);
+    client.send_each(&["CLIENT REPLY SKIP", "WAIT 0 0"]);
     assert_eq!(client.ask("PING"), "PONG");
-    for command in ["CLIENT REPLY OFF", "WAIT 0 0", "SUBSCRIBE", "MULTI", "SUBSCRIBE c", "DISCARD"]
-    {
-        client.send(command);
-    }
+    client.send_each(&[
+        "CLIENT REPLY OFF",
+        "WAIT 0 0",
+        "SUBSCRIBE",
+        "MULTI",
+        "SUBSCRIBE c",
+        "DISCARD",
+    ]);
     assert_eq!(client.ask("CLIENT REPLY ON"), "OK");
     client.send("CLIENT REPLY OFF");
     assert_eq!(client.ask("SUBSCRIBE c"), "['subscribe' 'c' :1]");
@@ -153,9 +133,7 @@ fn no_answer_comes_later_than_the_client_wants_it() {
 
 #[test]
 fn modes_show_in_the_list_of_clients_until_a_reset() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (command, flags) in [
         ("CLIENT NO-EVICT ON", " flags=e "),
         ("CLIENT NO-TOUCH ON", " flags=eT "),
@@ -170,18 +148,12 @@ fn modes_show_in_the_list_of_clients_until_a_reset() {
 
 #[test]
 fn slow_commands_are_kept_with_their_arguments() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     let settings = "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 4";
-    for command in [settings, "SLOWLOG RESET", "CLIENT SETNAME tester"] {
-        assert_eq!(client.ask(command), "OK");
-    }
+    client.all_ok([settings, "SLOWLOG RESET", "CLIENT SETNAME tester"]);
     let long = "x".repeat(130);
     client.ask("AUTH secret");
-    for command in ["MULTI", "GET b", "DBSIZE", "EXEC"] {
-        client.ask(command);
-    }
+    client.ask_each(&["MULTI", "GET b", "DBSIZE", "EXEC"]);
     client.ask("CONFIG SET slowlog-log-slower-than -1");
     // Each command of the transaction is logged once, although it ran twice. EXEC is not logged.
     let entries = client.ask("SLOWLOG GET");

@@ -1,7 +1,7 @@
 //! Clients of a cluster whose leader changes: Sentinel, watches, messages and transactions.
 
 use crate::clusters::Trio;
-use crate::common::{Client, json, run, slotcask, wait_for};
+use crate::common::{Client, assert_has, create_keys, json, run, slotcask, stderr_of, wait_until};
 use std::collections::BTreeSet;
 use std::io::BufRead;
 
@@ -17,7 +17,7 @@ fn sentinel_names_the_leader_and_tells_of_the_next_one() {
         (Client::to(address.unwrap()), Client::to(address.unwrap()));
     let ports: Vec<u16> = trio.servers.iter().map(|server| server.address.port()).collect();
     let mut has = |command: &str, text: &str| {
-        wait_for(text, || sentinel.ask(command).contains(text).then_some(()));
+        wait_until(text, || sentinel.ask(command).contains(text));
     };
     let name = "SENTINEL get-master-addr-by-name mymaster";
     has(name, &format!("['127.0.0.1' '{}']", ports[old]));
@@ -97,8 +97,7 @@ fn a_member_without_a_majority_reports_that_and_sends_clients_away() {
         trio.servers[at].child.kill().unwrap();
     }
     assert_eq!(subscriber.receive(), None);
-    trio.servers[0].child.kill().unwrap();
-    trio.servers[0].ended();
+    trio.servers[0].kill();
     trio.servers[0] = trio.start(0, "127.0.0.1:0");
     let status = json(&["cluster", "status", &trio.servers[0].address.to_string()], 0);
     assert!(status["leader"].is_null() && status["members"][2].is_object(), "{status}");
@@ -123,10 +122,9 @@ fn the_data_of_a_killed_member_has_all_its_writes() {
         let status = json(&["cluster", "status", &trio.servers[leader].address.to_string()], 0);
         status["members"].as_array().unwrap().iter().all(|member| member["lag"] == 0)
     };
-    wait_for("the last entry in each log", || synced(&trio).then_some(()));
+    wait_until("the last entry in each log", || synced(&trio));
     // The store syncs once a second, so only the Raft log has the last writes.
-    trio.servers[leader].child.kill().unwrap();
-    trio.servers[leader].ended();
+    trio.servers[leader].kill();
     let plain = format!("{}-plain", trio.db(leader));
     run(&["cluster", "leave", &trio.db(leader), &plain], 0);
     assert_eq!(run(&["get", &plain, "keys", "count"], 0).trim(), "50");
@@ -142,11 +140,14 @@ fn published_messages_reach_all_members() {
     }
     let mut client = trio.client((trio.leader(0) + 1) % 3);
     assert_eq!(client.ask("PUBLISH news plain"), ":1");
-    for command in
-        ["MULTI", "PUBLISH news discarded", "DISCARD", "MULTI", "PUBLISH news queued", "EXEC"]
-    {
-        client.ask(command);
-    }
+    client.ask_each(&[
+        "MULTI",
+        "PUBLISH news discarded",
+        "DISCARD",
+        "MULTI",
+        "PUBLISH news queued",
+        "EXEC",
+    ]);
     client.ask("EVAL return~redis.call('publish','news','script') 0");
     assert_eq!(client.ask("SET soon 1 PX 200"), "OK");
     for subscriber in &mut subscribers {
@@ -173,8 +174,7 @@ fn after_a_new_leader_watches_go_on_and_exec_answers_nil() {
         run(&["--json", "watch", &addresses[old], "keys", "--from", "oldest", "--count", "1"], 0);
     let last: serde_json::Value = serde_json::from_str(seen.lines().last().unwrap()).unwrap();
     assert_eq!(last["key"], "a");
-    trio.servers[old].child.kill().unwrap();
-    trio.servers[old].ended();
+    trio.servers[old].kill();
     assert_eq!(["MULTI", "SET a 3", "EXEC"].map(|command| client.ask(command))[2], "nil");
     assert_eq!(client.ask("DEL a"), ":1");
     let (other, position) = (&addresses[(old + 2) % 3], last["position"].as_str().unwrap());
@@ -190,16 +190,16 @@ fn after_a_new_leader_watches_go_on_and_exec_answers_nil() {
 #[test]
 fn a_backup_names_its_entry_and_its_restored_cluster_has_a_new_id() {
     let mut trio = Trio::unstarted();
-    let path = |name: &str| trio.place.path(name).to_str().unwrap().to_owned();
+    let path = |name: &str| trio.place.at(name);
     let (backups, backup, restored) = (path("backups"), path("backups/one"), path("db-3"));
     // The cluster begins with a store.
-    run(&["create", &trio.db(1), "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&trio.db(1), &[]);
     run(&["put", &trio.db(1), "keys", "old", "1"], 0);
     trio.options = vec!["--backups".to_owned(), backups];
     trio.start_all();
     let (mut client, address) = (trio.client(2), trio.servers[2].address.to_string());
     assert_eq!(["INCR old", "READONLY"].map(|command| client.ask(command)), [":2", "OK"]);
-    wait_for("the copy of this member", || (client.ask("GET old") == "'2'").then_some(()));
+    wait_until("the copy of this member", || client.ask("GET old") == "'2'");
     run(&["backup", &address, "one"], 0);
     let first = json(&["cluster", "status", &address], 0);
     trio.servers.clear();
@@ -213,6 +213,6 @@ fn a_backup_names_its_entry_and_its_restored_cluster_has_a_new_id() {
         json(&["cluster", "status", &server.address.to_string()], 0)["cluster"],
         first["cluster"]
     );
-    let alone = slotcask(&["serve", &trio.db(4), "--sentinel", "127.0.0.1:0"]).output().unwrap();
-    assert!(String::from_utf8_lossy(&alone.stderr).contains("give --cluster"));
+    let error = stderr_of(&mut slotcask(&["serve", &trio.db(4), "--sentinel", "127.0.0.1:0"]));
+    assert_has(&error, &["give --cluster"]);
 }

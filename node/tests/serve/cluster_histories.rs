@@ -3,10 +3,11 @@
 //!
 //! `SLOTCASK_TEST_FAULTS=N` sets the number of faults, and `SLOTCASK_TEST_FAULT_MS=N` the minimum duration of each.
 
-use crate::clusters::{Stop, Trio};
-use crate::common::{Client, times, wait_for};
+use crate::clusters::Trio;
+use crate::common::{Client, times, wait_until};
 use crate::relays::Link;
 use slotcask_testing::history::{Action, Event, is_linearizable};
+use slotcask_testing::wait::Stop;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -35,9 +36,9 @@ impl Shared {
     fn progress(&self, members: impl Iterator<Item = usize>) {
         let count = |at: usize| self.writes[at].load(Ordering::Relaxed);
         for (at, before) in members.map(|at| (at, count(at))).collect::<Vec<_>>() {
-            wait_for("writes", || {
+            wait_until("writes", || {
                 std::thread::sleep(PAUSE);
-                (count(at) > before + 5).then_some(())
+                count(at) > before + 5
             });
         }
     }
@@ -107,8 +108,7 @@ fn fault(trio: &mut Trio, round: usize, shared: &Shared) {
             lasts();
         }
         2 => {
-            trio.servers[at].child.kill().unwrap();
-            trio.servers[at].ended();
+            trio.servers[at].kill();
             lasts();
             trio.servers[at] = trio.start(at, &trio.servers[at].address.to_string());
         }

@@ -3,7 +3,9 @@
 use crate::addresses::free_address;
 use crate::certificates::Files;
 use crate::clusters::Trio;
-use crate::common::{FOUND_AT_ONCE, Place, Server, encode, run, serve, wait_for};
+use crate::common::{
+    FOUND_AT_ONCE, Place, Server, assert_begins, encode, run, serve, wait_for, wait_until,
+};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, lead};
 use std::io::Read;
@@ -31,18 +33,16 @@ fn cut_off(leads: bool) -> (Trio, usize) {
     let at = (trio.leader(0) + usize::from(!leads)) % 3;
     await_answer(trio.servers[at].address, "SET k old", "OK");
     let mut client = trio.client(at);
-    wait_for("all members", || (ports_in(&client.ask("CLUSTER SLOTS")).len() == 3).then_some(()));
-    wait_for("their offsets", || {
-        (!client.ask("CLUSTER SHARDS").contains("offset' :0")).then_some(())
-    });
+    wait_until("all members", || ports_in(&client.ask("CLUSTER SLOTS")).len() == 3);
+    wait_until("their offsets", || !client.ask("CLUSTER SHARDS").contains("offset' :0"));
     assert_eq!([client.ask("READONLY"), client.ask("GET k")], ["OK", "'old'"]);
     (0..3).filter(|other| *other != at).for_each(|other| trio.servers[other].signal("STOP"));
     let refusal = wait_for("a refusal", || Some(client.ask("GET k")).filter(|it| it != "'old'"));
     assert!(refusal.starts_with("-TRYAGAIN "), "{refusal}");
 
     let (mut client, own) = (trio.client(at), trio.servers[at].address.port());
-    wait_for("another master", || (ports_in(&client.ask("CLUSTER SLOTS"))[0] != own).then_some(()));
-    wait_for("the failure", || client.ask("CLUSTER INFO").contains("state:fail\r").then_some(()));
+    wait_until("another master", || ports_in(&client.ask("CLUSTER SLOTS"))[0] != own);
+    wait_until("the failure", || client.ask("CLUSTER INFO").contains("state:fail\r"));
     assert!(client.ask("CLUSTER INFO").contains("cluster_slots_fail:16384\r"));
     assert_eq!(ports_in(&client.ask("CLUSTER SLOTS")).len(), 3);
     let nodes = client.ask("CLUSTER NODES");
@@ -82,8 +82,8 @@ fn a_follower_is_not_ready_while_its_leader_lacks_a_majority() {
         [("STOP", "state:fail\r", " 503 "), ("CONT", "state:ok\r", " 200 ")]
     {
         (2..5).for_each(|next| five.servers[(leader + next) % 5].signal(signal));
-        wait_for(state, || five.client(follower).ask("CLUSTER INFO").contains(state).then_some(()));
-        wait_for(code, || get(&pages, "/readyz").contains(code).then_some(()));
+        wait_until(state, || five.client(follower).ask("CLUSTER INFO").contains(state));
+        wait_until(code, || get(&pages, "/readyz").contains(code));
     }
 }
 
@@ -124,22 +124,19 @@ fn a_new_member_is_listed_once_it_serves() {
     let (front, listen) = (hold_copies(back, Arc::clone(&release)).to_string(), free_address());
     let addresses =
         [&listen.to_string(), "--advertise", &front, "--cluster-listen", &back.to_string()];
-    let mut command =
-        serve(place.path("new").to_str().unwrap(), &[&["--listen"], &addresses[..]].concat());
+    let mut command = serve(&place.at("new"), &[&["--listen"], &addresses[..]].concat());
     let mut child = command.args(&options).stdout(Stdio::piped()).spawn().unwrap();
     let output = std::io::BufReader::new(child.stdout.take().unwrap());
-    let _new = Server { child, address: listen, output };
+    let _new = Server { child, address: listen, output, place: None };
     let mut adding = first.client();
     wait_for("the new member", || TcpStream::connect(back).ok());
     adding.send(&format!("SLOTCASK CLUSTER LEARN {front}"));
     let loading = format!("'health' 'loading' 'port' :{} ", listen.port());
-    wait_for("its address", || client.ask("CLUSTER SHARDS").contains(&loading).then_some(()));
+    wait_until("its address", || client.ask("CLUSTER SHARDS").contains(&loading));
     assert_eq!(ports_in(&client.ask("CLUSTER SLOTS")), [first.address.port()]);
 
     release.get_or_init(|| ());
-    wait_for("its copy", || {
-        ports_in(&client.ask("CLUSTER SLOTS")).contains(&listen.port()).then_some(())
-    });
+    wait_until("its copy", || ports_in(&client.ask("CLUSTER SLOTS")).contains(&listen.port()));
     assert_eq!(crate::common::Client::to(listen).ask("GET k"), "'v'");
 }
 
@@ -151,7 +148,7 @@ fn a_follower_redirects_each_way_to_write() {
     assert_eq!(leader.client().ask("SET a 1"), "OK");
     await_answer(follower.address, "GET a", "'1'");
     let (mut client, moved) = (follower.client(), format!("-MOVED 15495 {}", leader.address));
-    for (line, answer) in [
+    client.check_starts(&[
         ("SET a 2", &*moved),
         ("BLPOP {a}list 0", &moved),
         ("EVAL return~redis.pcall('incr',KEYS[1]) 1 a", &moved),
@@ -161,10 +158,7 @@ fn a_follower_redirects_each_way_to_write() {
         ("EXEC", "-EXECABORT "),
         ("FLUSHALL", "-READONLY "),
         ("SLOTCASK.EXTEND limits ''", "-READONLY "),
-    ] {
-        let found = client.ask(line);
-        assert!(found.starts_with(answer), "{line}: {found}");
-    }
+    ]);
 }
 
 #[test]
@@ -180,7 +174,7 @@ fn each_client_gets_the_ports_of_its_kind_in_all_groups() {
     });
     run(&["group", "add", &first.address.to_string(), &second.address.to_string()], 0);
     let (mut secure, moved) = (files.client(second_tls), format!("-MOVED 15495 {first_tls}"));
-    wait_for("the other group's port", || (secure.ask("GET a") == moved).then_some(()));
+    wait_until("the other group's port", || secure.ask("GET a") == moved);
     for line in ["SET a 1", "BLPOP a 0", "SSUBSCRIBE a"] {
         assert_eq!(secure.ask(line), moved, "{line}");
         assert_eq!(second.client().ask(line), format!("-MOVED 15495 {}", first.address), "{line}");
@@ -229,8 +223,7 @@ fn the_id_of_a_follower_does_not_remove_its_group() {
         let nodes = client.ask("CLUSTER NODES");
         Some(nodes.lines().find(|line| line.contains(" slave "))?[..40].to_owned())
     });
-    let answer = client.ask(&format!("CLUSTER FORGET {id}"));
-    assert!(answer.starts_with("-ERR the node is a follower"), "{answer}");
+    assert_begins(&client.ask(&format!("CLUSTER FORGET {id}")), "-ERR the node is a follower");
     assert!(client.ask("CLUSTER NODES").contains(&id));
 }
 
@@ -238,9 +231,7 @@ fn the_id_of_a_follower_does_not_remove_its_group() {
 fn the_flags_of_scripts_and_the_settings_follow_the_option() {
     const CROSSES: &str = "-ERR Script attempted to access keys that do not hash to the same slot";
     for has_option in [true, false] {
-        let place = Place::new();
-        let server = Server::start(&place.db(), &["--redis-cluster"][..has_option.into()]);
-        let mut client = server.client();
+        let (_server, mut client) = Server::with_client(&["--redis-cluster"][..has_option.into()]);
         for (head, keys, second, refusal) in [
             ("#!lua", &["1", "a"][..], "b", Some(CROSSES)),
             ("#!lua", &["0"], "b", Some(CROSSES)),

@@ -1,7 +1,7 @@
 //! Over slow links, a cluster's leader runs commands on top of batches that are not committed yet.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, wait_for};
+use crate::common::{Client, Server, wait_until};
 use crate::relays::Link;
 use std::time::Duration;
 
@@ -14,9 +14,7 @@ fn on_distant_leader<T: Send>(work: impl Fn(u64, Client) -> Vec<T> + Sync) -> Ve
     trio.options = ["--cluster-heartbeat", "500ms"].map(str::to_owned).into();
     let trio = trio.started_with_relays();
     let leader = trio.leader(0);
-    wait_for("all types", || {
-        (trio.client(leader).ask("HSETEX ready EX 900 FIELDS 1 f v") == ":1").then_some(())
-    });
+    wait_until("all types", || trio.client(leader).ask("HSETEX ready EX 900 FIELDS 1 f v") == ":1");
     assert_eq!(trio.client(leader).ask("DEL ready"), ":1");
     trio.relays.as_ref().unwrap().set(Link::Slow(Duration::from_millis(10)), |_, _| true);
     let results = std::thread::scope(|scope| {
@@ -78,9 +76,7 @@ fn overlapping_batches_answer_as_a_single_server_does() {
         (0..60).map(step).collect()
     });
     history.sort();
-    let place = Place::new();
-    let single = Server::start(&place.db(), &[]);
-    let mut client = single.client();
+    let (_single, mut client) = Server::with_client(&[]);
     for (answer, commands) in history {
         let names: Vec<_> = commands.iter().map(|it| &it[..it.len().min(30)]).collect();
         assert_eq!(answer, numbered(&mut client, &commands), "{names:?}");
@@ -126,9 +122,7 @@ fn an_exec_that_must_wait_for_earlier_batches_keeps_its_watch() {
     on_distant_leader(|number, mut client| {
         let step = |step| {
             assert_eq!(client.ask(&format!("WATCH key-{number}-{step}")), "OK");
-            for command in ["MULTI", "DBSIZE", &format!("SET key-{number}-{step} 1")] {
-                client.ask(command);
-            }
+            client.ask_each(&["MULTI", "DBSIZE", &format!("SET key-{number}-{step} 1")]);
             assert_ne!(client.ask("EXEC"), "nil");
         };
         (0..5).map(step).collect()

@@ -1,9 +1,13 @@
 //! Three members of a cluster. For a long run, use `SLOTCASK_TEST_KILLS=20` and `SLOTCASK_TEST_RESTARTS=20`.
 
 use crate::addresses::free_address;
-use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, slotcask, times, wait_for};
+use crate::common::{
+    Client, FOUND_AT_ONCE, Place, Server, create_keys, json, run, slotcask, times, wait_for,
+    wait_until,
+};
 use crate::pages::{get, pages_of};
 use crate::relays::Relays;
+use slotcask_testing::wait::Stop;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -45,9 +49,14 @@ impl Trio {
 
     pub fn with(options: &[&str]) -> Self {
         let mut trio = Self::unstarted();
-        trio.options = options.iter().map(|option| (*option).to_owned()).collect();
-        trio.start_all();
+        trio.start_with(options);
         trio
+    }
+
+    /// Starts all members with these options.
+    pub fn start_with(&mut self, options: &[&str]) {
+        self.options = options.iter().map(|option| (*option).to_owned()).collect();
+        self.start_all();
     }
 
     pub fn relayed() -> Self {
@@ -86,7 +95,7 @@ impl Trio {
     }
 
     pub fn db(&self, at: usize) -> String {
-        self.place.path(&format!("db-{at}")).to_str().unwrap().to_owned()
+        self.place.at(&format!("db-{at}"))
     }
 
     pub fn start(&self, at: usize, listen: &str) -> Server {
@@ -117,12 +126,12 @@ impl Trio {
 
     /// Waits until all members have applied the same entries, stops them, and returns the sorted rows of each.
     fn rows(mut self) -> Vec<Vec<String>> {
-        wait_for("members that agree", || {
+        wait_until("members that agree", || {
             let applied = |server: &Server| {
                 json(&["cluster", "status", &server.address.to_string()], 0)["applied"].clone()
             };
             let all: Vec<_> = self.servers.iter().map(applied).collect();
-            (all[0] == all[1] && all[1] == all[2]).then_some(())
+            all[0] == all[1] && all[1] == all[2]
         });
         for server in &mut self.servers {
             server.signal("TERM");
@@ -153,9 +162,7 @@ fn any_member_takes_any_command() {
     assert_eq!(third.ask("APPEND greeting ~world"), ":11");
     assert_eq!(first.ask("GET greeting"), "'hello world'");
     // A pipeline runs in order, and each error appears at the position of its command.
-    for command in ["SET n 1", "INCR n", "PING", "INCR greeting", "MGET n nothing", "TTL n"] {
-        second.send(command);
-    }
+    second.send_each(&["SET n 1", "INCR n", "PING", "INCR greeting", "MGET n nothing", "TTL n"]);
     let answers: Vec<String> = (0..6).map(|_| second.receive().unwrap()).collect();
     assert_eq!(answers[..3], ["OK", ":2", "PONG"]);
     assert!(answers[3].starts_with("-ERR value is not an integer"), "{answers:?}");
@@ -169,9 +176,7 @@ fn any_member_takes_any_command() {
     assert!(second.ask("PTTL soon").starts_with(':'));
     assert_eq!(third.ask("FLUSHALL"), "OK");
     assert_eq!(first.ask("KEYS *"), "[]");
-    for command in ["CLIENT REPLY SKIP", "WAIT 0 0"] {
-        first.send(command);
-    }
+    first.send_each(&["CLIENT REPLY SKIP", "WAIT 0 0"]);
     assert!([":1", ":2"].contains(&&*first.ask("WAIT 1 0")));
     assert!(first.ask("REPLICAOF NO ONE").starts_with("-ERR this server is a member"));
 }
@@ -193,11 +198,11 @@ fn the_leader_and_the_members_change_by_command() {
     let mut client = trio.client((next + 2) % 3);
     assert_eq!(client.ask("INCR key"), ":2");
     assert_eq!(client.ask("READONLY"), "OK");
-    wait_for("the copy of this member", || (client.ask("GET key") == "'2'").then_some(()));
+    wait_until("the copy of this member", || client.ask("GET key") == "'2'");
     assert!(client.ask("INFO cluster").contains("raft_members:2"));
     let old = trio.place.path("old");
     let old = old.to_str().unwrap();
-    run(&["create", old, "--table", "keys", "--kind", "cask"], 0);
+    create_keys(old, &[]);
     run(&["put", old, "keys", "imported", "yes"], 0);
     run(&["cluster", "import", &addresses[next], old, "keys"], 0);
     assert_eq!(trio.client(next).ask("GET imported"), "'yes'");
@@ -251,15 +256,6 @@ fn add(address: std::net::SocketAddr, sum: &Sum, stop: &AtomicBool) {
     }
 }
 
-/// Stops the clients, also after a failed assertion.
-pub struct Stop<'a>(pub &'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 #[test]
 fn no_addition_is_lost_when_leaders_are_killed() {
     add_through_restarts(times("SLOTCASK_TEST_KILLS", 2), "KILL", |trio, round| {
@@ -293,9 +289,9 @@ fn add_through_restarts(rounds: usize, signal: &str, choose: fn(&Trio, usize) ->
             }
             let more = || {
                 let before = done.load(Ordering::Relaxed);
-                wait_for("additions", || {
+                wait_until("additions", || {
                     std::thread::sleep(Duration::from_millis(5));
-                    (done.load(Ordering::Relaxed) > before + 50).then_some(())
+                    done.load(Ordering::Relaxed) > before + 50
                 });
             };
             more();
@@ -339,9 +335,9 @@ fn a_member_that_has_lost_the_majority_says_so() {
 #[test]
 fn a_store_becomes_a_first_member_and_a_member_a_store() {
     let trio = Trio::unstarted();
-    let path = |name: &str| trio.place.path(name).to_str().unwrap().to_owned();
+    let path = |name: &str| trio.place.at(name);
     let [old, plain, first, second, third] = ["old", "plain", "db-0", "db-1", "db-2"].map(path);
-    run(&["create", &old, "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&old, &[]);
     run(&["put", &old, "keys", "kept", "yes"], 0);
     let reset = ["cluster", "reset", &old, &first, &trio.members[0]];
     run(&reset, 0);
@@ -352,17 +348,16 @@ fn a_store_becomes_a_first_member_and_a_member_a_store() {
     let mut follower = std::thread::scope(|scope| {
         let follower = scope.spawn(|| trio.start(1, "127.0.0.1:0"));
         let address = leader.address.to_string();
-        wait_for("the second member", || {
+        wait_until("the second member", || {
             let mut add = slotcask(&["cluster", "add", &address, &trio.members[1]]);
-            add.output().unwrap().status.success().then_some(())
+            add.output().unwrap().status.success()
         });
         follower.join().unwrap()
     });
     let mut client = follower.client();
     assert_eq!((client.ask("INCR n"), client.ask("READONLY")), (":1".to_owned(), "OK".to_owned()));
-    wait_for("the copy of the follower", || (client.ask("GET n") == "'1'").then_some(()));
-    follower.signal("TERM");
-    assert!(follower.ended().success());
+    wait_until("the copy of the follower", || client.ask("GET n") == "'1'");
+    follower.stop();
     drop(leader);
     run(&["cluster", "leave", &second, &plain], 0);
     assert_eq!(run(&["export", &plain, "keys"], 0).lines().count(), 2);

@@ -1,15 +1,11 @@
 //! Commands that must read values from disk run on other threads. Their answers still arrive in order.
 
-use crate::common::{Place, Server};
+use crate::common::{Server, field};
 
 #[test]
 fn commands_on_values_that_are_not_in_memory() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--value-cache", "0"]);
-    let mut client = server.client();
-    for number in 0..200 {
-        assert_eq!(client.ask(&format!("SET key{number} {number}")), "OK");
-    }
+    let (_server, mut client) = Server::with_client(&["--value-cache", "0"]);
+    client.all_ok((0..200).map(|number| format!("SET key{number} {number}")));
     let before = client.ask("INFO stats");
     for number in 0..200 {
         for (command, answer) in [
@@ -28,9 +24,6 @@ fn commands_on_values_that_are_not_in_memory() {
         }
     }
     // A command that was moved to another thread is counted once.
-    let count = |info: &str| {
-        let text = info.split("total_commands_processed:").nth(1).unwrap();
-        text.split('\r').next().unwrap().parse::<u64>().unwrap()
-    };
+    let count = |info: &str| field::<u64>(info, "total_commands_processed");
     assert_eq!(count(&client.ask("INFO stats")) - count(&before), 200 * 9 + 1);
 }

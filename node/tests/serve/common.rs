@@ -1,9 +1,12 @@
 //! Starts servers for tests, and provides a client.
 
+use serde_json::Value;
+use std::fmt::Debug;
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::str::FromStr;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -19,6 +22,8 @@ pub struct Server {
     pub address: SocketAddr,
     /// Standard output after the first line.
     pub output: BufReader<std::process::ChildStdout>,
+    /// The directory of the store, if it ends with the server.
+    pub place: Option<Place>,
 }
 
 /// Prepares a run of the binary, without options from the environment.
@@ -45,9 +50,65 @@ pub fn run(arguments: &[&str], code: i32) -> String {
 
 /// As `run`, with `--json`. Returns the parsed output.
 #[track_caller]
-pub fn json(arguments: &[&str], code: i32) -> serde_json::Value {
+pub fn json(arguments: &[&str], code: i32) -> Value {
     let text = run(&[&["--json"], arguments].concat(), code);
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
+}
+
+/// Asserts the exit code of a verb with `--json`, and that the cause of its error contains `part`.
+#[track_caller]
+pub fn assert_cause(arguments: &[&str], code: i32, part: &str) {
+    let error = json(arguments, code);
+    assert!(error["error"]["what"].as_str().unwrap().contains(part), "{error}");
+}
+
+/// Creates a store with the cask table `keys`, which a server uses.
+#[track_caller]
+pub fn create_keys(db: &str, options: &[&str]) {
+    run(&[&["create", db], options, &["--table", "keys", "--kind", "cask"]].concat(), 0);
+}
+
+/// Runs a command, and returns standard error.
+pub fn stderr_of(command: &mut Command) -> String {
+    let output = command.output().expect("the command starts");
+    String::from_utf8(output.stderr).expect("standard error is UTF-8")
+}
+
+/// Runs a command that must fail with this exit code. Returns its message.
+#[track_caller]
+pub fn refusal(command: &mut Command, code: i32) -> String {
+    let output = command.output().expect("the command starts");
+    let message = String::from_utf8(output.stderr).expect("standard error is UTF-8");
+    assert_eq!(output.status.code(), Some(code), "{command:?}: {message}");
+    message
+}
+
+/// Asserts the exit code of a command, and that its message contains all `parts`.
+#[track_caller]
+pub fn assert_fails(command: &mut Command, code: i32, parts: &[&str]) {
+    assert_has(&refusal(command, code), parts);
+}
+
+/// Asserts that a text contains all `parts`.
+#[track_caller]
+pub fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is not in {text}");
+    }
+}
+
+/// Asserts that a text begins with `start`.
+#[track_caller]
+pub fn assert_begins(text: &str, start: &str) {
+    assert!(text.starts_with(start), "{start:?} does not begin {text}");
+}
+
+/// Parses the first word after `name:` in a text with one field per line.
+#[track_caller]
+pub fn field<T: FromStr<Err: Debug>>(text: &str, name: &str) -> T {
+    let rest = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    let word = rest.and_then(|rest| rest.split_whitespace().next());
+    word.unwrap_or_else(|| panic!("{name} is not in {text}")).parse().expect(name)
 }
 
 /// Number of repetitions of a slow test: the value of `variable`, or `few`.
@@ -72,6 +133,28 @@ impl Server {
         Self::of(&mut serve(db, options))
     }
 
+    /// Starts a server on a new store, which is removed with it.
+    pub fn fresh(options: &[&str]) -> Self {
+        let place = Place::new();
+        let mut server = Self::start(&place.db(), options);
+        server.place = Some(place);
+        server
+    }
+
+    /// As `fresh`, and connects a client.
+    pub fn with_client(options: &[&str]) -> (Self, Client) {
+        let server = Self::fresh(options);
+        let client = server.client();
+        (server, client)
+    }
+
+    /// As `fresh`, and connects several clients.
+    pub fn with_clients<const N: usize>(options: &[&str]) -> (Self, [Client; N]) {
+        let server = Self::fresh(options);
+        let clients = std::array::from_fn(|_| server.client());
+        (server, clients)
+    }
+
     /// Starts a server, and reads its first line.
     pub fn of(command: &mut Command) -> Self {
         // Some tests have more clients than the usual soft limit allows.
@@ -88,7 +171,7 @@ impl Server {
         });
         let address = line.trim().strip_prefix("listening on ").expect("the first line says where");
         let address = address.trim_end_matches(" with TLS");
-        Self { address: address.parse().expect("an address"), output, child }
+        Self { address: address.parse().expect("an address"), output, child, place: None }
     }
 
     pub fn client(&self) -> Client {
@@ -102,7 +185,7 @@ impl Server {
         let sent = Command::new("kill").args([&format!("-{name}"), &pid]).status();
         assert!(sent.expect("there is kill").success());
         if name == "STOP" {
-            wait_for("all threads to stop", || self.has_stopped().then_some(()));
+            wait_until("all threads to stop", || self.has_stopped());
         }
     }
 
@@ -119,6 +202,53 @@ impl Server {
     pub fn ended(&mut self) -> ExitStatus {
         wait_for("the server to end", || self.child.try_wait().expect("it can be waited for"))
     }
+
+    /// Sends `TERM`, and waits for the end of the process.
+    pub fn terminate(&mut self) -> ExitStatus {
+        self.signal("TERM");
+        self.ended()
+    }
+
+    /// As `terminate`, and asserts exit code 0.
+    #[track_caller]
+    pub fn stop(&mut self) {
+        assert!(self.terminate().success());
+    }
+
+    /// Kills the process, and waits for its end.
+    pub fn kill(&mut self) {
+        self.child.kill().expect("the server can be killed");
+        self.ended();
+    }
+
+    /// Returns the output of `slotcask status`.
+    #[track_caller]
+    pub fn status(&self) -> Value {
+        json(&["status", &self.address.to_string()], 0)
+    }
+
+    /// Reads the output up to the line that begins with `prefix`, and returns the address in it.
+    pub fn address_after(&mut self, prefix: &str) -> SocketAddr {
+        let mut lines = (&mut self.output).lines().map(Result::unwrap);
+        lines.find_map(|line| line.strip_prefix(prefix)?.parse().ok()).unwrap()
+    }
+
+    /// Waits for a status that meets a condition, and returns it.
+    #[track_caller]
+    pub fn await_status(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+        wait_for(what, || Some(self.status()).filter(&holds))
+    }
+
+    /// Waits until the answer to a command contains `part`. Each try has a new connection.
+    #[track_caller]
+    pub fn await_part(&self, what: &str, command: &str, part: &str) {
+        wait_until(what, || self.client().ask(command).contains(part));
+    }
+
+    /// Returns a number from a file of the process in `/proc`, such as `VmRSS` of `status`.
+    pub fn figure(&self, file: &str, name: &str) -> u64 {
+        field(&std::fs::read_to_string(format!("/proc/{}/{file}", self.child.id())).unwrap(), name)
+    }
 }
 
 impl Drop for Server {
@@ -127,6 +257,12 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Stops a server as [`Server::stop`] does, and drops it.
+#[track_caller]
+pub fn stop(mut server: Server) {
+    server.stop();
 }
 
 /// Polls until a value is available. Fails after a timeout.
@@ -140,6 +276,12 @@ pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         assert!(start.elapsed() < PATIENCE, "waited too long for {what}");
         std::thread::sleep(Duration::from_millis(2));
     }
+}
+
+/// Polls until a condition holds. Fails after a timeout.
+#[track_caller]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_for(what, || holds().then_some(()));
 }
 
 /// A connection to a server.
@@ -194,6 +336,77 @@ impl Client {
     /// Receives the next answer; empty at the end of the stream.
     pub fn text(&mut self) -> String {
         self.receive().unwrap_or_default()
+    }
+
+    /// Sends commands one by one, and ignores their answers.
+    #[track_caller]
+    pub fn ask_each(&mut self, commands: &[&str]) {
+        for command in commands {
+            self.ask(command);
+        }
+    }
+
+    /// Sends commands one by one, and compares their answers.
+    #[track_caller]
+    pub fn check(&mut self, commands: &[(&str, &str)]) {
+        for (command, expected) in commands {
+            assert_eq!(self.ask(command), *expected, "{command}");
+        }
+    }
+
+    /// Sends commands one by one, and asserts that each answer is `OK`.
+    #[track_caller]
+    pub fn all_ok(&mut self, commands: impl IntoIterator<Item: AsRef<str>>) {
+        for command in commands {
+            assert_eq!(self.ask(command.as_ref()), "OK", "{:.100}", command.as_ref());
+        }
+    }
+
+    /// Sends commands in one write, and returns their answers.
+    pub fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
+        self.raw(&commands.iter().flat_map(|it| encode_line(it.as_ref())).collect::<Vec<_>>());
+        commands.iter().map(|_| self.text()).collect()
+    }
+
+    /// Sends commands that are separated by commas, and joins their answers.
+    #[track_caller]
+    pub fn ask_list(&mut self, commands: &str) -> String {
+        commands.split(',').map(|command| self.ask(command)).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Sends commands, and reads no answer.
+    pub fn send_each(&mut self, commands: &[&str]) {
+        commands.iter().for_each(|command| self.send(command));
+    }
+
+    /// Sends commands one by one, and asserts that each answer has its beginning.
+    #[track_caller]
+    pub fn check_starts(&mut self, commands: &[(&str, &str)]) {
+        for (command, start) in commands {
+            let answer = self.ask(command);
+            assert!(answer.starts_with(start), "{command}: {answer}");
+        }
+    }
+
+    /// Asserts that the answer to a command begins with `start`, and contains `part`.
+    #[track_caller]
+    pub fn refuses(&mut self, command: &str, start: &str, part: &str) {
+        let answer = self.ask(command);
+        assert!(answer.starts_with(start) && answer.contains(part), "{answer}");
+    }
+
+    /// Sends commands one by one, and asserts that no answer is an error.
+    #[track_caller]
+    pub fn all_succeed(&mut self, commands: &[&str]) {
+        for command in commands {
+            assert!(!self.ask(command).starts_with('-'), "{command}");
+        }
+    }
+
+    /// Returns a field of the answer to `command`, which is `INFO` with or without a section.
+    #[track_caller]
+    pub fn field<T: FromStr<Err: Debug>>(&mut self, command: &str, name: &str) -> T {
+        field(&self.ask(command), name)
     }
 }
 
@@ -261,7 +474,12 @@ impl Place {
     }
 
     pub fn db(&self) -> String {
-        self.path("db").to_str().expect("temporary paths are UTF-8").to_owned()
+        self.at("db")
+    }
+
+    /// As `path`, in the form of an argument.
+    pub fn at(&self, name: &str) -> String {
+        self.path(name).to_str().expect("temporary paths are UTF-8").to_owned()
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -270,20 +488,23 @@ impl Place {
 
     /// Writes a file and returns its path.
     pub fn file(&self, name: &str, text: &str) -> String {
-        let path = self.path(name);
-        std::fs::write(&path, text).expect("the file can be written");
-        path.to_str().expect("temporary paths are UTF-8").to_owned()
+        std::fs::write(self.path(name), text).expect("the file can be written");
+        self.at(name)
+    }
+
+    /// Starts a server on the store, and connects a client.
+    pub fn serve(&self, options: &[&str]) -> (Server, Client) {
+        let server = Server::start(&self.db(), options);
+        let client = server.client();
+        (server, client)
     }
 }
 
-/// Starts a leader and a follower in the subdirectories `first` and `second` of `dir`. Both have the key `a` and accept
+/// Starts a leader and a follower in the subdirectories `first` and `second` of `place`. Both have the key `a` and accept
 /// followers. Also returns the leader's replication address.
-pub fn leader_and_follower(dir: &std::path::Path) -> (Server, Server, String) {
-    let path = |name: &str| dir.join(name).to_str().expect("temporary paths are UTF-8").to_owned();
-    let (leader, replicate) = crate::replicated::lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+pub fn leader_and_follower(place: &Place) -> (Server, Server, String) {
+    let (leader, replicate) = crate::replicated::lead_with_a(&place.at("first"));
     let options = ["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
-    let follower = Server::start(&path("second"), &options);
-    crate::replicated::await_answer(follower.address, "GET a", "'1'");
+    let follower = crate::replicated::start_with_a(&place.at("second"), &options);
     (leader, follower, replicate)
 }

@@ -1,8 +1,8 @@
 //! `redis copy` brings chosen keys of a restored store back to a running server or cluster.
 
-use crate::archives::{options, refusal, text, uploaded};
+use crate::archives::{options, uploaded};
 use crate::clusters::Trio;
-use crate::common::{Place, Server, encode, json, run, slotcask};
+use crate::common::{Place, Server, encode, json, refusal, run, slotcask};
 use crate::migration::{DESCRIBE, FILL, PATIENT, eval};
 use slotcask_import::{Connection, Copied, CopyOptions, Error, Progress, Side, Stage, Wire};
 use std::io::{self, Read, Write};
@@ -12,7 +12,7 @@ use std::time::Duration;
 #[test]
 fn chosen_keys_return_to_a_server() {
     let place = Place::new();
-    let (url, restored) = (text(&place, "archive"), text(&place, "restored"));
+    let (url, restored) = (place.at("archive"), place.at("restored"));
     let server = Server::start(&place.db(), &[&options(&url)[..], &PATIENT].concat());
     let (to, mut client) = (server.address.to_string(), server.client());
     eval(server.address, FILL);
@@ -62,8 +62,7 @@ fn keys_return_through_any_member() {
     let mut server = Server::start(&place.db(), &PATIENT);
     eval(server.address, LONG);
     assert_eq!(server.client().ask("SET short old"), "OK");
-    server.signal("TERM");
-    assert!(server.ended().success());
+    server.stop();
     // An election ends a copy, and a busy machine misses the default heartbeats.
     let trio = Trio::steady();
     let follower = &trio.servers[(trio.leader(0) + 1) % 3];
@@ -81,9 +80,8 @@ fn a_refusal_names_a_rule_that_suffices() {
     for command in ["COPY long long2 DB 3", "EXPIRE long 100000", "SETNX little old"] {
         assert_eq!(old.client().ask(command), ":1");
     }
-    old.signal("TERM");
-    assert!(old.ended().success());
-    let server = Server::start(&text(&place, "new"), &PATIENT);
+    old.stop();
+    let server = Server::start(&place.at("new"), &PATIENT);
     let (to, mut client) = (server.address.to_string(), server.client());
     // `Client::ask` turns each tilde into a space.
     let set_user = |rule: &str| {
@@ -171,7 +169,7 @@ impl Progress for Rival<'_> {
 #[test]
 fn neither_a_late_writer_nor_a_broken_copy_loses_a_value() {
     let place = Place::new();
-    let (server, dump) = (Server::start(&place.db(), &PATIENT), text(&place, "dump.rdb"));
+    let (server, dump) = (Server::start(&place.db(), &PATIENT), place.at("dump.rdb"));
     let mut client = server.client();
     eval(server.address, "for i = 1, 5000 do redis.call('rpush', 'long', 'item' .. i) end");
     assert_eq!(client.ask("SET short old"), "OK");
@@ -207,7 +205,7 @@ fn neither_a_late_writer_nor_a_broken_copy_loses_a_value() {
 
 /// Exports the keys of a server, and copies them back over a new value of `short`.
 fn copy_back(place: &Place, server: &Server, edit: fn(&[u8]) -> Edit) -> Result<Copied, Error> {
-    let (dump, mut options) = (text(place, "dump.rdb"), CopyOptions::default());
+    let (dump, mut options) = (place.at("dump.rdb"), CopyOptions::default());
     run(&["redis", "export", &server.address.to_string(), &dump], 0);
     options.replaces = true;
     let wire = Breaking(TcpStream::connect(server.address).unwrap(), usize::MAX, edit);

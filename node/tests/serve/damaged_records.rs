@@ -1,7 +1,9 @@
 //! Damaged records are logged and counted once each. `SCAN` and `KEYS` still work; only commands for the damaged keys
 //! fail.
 
-use crate::common::{Client, Place, Server, json, run, serve, slotcask, wait_for};
+use crate::common::{
+    Client, Place, Server, assert_cause, create_keys, json, run, serve, slotcask, wait_for,
+};
 use crate::replicated::{await_answer, follow, lead};
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::FileExt;
@@ -33,19 +35,16 @@ fn keys_of(client: &mut Client, command: &str) -> usize {
 #[test]
 fn they_cost_nothing_but_themselves() {
     let place = Place::new();
-    run(&["create", &place.db(), "--shards", "1", "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&place.db(), &["--shards", "1"]);
     let mut command = serve(&place.db(), &["--value-cache", "0"]);
     let mut server = Server::of(command.stderr(Stdio::piped()));
     let mut client = server.client();
-    for number in 10..30 {
-        assert_eq!(client.ask(&format!("SET key{number} value{number}")), "OK");
-    }
+    client.all_ok((10..30).map(|number| format!("SET key{number} value{number}")));
     damage(&place.db(), b"value13");
     damage(&place.db(), b"key17value17");
     for _ in 0..2 {
         for key in ["key13", "key17"] {
-            let error = client.ask(&format!("GET {key}"));
-            assert!(error.starts_with("-ERR ") && error.contains("corrupt at "), "{error}");
+            client.refuses(&format!("GET {key}"), "-ERR ", "corrupt at ");
         }
     }
     // One of the damaged records still has an intact key, which is listed.
@@ -68,30 +67,26 @@ fn they_cost_nothing_but_themselves() {
 #[test]
 fn backups_and_copies_fail_only_while_the_damaged_record_is_live() {
     let place = Place::new();
-    let path = |name: &str| place.path(name).to_str().unwrap().to_owned();
-    let options = ["--value-cache", "0", "--backups", &path("backups")];
+    let options = ["--value-cache", "0", "--backups", &place.at("backups")];
     let (server, replicate) = lead(&place.db(), "127.0.0.1:0", &options);
     let (mut client, address) = (server.client(), server.address.to_string());
-    for number in 10..30 {
-        assert_eq!(client.ask(&format!("SET key{number} value{number} EX 9000")), "OK");
-    }
+    client.all_ok((10..30).map(|number| format!("SET key{number} value{number} EX 9000")));
     // A backup moves the records out of the log.
     run(&["backup", &address, "whole"], 0);
     damage(&place.db(), b"value13");
     damage(&place.db(), b"value17");
     assert_eq!(client.ask("SET key13 new"), "OK");
-    let error = json(&["backup", &address, "refused"], 3);
-    assert!(error["error"]["what"].as_str().unwrap().contains("\"key17\""), "{error}");
+    assert_cause(&["backup", &address, "refused"], 3, "\"key17\"");
     assert!(run(&["status", &address], 0).contains("1 damaged record found"));
-    let follower = follow(&path("copy"), &replicate);
+    let follower = follow(&place.at("copy"), &replicate);
     wait_for("the follower to name the damage", || {
-        let status = json(&["status", &follower.address.to_string()], 0);
+        let status = follower.status();
         status["last_error"].as_str()?.contains("key17").then_some(())
     });
 
     assert_eq!(client.ask("DEL key17"), ":1");
     run(&["backup", &address, "mended"], 0);
-    let restored = Server::start(&path("backups/mended"), &[]);
+    let restored = Server::start(&place.at("backups/mended"), &[]);
     for copy in [&follower, &restored] {
         await_answer(copy.address, "DBSIZE", ":19");
         let mut client = copy.client();
@@ -113,8 +108,5 @@ fn a_backup_reports_damage_in_dead_records() {
         run(&["backup", &address, name], 0);
         assert_eq!(json(&["status", &address], 0)["shards"][0]["damaged_records"], 1);
     }
-    assert_eq!(
-        run(&["get", place.path("to/second").to_str().unwrap(), "keys", "key2"], 0),
-        "value2\n"
-    );
+    assert_eq!(run(&["get", &place.at("to/second"), "keys", "key2"], 0), "value2\n");
 }

@@ -55,8 +55,7 @@ fn load_then(end: impl FnOnce(&mut Server)) {
     drop(server);
     let check = slotcask(&["check", &place.db()]).output().unwrap();
     assert!(check.status.success(), "{}", String::from_utf8_lossy(&check.stdout));
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     for (writer, (acknowledged, sent)) in (0..).zip(written) {
         for number in 1..=acknowledged {
             client.raw(&encode(&[b"GET", format!("{writer}:{number}").as_bytes()]));
@@ -85,15 +84,13 @@ fn killed_under_load() {
 #[test]
 fn ended_by_a_signal_under_load() {
     load_then(|server| {
-        server.signal("TERM");
-        assert_eq!(server.ended().code(), Some(0));
+        server.stop();
     });
 }
 
 #[test]
 fn counters_of_many_clients_lose_no_step() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let address = server.address;
     server.client().ask("SET n 0 PXAT 4102444800000");
     let clients: Vec<_> = (0..8)

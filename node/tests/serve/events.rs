@@ -1,7 +1,7 @@
 //! Keyspace events by command name, in all databases and on every kind of server.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run};
+use crate::common::{Client, Place, Server, create_keys, encode_line, leader_and_follower, run};
 
 /// Commands, and the events that Redis sends for them, as `database:key name`.
 const SCRIPT: &[(&str, &[&str])] = &[
@@ -82,7 +82,7 @@ fn run_script(writer: &Server, listeners: &[&Server]) {
 fn events_have_the_names_of_redis_on_any_number_of_shards() {
     for shards in ["1", "4"] {
         let place = Place::new();
-        run(&["create", &place.db(), "--shards", shards, "--table", "keys", "--kind", "cask"], 0);
+        create_keys(&place.db(), &["--shards", shards]);
         let server = Server::start(&place.db(), &[]);
         run_script(&server, &[&server]);
         for table in ["keys.meta", "keys.parts"] {
@@ -94,8 +94,7 @@ fn events_have_the_names_of_redis_on_any_number_of_shards() {
 
 #[test]
 fn a_new_key_is_announced_before_its_other_events() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let mut subscriber = subscribe(&server, "KAn");
     for (command, names) in [
         ("SET a 1 NX EX 100", ["new", "set", "expire"]),
@@ -110,8 +109,8 @@ fn a_new_key_is_announced_before_its_other_events() {
 
 #[test]
 fn a_follower_has_the_events_of_a_leader_without_subscribers() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, _) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place);
     run_script(&leader, &[&follower]);
 }
 
@@ -133,9 +132,7 @@ fn only_events_that_are_heard_and_not_implied_are_written() {
     let mut client = server.client();
     assert_eq!(client.ask("INCR unheard"), ":1");
     let mut subscriber = subscribe(&server, "KA");
-    for command in ["SET a 1 NX", "MSET b 1", "SET c 1 EX 100 GET", "DEL a"] {
-        client.ask(command);
-    }
+    client.ask_each(&["SET a 1 NX", "MSET b 1", "SET c 1 EX 100 GET", "DEL a"]);
     for event in ["0:a set", "0:b set", "0:c set", "0:c expire", "0:a del"] {
         expect(&mut subscriber, event);
     }
@@ -172,8 +169,7 @@ fn a_table_of_a_program_gets_no_events() {
 #[test]
 fn a_subscriber_that_lags_catches_up_and_delays_no_other() {
     const COUNT: usize = 1500;
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut slow, mut quick) = (subscribe(&server, "KA"), server.client());
     // Each pattern adds a message with the long key.
     let patterns: Vec<String> =

@@ -1,20 +1,13 @@
 //! `--maxmemory`: at the limit, keys are evicted or writes are refused.
 
-use crate::common::{Client, Place, Server};
+use crate::common::{Client, Place, Server, assert_begins, wait_until};
 use crate::replicated::{await_answer, follow, lead};
 use crate::several_shards::four_shards;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
 
-/// The value of a field of `INFO`.
-fn field(client: &mut Client, name: &str) -> String {
-    let info = client.ask("INFO");
-    let found = info.split("\r\n").find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    found.unwrap_or_else(|| panic!("{name} is not in {info}")).to_owned()
-}
-
 fn number(client: &mut Client, name: &str) -> u64 {
-    field(client, name).parse().expect("a number")
+    client.field("INFO", name)
 }
 
 /// Sets keys with values of 1000 bytes, in one pipeline. Returns the last answer.
@@ -26,9 +19,7 @@ fn fill(client: &mut Client, numbers: std::ops::Range<u32>, options: &str) -> St
 
 #[test]
 fn noeviction_refuses_what_needs_memory_and_nothing_else() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--maxmemory", "100K"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--maxmemory", "100K"]);
     assert_eq!(fill(&mut client, 0..200, ""), OOM);
     let kept = client.ask("DBSIZE");
     for refused in ["SET a 1", "INCR a", "MSET a 1 b 2", "EVAL return~redis.call('set','a',1) 0"] {
@@ -73,8 +64,7 @@ fn keys_that_are_read_stay_and_a_restart_keeps_the_limit() {
     assert!(event.starts_with("['message' '__keyevent@0__:evicted' 'key:"), "{event}");
     // Kill and restart the server.
     drop(server);
-    let server = Server::start(&place.db(), &options);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&options);
     assert!(number(&mut client, "used_memory_dataset") <= 1 << 20);
     assert_eq!(fill(&mut client, 0..1000, ""), "OK");
     assert!(number(&mut client, "used_memory_dataset") <= 1 << 20);
@@ -82,24 +72,19 @@ fn keys_that_are_read_stay_and_a_restart_keeps_the_limit() {
 
 #[test]
 fn the_settings_change_while_the_server_runs() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!(fill(&mut client, 0..1000, ""), "OK");
     assert_eq!(fill(&mut client, 1000..2000, " EX 1000"), "OK");
     let wrong = client.ask("CONFIG SET maxmemory 1 databases 4");
     assert!(wrong.ends_with("'databases') - can't set immutable config"), "{wrong}");
     assert_eq!(client.ask("DBSIZE"), ":2000");
     for wrong in ["maxmemory 1x", "maxmemory-policy lru"] {
-        let answer = client.ask(&format!("CONFIG SET {wrong}"));
-        assert!(answer.starts_with("-ERR CONFIG SET failed"), "{answer}");
+        assert_begins(&client.ask(&format!("CONFIG SET {wrong}")), "-ERR CONFIG SET failed");
     }
     assert_eq!(client.ask("CONFIG SET maxmemory-policy volatile-ttl maxmemory 1800kb"), "OK");
-    assert_eq!(field(&mut client, "maxmemory_policy"), "volatile-ttl");
+    assert_eq!(client.field::<String>("INFO", "maxmemory_policy"), "volatile-ttl");
     let limit = 1800 << 10;
-    crate::common::wait_for("keys to leave", || {
-        (number(&mut client, "used_memory_dataset") <= limit).then_some(())
-    });
+    await_limit(&mut client, limit);
     // Only keys with a time to live were evicted.
     let there: Vec<String> = (0..1000).map(|key| format!("key:{key}")).collect();
     assert_eq!(client.ask(&format!("EXISTS {}", there.join(" "))), ":1000");
@@ -117,10 +102,9 @@ fn the_settings_change_while_the_server_runs() {
 #[test]
 fn a_follower_loses_the_same_keys() {
     let place = Place::new();
-    let path = |name: &str| place.path(name).to_str().expect("UTF-8").to_owned();
     let limit = ["--maxmemory", "200K", "--maxmemory-policy", "allkeys-random"];
-    let (leader, address) = lead(&path("first"), "127.0.0.1:0", &limit);
-    let follower = follow(&path("second"), &address);
+    let (leader, address) = lead(&place.at("first"), "127.0.0.1:0", &limit);
+    let follower = follow(&place.at("second"), &address);
     let mut client = leader.client();
     assert_eq!(fill(&mut client, 0..1000, ""), "OK");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
@@ -147,9 +131,7 @@ fn policies() -> Vec<String> {
 }
 
 fn await_limit(client: &mut Client, limit: u64) {
-    crate::common::wait_for("keys to leave", || {
-        (number(client, "used_memory_dataset") <= limit).then_some(())
-    });
+    wait_until("keys to leave", || number(client, "used_memory_dataset") <= limit);
 }
 
 #[test]
@@ -160,9 +142,7 @@ fn each_policy_compares_the_keys_of_all_databases() {
     for (policy, (write, count)) in
         policies().iter().flat_map(|it| pages.iter().map(move |page| (it, page)))
     {
-        let place = Place::new();
-        let server =
-            Server::start(&place.db(), &["--maxmemory", "1M", "--maxmemory-policy", policy]);
+        let server = Server::fresh(&["--maxmemory", "1M", "--maxmemory-policy", policy]);
         let (mut cache, mut sessions) = (server.client(), server.client());
         sessions.ask("SELECT 1");
         each(&mut sessions, 0..300, "SET session# 1 EX 9000");
@@ -187,10 +167,8 @@ fn each_policy_compares_the_keys_of_all_databases() {
 fn the_parts_of_a_removed_key_cost_no_other_keys() {
     let value = "v".repeat(1000);
     for removal in ["DEL big", "UNLINK big", "PEXPIREAT big 1", "FLUSHDB"] {
-        let place = Place::new();
         let options = ["--maxmemory", "4M", "--maxmemory-policy", "allkeys-lru"];
-        let server = Server::start(&place.db(), &options);
-        let mut client = server.client();
+        let (_server, mut client) = Server::with_client(&options);
         client.ask("SELECT 1");
         each(&mut client, 0..300, &format!("RPUSH big {}", value.repeat(10)));
         client.ask("SELECT 0");
@@ -214,8 +192,7 @@ fn the_parts_of_a_removed_key_cost_no_other_keys() {
 #[test]
 fn a_transaction_may_use_the_room_of_the_parts_that_it_removes() {
     let (place, value) = (four_shards(), "v".repeat(5000));
-    let server = Server::start(&place.db(), &["--maxmemory-policy", "allkeys-lru"]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&["--maxmemory-policy", "allkeys-lru"]);
     each(&mut client, 0..600, &format!("RPUSH big {value}"));
     let limit = number(&mut client, "used_memory_dataset") + 300_000;
     assert_eq!(client.ask(&format!("CONFIG SET maxmemory {limit}")), "OK");
@@ -240,10 +217,8 @@ fn keys_without_a_time_to_live_stop_at_the_limit() {
     let writes = ["SET kept#", "RPUSH kept", "EVAL return~redis.call('rpush','kept',ARGV[1]) 0"];
     for policy in policies().iter().filter(|policy| policy.starts_with("volatile")) {
         for write in writes {
-            let place = Place::new();
-            let server =
-                Server::start(&place.db(), &["--maxmemory", "1M", "--maxmemory-policy", policy]);
-            let mut client = server.client();
+            let (_server, mut client) =
+                Server::with_client(&["--maxmemory", "1M", "--maxmemory-policy", policy]);
             each(&mut client, 0..300, "SET brief# 1 EX 900");
             client.ask("SELECT 1");
             let answers = each(&mut client, 0..100, &format!("{write} {value}"));
@@ -256,9 +231,7 @@ fn keys_without_a_time_to_live_stop_at_the_limit() {
 
 #[test]
 fn memory_usage_follows_the_data_of_each_type() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for write in ["APPEND k ", "RPUSH k ", "HSET k # ", "SADD k #", "ZADD k 1 #", "XADD k * f "] {
         for (count, len) in [(4, 50_000), (40, 5000), (400, 500)] {
             assert_eq!(client.ask("FLUSHALL"), "OK");

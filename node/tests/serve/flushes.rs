@@ -1,10 +1,11 @@
 //! Transactions and scripts that flush a database and also write.
 
-use crate::clusters::{Stop, Trio};
+use crate::clusters::Trio;
 use crate::common::{Client, Place, Server, run};
 use crate::large_transactions::create_small;
 use crate::replicated::{await_answer, follow, lead};
 use crate::several_shards::four_shards;
+use slotcask_testing::wait::Stop;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -65,7 +66,7 @@ fn refill_beside(writer: &mut Client, others: &[(SocketAddr, &[(&str, &str)])]) 
 fn neither_leader_nor_follower_shows_the_flush_without_the_writes() {
     for place in [Place::new(), four_shards()] {
         let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-        let follower = follow(place.path("follower").to_str().unwrap(), &replicate);
+        let follower = follow(&place.at("follower"), &replicate);
         let mut writer = leader.client();
         assert_eq!(writer.ask(&fill(0)), "OK");
         await_answer(follower.address, "MGET a f", "['1' '1']");
@@ -87,19 +88,15 @@ fn no_member_shows_the_flush_without_the_writes() {
 #[test]
 fn only_the_writes_after_the_flush_remain() {
     for place in [Place::new(), four_shards()] {
-        let server = Server::start(&place.db(), &[]);
-        let mut client = server.client();
+        let (server, mut client) = place.serve(&[]);
         let long = format!("RPUSH long{}", format!(" {:0200}", 0).repeat(100));
-        for command in [FILL, "EXPIRE a 1000", "EXPIRE b 1000", &long, "COPY c other DB 1"] {
-            assert!(!client.ask(command).starts_with('-'), "{command}");
-        }
+        client.all_succeed(&[FILL, "EXPIRE a 1000", "EXPIRE b 1000", &long, "COPY c other DB 1"]);
         let commands =
             ["INCR c", "SET early 1", "FLUSHALL", "INCR a", "SET b 2 KEEPTTL", "RPUSH long x"];
         assert_eq!(transaction(&mut client, &commands), "[:2 OK OK :1 OK :1]");
         drop((client, server));
-        let server = Server::start(&place.db(), &[]);
-        let mut client = server.client();
-        for (command, expected) in [
+        let (server, mut client) = place.serve(&[]);
+        client.check(&[
             ("DBSIZE", ":3"),
             ("MGET a b c early", "['1' '2' nil nil]"),
             ("TTL a", ":-1"),
@@ -107,9 +104,7 @@ fn only_the_writes_after_the_flush_remain() {
             ("LRANGE long 0 -1", "['x']"),
             ("SELECT 1", "OK"),
             ("DBSIZE", ":0"),
-        ] {
-            assert_eq!(client.ask(command), expected, "{command}");
-        }
+        ]);
         drop((client, server));
         run(&["check", &place.db()], 0);
     }
@@ -119,8 +114,7 @@ fn only_the_writes_after_the_flush_remain() {
 fn deletes_beyond_a_batch_are_refused_and_a_flush_without_writes_is_not() {
     let place = Place::new();
     create_small(&place.db());
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     for group in 0..10 {
         let pairs = String::from_iter((0..200).map(|at| format!(" {group}-{at:0200} 1")));
         assert_eq!(client.ask(&format!("MSET{pairs}")), "OK");
@@ -149,7 +143,7 @@ fn deletes_that_nearly_fill_a_batch_send_no_events() {
 fn a_flush_of_the_leader_fails_no_read_of_a_follower() {
     let place = four_shards();
     let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    let follower = follow(place.path("follower").to_str().unwrap(), &replicate);
+    let follower = follow(&place.at("follower"), &replicate);
     let (mut writer, is_done) = (leader.client(), &AtomicBool::new(false));
     assert_eq!(writer.ask(FILL), "OK");
     await_answer(follower.address, "GET a", "'1'");

@@ -1,6 +1,6 @@
 //! A Redis or etcd server in the place of a leader is named, and so are the options of these servers.
 
-use crate::common::{Place, Server, run, serve, wait_for};
+use crate::common::{Place, Server, assert_fails, run, serve, wait_until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
 
@@ -36,26 +36,21 @@ fn etcd(request: &[u8]) -> Option<&'static [u8]> {
 
 #[test]
 fn replicaof_names_the_other_product_and_keeps_leading() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (other, expected) in [
         (imitate(redis), "is a Redis server"),
         (imitate(redis_with_password), "is a Redis server"),
         (imitate(etcd), "slotcask etcd import"),
     ] {
-        let answer = client.ask(&format!("REPLICAOF 127.0.0.1 {}", other.port()));
-        assert!(answer.starts_with("-ERR") && answer.contains(expected), "{answer}");
+        client.refuses(&format!("REPLICAOF 127.0.0.1 {}", other.port()), "-ERR", expected);
         assert_eq!(client.ask("SET a 1"), "OK");
     }
 }
 
 #[test]
 fn the_status_of_a_follower_names_the_other_product() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--leader-addr", &imitate(redis).to_string()]);
-    let mut client = server.client();
-    wait_for("the explanation", || client.ask("INFO").contains("is a Redis server").then_some(()));
+    let (server, mut client) = Server::with_client(&["--leader-addr", &imitate(redis).to_string()]);
+    wait_until("the explanation", || client.ask("INFO").contains("is a Redis server"));
     assert!(run(&["status", &server.address.to_string()], 0).contains("is a Redis server"));
 }
 
@@ -93,10 +88,7 @@ fn a_new_member_refuses_the_directory_of_another_product() {
         let dir = place.path(product);
         std::fs::create_dir(&dir).unwrap();
         std::fs::write(dir.join(file), "").unwrap();
-        let output = serve(dir.to_str().unwrap(), &options).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{error}");
-        assert!(error.contains("is not a store"), "{error}");
+        assert_fails(&mut serve(dir.to_str().unwrap(), &options), 2, &["is not a store"]);
         assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1);
     }
     // An existing member starts beside such a file.

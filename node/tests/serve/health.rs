@@ -3,7 +3,8 @@
 use crate::addresses::free_address;
 use crate::clusters::Trio;
 use crate::common::{
-    FOUND_AT_ONCE, Place, Server, json, leader_and_follower, run, serve, slotcask, wait_for,
+    FOUND_AT_ONCE, Place, Server, assert_has, json, leader_and_follower, run, serve, slotcask,
+    wait_for, wait_until,
 };
 use crate::pages::{get, pages_of};
 use serde_json::Value;
@@ -54,10 +55,7 @@ fn the_command_the_page_and_the_metric_agree() {
     }
     for (path, kind) in [("/", "html"), ("/page.css", "css"), ("/page.js", "javascript")] {
         let answer = get(&pages, path);
-        assert!(
-            answer.contains(&format!("content-type: text/{kind}"))
-                && answer.contains("default-src 'none'")
-        );
+        assert_has(&answer, &[&format!("content-type: text/{kind}"), "default-src 'none'"]);
     }
 }
 
@@ -74,20 +72,20 @@ fn only_an_answer_is_healthy() {
 #[test]
 fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
     let place = Place::new();
-    let (leader, follower, replicate) = leader_and_follower(&place.path(""));
+    let (leader, follower, replicate) = leader_and_follower(&place);
     let lose = |follower: Server| {
         let is_listed = || {
             await_verdict(&leader, "healthy")["servers"][1]["address"]
                 == follower.address.to_string()
         };
-        wait_for("the follower", || is_listed().then_some(()));
+        wait_until("the follower", is_listed);
         await_verdict(&follower, "healthy");
         drop(follower);
         await_verdict(&leader, "degraded unreachable");
     };
     lose(follower);
     // It returns at another address.
-    lose(crate::replicated::follow(place.path("second").to_str().unwrap(), &replicate));
+    lose(crate::replicated::follow(&place.at("second"), &replicate));
     run(&["health", &leader.address.to_string(), "--forget-lost"], 0);
 }
 
@@ -97,21 +95,21 @@ fn a_restarted_leader_misses_its_follower() {
     let replicate = crate::addresses::free_address().to_string();
     let lead = || Server::start(&place.db(), &["--replicate", &replicate]);
     let leader = lead();
-    let follower = crate::replicated::follow(place.path("copy").to_str().unwrap(), &replicate);
+    let follower = crate::replicated::follow(&place.at("copy"), &replicate);
     let roster = place.path("db").join("was-followed-by");
     let is_listed = || std::fs::read_to_string(&roster).is_ok_and(|text| !text.is_empty());
-    wait_for("the list of followers", || is_listed().then_some(()));
+    wait_until("the list of followers", is_listed);
     drop((leader, follower));
     let leader = lead();
     await_verdict(&leader, "degraded unreachable");
     run(&["health", &leader.address.to_string(), "--forget-lost"], 0);
-    wait_for("an empty list", || (!is_listed()).then_some(()));
+    wait_until("an empty list", || !is_listed());
 }
 
 #[test]
 fn a_new_leader_misses_the_follower_that_its_predecessor_has_lost() {
     let place = Place::new();
-    let (old, new, replicate) = leader_and_follower(&place.path(""));
+    let (old, new, replicate) = leader_and_follower(&place);
     let follow = |listen: &str, leader: &str| {
         Server::start(&place.db(), &["--listen", listen, "--leader-addr", leader])
     };
@@ -138,7 +136,7 @@ fn a_cluster_that_has_shrunk_is_degraded_until_its_list_agrees() {
     let address = trio.servers[0].address.to_string();
     for at in [2, 1] {
         let remove = || slotcask(&["cluster", "remove", &address, &trio.members[at]]).output();
-        wait_for("the removal", || remove().unwrap().status.success().then_some(()));
+        wait_until("the removal", || remove().unwrap().status.success());
         await_verdict(&trio.servers[0], "degraded too_few_voters");
     }
     let text = run(&["health", &address], 1);
@@ -157,24 +155,21 @@ fn a_group_without_a_majority_names_no_leader() {
     command.args(FOUND_AT_ONCE).arg("--cluster-secret-file").arg(trio.place.path("secret"));
     let (other, address) = (Server::of(&mut command), trio.servers[0].address.to_string());
     let add = || slotcask(&["group", "add", &address, &other.address.to_string()]).output();
-    wait_for("the second group", || add().unwrap().status.success().then_some(()));
+    wait_until("the second group", || add().unwrap().status.success());
     wait_for("its report", || {
         await_verdict(&trio.servers[0], "healthy")["groups"].get(1).map(drop)
     });
     trio.servers.truncate(1);
-    wait_for("the loss of the leader", || {
+    wait_until("the loss of the leader", || {
         let report = await_verdict(&trio.servers[0], "failing no_majority unreachable unreachable");
-        (report["groups"][0]["leaderless"] == true).then_some(())
+        report["groups"][0]["leaderless"] == true
     });
-    let text = run(&["health", &address], 1);
-    assert!(text.contains("  no leader  -  "), "{text}");
+    assert_has(&run(&["health", &address], 1), &["  no leader  -  "]);
 }
 
 #[test]
 fn a_pause_of_clients_is_a_problem() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = Server::with_client(&[]);
     for mode in ["WRITE", "ALL"] {
         assert_eq!(client.ask(&format!("CLIENT PAUSE 3600000 {mode}")), "OK");
         await_verdict(&server, "failing paused");
@@ -186,8 +181,7 @@ fn a_pause_of_clients_is_a_problem() {
 
 #[test]
 fn an_ended_authority_of_clients_is_a_problem_until_it_has_a_successor() {
-    let place = Place::new();
-    let files = crate::certificates::Files::new(&place);
+    let (place, files) = crate::certificates::Files::in_new_place();
     let mut ended = rcgen::CertificateParams::default();
     ended.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     ended.not_after = rcgen::date_time_ymd(2001, 1, 1);
@@ -223,8 +217,7 @@ fn each_member_reports_on_the_others() {
 
 #[test]
 fn unusable_files_and_an_ended_intermediate_certificate_are_problems() {
-    let place = Place::new();
-    let files = crate::certificates::Files::new(&place);
+    let (place, files) = crate::certificates::Files::in_new_place();
     let server = Server::start(&place.db(), &files.options());
     let good = std::fs::read_to_string(&files.certificate).unwrap();
     let ended = files.authority.sign_with(|it| it.not_after = rcgen::date_time_ymd(2001, 1, 1));

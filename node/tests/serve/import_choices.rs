@@ -1,7 +1,9 @@
 //! An import lists, skips and chooses keys, reads append-only files, and shares its target with other imports.
 
-use crate::common::{Client, Place, Server, encode, json, slotcask, wait_for};
-use crate::migration::{complaint, dump_with, following_with, path};
+use crate::common::{
+    Client, Place, Server, assert_has, encode, json, slotcask, stderr_of, wait_for, wait_until,
+};
+use crate::migration::{complaint, dump_with, following_with};
 use crate::replies::Redis;
 use std::time::Duration;
 
@@ -11,10 +13,6 @@ fn log(lines: &str) -> Vec<u8> {
         .split(',')
         .flat_map(|line| encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()))
         .collect()
-}
-
-fn ask(mut client: Client, lines: &str) -> String {
-    lines.split(',').map(|line| client.ask(line)).collect::<Vec<_>>().join(" ")
 }
 
 fn words<'a>(from: &'a str, to: &'a str, options: &'a str) -> Vec<&'a str> {
@@ -41,7 +39,7 @@ fn a_dry_run_lists_all_that_an_import_can_skip() {
     ];
     let file = dump_with(&place, "dump", &parts.concat());
     assert_eq!(server.client().ask("SET old 1"), "OK");
-    for to in [&to, &path(&place, "new")] {
+    for to in [&to, &place.at("new")] {
         let dry = json(&words(&file, to, "--dry-run --flush"), 1);
         assert_eq!(["keys", "unsupported", "functions"].map(|it| dry[it].clone()), [2, 4, 1]);
         assert_eq!(dry["sample"][0]["key"], "j\x1b\n");
@@ -60,10 +58,10 @@ fn a_dry_run_lists_all_that_an_import_can_skip() {
 
     let skipped = json(&words(&file, &to, "--flush --skip-unsupported --renumber 20=3"), 0);
     assert_eq!(skipped["sample"][3]["reason"], "it has no place: database 20 gets its number");
-    assert_eq!(ask(server.client(), "KEYS *,SELECT 3,KEYS *"), "['a'] OK ['c']");
+    assert_eq!(server.client().ask_list("KEYS *,SELECT 3,KEYS *"), "['a'] OK ['c']");
     let options = "--flush --match ? --match a* --skip arr --database 0,3 --renumber 0=3,3=0";
     assert_eq!(json(&words(&file, &to, options), 0)["excluded"], 4);
-    assert_eq!(ask(server.client(), "KEYS *,SELECT 3,KEYS *"), "['b'] OK ['a']");
+    assert_eq!(server.client().ask_list("KEYS *,SELECT 3,KEYS *"), "['b'] OK ['a']");
     assert!(complaint(&words(&file, &to, "--renumber 1=3,2=3"), 2).contains("repeats"));
 }
 
@@ -80,9 +78,9 @@ fn a_log_decides_which_keys_have_expired() {
     .concat();
     let write = |name, parts: &[&[u8]]| std::fs::write(place.path(name), parts.concat()).unwrap();
     let import = |from, code| {
-        let text = complaint(&words(&path(&place, from), &to, "--flush"), code);
+        let text = complaint(&words(&place.at(from), &to, "--flush"), code);
         assert_eq!(
-            ask(server.client(), "MGET k gone late,TTL k,PEXPIRETIME late"),
+            server.client().ask_list("MGET k gone late,TTL k,PEXPIRETIME late"),
             "['2' nil '2'] :-1 :4000000000000"
         );
         text
@@ -100,7 +98,7 @@ fn a_log_decides_which_keys_have_expired() {
         write("single.aof", &[start, &first, &log("SELECT 0"), &last]);
         import("single.aof", 0);
     }
-    assert!(complaint(&words(&path(&place, ""), &to, "--merge"), 2).contains("redis copy"));
+    assert!(complaint(&words(&place.at(""), &to, "--merge"), 2).contains("redis copy"));
     write("two", &[&last, b"\0", &last]);
     assert!(
         import("", 3).contains(&format!("two is damaged or truncated after byte {}", last.len()))
@@ -116,7 +114,7 @@ fn a_log_decides_which_keys_have_expired() {
 #[test]
 fn a_write_across_the_selection_is_exact_or_refused() {
     let (place, server, to) = target();
-    let file = path(&place, "log");
+    let file = place.at("log");
     let write = |lines: &str| {
         std::fs::write(
             &file,
@@ -129,7 +127,7 @@ fn a_write_across_the_selection_is_exact_or_refused() {
     );
     json(&words(&file, &to, "--skip x* --database 0,1 --renumber 1=2"), 0);
     assert_eq!(
-        ask(server.client(), "DBSIZE,LRANGE l 0 -1,SMEMBERS s,SELECT 2,KEYS *"),
+        server.client().ask_list("DBSIZE,LRANGE l 0 -1,SMEMBERS s,SELECT 2,KEYS *"),
         ":2 ['2' '3'] ['2'] OK ['b']"
     );
     for line in [
@@ -148,7 +146,7 @@ fn a_write_across_the_selection_is_exact_or_refused() {
             json(&words(&file, &to, "--flush --skip x* --skip-unsupported"), 0)["unsupported"],
             3
         );
-        assert_eq!(ask(server.client(), "EXISTS l a,GET b"), ":0 '7'", "{line}");
+        assert_eq!(server.client().ask_list("EXISTS l a,GET b"), ":0 '7'", "{line}");
     }
     write("FLUSHDB,SET a 1");
     for choice in ["--flush --match typo", "--flush --database 5"] {
@@ -170,16 +168,16 @@ fn fields_keep_or_lose_their_times() {
     let writes = log(
         "HPEXPIREAT h 4000000000000 FIELDS 1 a GT,HSETEX h KEEPTTL FIELDS 1 a 3,HSETEX h PXAT 9 FIELDS 1 c 4,RENAME h i",
     );
-    let file = path(&place, "log");
+    let file = place.at("log");
     std::fs::write(&file, [base, writes].concat()).unwrap();
     let drops = "--flush --drop-field-expiry";
     for options in ["--flush", drops] {
-        assert_eq!(json(&words(&path(&place, "dump"), &to, options), 0)["keys"], 0);
+        assert_eq!(json(&words(&place.at("dump"), &to, options), 0)["keys"], 0);
     }
     json(&words(&file, &to, "--flush"), 0);
     assert!(complaint(&words(&file, &to, drops), 2).contains("expired fields would return"));
     assert_eq!(
-        ask(server.client(), "HGET i a,HPEXPIRETIME i FIELDS 3 a b c"),
+        server.client().ask_list("HGET i a,HPEXPIRETIME i FIELDS 3 a b c"),
         "'3' [:4000000000000 :-2 :-2]"
     );
     let dump =
@@ -191,7 +189,7 @@ fn fields_keep_or_lose_their_times() {
 #[test]
 fn a_conditional_write_replaces_a_refused_key() {
     let (place, server, to) = target();
-    let file = path(&place, "log");
+    let file = place.at("log");
     for (line, expected) in [
         ("SET k b XX", "'bc'"),
         ("SET k XX xx GET PXAT 4000000000000", "'XXc'"),
@@ -214,7 +212,7 @@ fn a_conditional_write_replaces_a_refused_key() {
 fn a_dry_run_lists_a_write_whose_elements_exceed_a_row_together() {
     let place = Place::new();
     let (server, _follower) = crate::several_shards::beside_older_follower(&place.db());
-    let (file, to, half) = (path(&place, "log"), server.address.to_string(), "v".repeat(40_000));
+    let (file, to, half) = (place.at("log"), server.address.to_string(), "v".repeat(40_000));
     let lines = format!(
         "RPUSH l a{half} b{half},XADD x 1 a {half} b {half},ZADD z 1 a{half} 2 b{half},SADD s {half}"
     );
@@ -234,10 +232,8 @@ fn an_inexact_replay_and_a_newer_dump_get_warnings() {
     let dump = std::fs::File::open(place.file("dump.rdb", "REDIS")).unwrap();
     dump.set_modified(dump.metadata().unwrap().modified().unwrap() + Duration::from_secs(3))
         .unwrap();
-    let text = complaint(&words(&path(&place, ""), &to, "--flush"), 0);
-    for warning in ["dump.rdb is newer", "equal weights", "with ACKED", "equal distances"] {
-        assert!(text.contains(warning), "{warning}: {text}");
-    }
+    let text = complaint(&words(&place.at(""), &to, "--flush"), 0);
+    assert_has(&text, &["dump.rdb is newer", "equal weights", "with ACKED", "equal distances"]);
     assert_eq!(server.client().ask("ZSCORE z a"), "'16'");
 }
 
@@ -265,7 +261,7 @@ fn a_followed_replica_without_its_primary_gets_a_warning() {
 #[test]
 fn a_log_is_never_merged_and_ignores_its_neighbours() {
     let (place, _server, to) = target();
-    let [file, other] = ["a.aof", "b.aof"].map(|it| path(&place, it));
+    let [file, other] = ["a.aof", "b.aof"].map(|it| place.at(it));
     for name in [&file, &other] {
         std::fs::write(name, log("FLUSHALL,SET k 1")).unwrap();
     }
@@ -281,8 +277,7 @@ fn a_failed_load_of_a_base_leaves_the_original_times() {
         dump_with(&place, "log", b"\xfc\0\0\0\0\0\x04\0\0\x00\x01a\x011\xfe\x01\x00\x01b\x012");
     std::fs::write(&file, [std::fs::read(&file).unwrap(), log("INCR a")].concat()).unwrap();
     assert_eq!(server.client().ask("ACL SETUSER default -select +select|0"), "OK");
-    let output = slotcask(&["redis", "import", &file, &to]).output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stderr).contains("refused SELECT"), "{output:?}");
+    assert_has(&stderr_of(&mut slotcask(&["redis", "import", &file, &to])), &["refused SELECT"]);
     assert_eq!(server.client().ask("PEXPIRETIME a"), format!(":{}", 1_u64 << 42));
 }
 
@@ -290,22 +285,21 @@ fn a_failed_load_of_a_base_leaves_the_original_times() {
 fn imports_that_share_a_target_touch_only_their_own_keys() {
     let ((place, server, _), other) = (target(), Place::new());
     let Some((one, two)) = Redis::start(&place).zip(Redis::start(&other)) else { return };
-    ask(server.client(), "MSET kept 1 counter 7,SADD set x");
-    ask(Client::to(one.address), "SET early 1");
-    ask(Client::to(two.address), "SET second 2 PXAT 4000000000000");
+    server.client().ask_list("MSET kept 1 counter 7,SADD set x");
+    Client::to(one.address).ask_list("SET early 1");
+    Client::to(two.address).ask_list("SET second 2 PXAT 4000000000000");
     let imports = [&one, &two].map(|it| following_with(it, &server, "--merge"));
-    ask(
-        Client::to(one.address),
+    Client::to(one.address).ask_list(
         "MSET late 1 x 1,DEL x kept,FLUSHALL,INCR counter,SADD own y,SUNIONSTORE union own set",
     );
-    wait_for("the writes", || (server.client().ask("SMEMBERS union") == "['y']").then_some(()));
+    wait_until("the writes", || server.client().ask("SMEMBERS union") == "['y']");
     for (mut import, notices) in imports {
         assert_ne!(server.client().ask("PEXPIRETIME second"), ":4000000000000");
         import.signal("INT");
         assert!(import.ended().success(), "{:?}", notices.collect::<Vec<_>>());
     }
     assert_eq!(
-        ask(server.client(), "MGET early late kept counter,SCARD set,PEXPIRETIME second"),
+        server.client().ask_list("MGET early late kept counter,SCARD set,PEXPIRETIME second"),
         "[nil nil '1' '1'] :1 :4000000000000"
     );
     // The source comes back empty, and offers only a full resynchronization.
@@ -320,9 +314,7 @@ fn imports_that_share_a_target_touch_only_their_own_keys() {
 #[test]
 fn the_server_runs_the_writes_that_have_no_translation() {
     let (_place, server, _) = target();
-    ask(
-        server.client(),
-        "MSET a s b U c A,ZADD z 5 m 6 n,SADD s m,GEOADD g 13.36 38.11 a 15.08 37.5 b 15.9 39 c,XADD x 1 a b,XGROUP CREATE x g 0",
+    server.client().ask_list("MSET a s b U c A,ZADD z 5 m 6 n,SADD s m,GEOADD g 13.36 38.11 a 15.08 37.5 b 15.9 39 c,XADD x 1 a b,XGROUP CREATE x g 0",
     );
     for (lines, expected) in [
         ("BITOP ONE d a b c,GET d,BITOP ANDOR d a b c,GET d", ":1 '&' :1 'Q'"),
@@ -337,6 +329,6 @@ fn the_server_runs_the_writes_that_have_no_translation() {
             ":0 :1 ['1-0']",
         ),
     ] {
-        assert_eq!(ask(server.client(), lines), expected, "{lines}");
+        assert_eq!(server.client().ask_list(lines), expected, "{lines}");
     }
 }

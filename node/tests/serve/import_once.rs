@@ -1,8 +1,8 @@
 //! An import or export does its work once, where it was told, and fails with `--strict` if it has a doubt.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode, json, serve, slotcask, wait_for};
-use crate::migration::{complaint, dump_with, following_with, path};
+use crate::common::{Client, Place, Server, encode, json, serve, slotcask, wait_for, wait_until};
+use crate::migration::{complaint, dump_with, following_with};
 use crate::replicated::await_answer;
 use crate::replies::Redis;
 use std::time::{Duration, Instant};
@@ -33,8 +33,7 @@ fn a_second_import_is_refused_through_any_member() {
     }
     json(&words(&dump, &other, "--merge --strict"), 0);
     assert_eq!(source.ask("DECRBY balance 30"), ":70");
-    import.signal("TERM");
-    assert!(import.ended().success(), "{:?}", Vec::from_iter(notices));
+    assert!(import.terminate().success(), "{:?}", Vec::from_iter(notices));
     assert_eq!(trio.client(2).ask("MGET balance k"), "['70' 'v']");
 }
 
@@ -51,7 +50,7 @@ fn other_choices_run_side_by_side_and_a_killed_import_is_logged() {
     assert!(complaint(&words(&from, &to, "--merge --match b*"), 0).contains("each write twice"));
     assert!(!is_logged());
     drop(first);
-    wait_for("the warning", || is_logged().then_some(()));
+    wait_until("the warning", is_logged);
     json(&words(&from, &to, "--flush --strict"), 0);
 }
 
@@ -61,10 +60,10 @@ fn health_reports_an_unfinished_import_until_its_keys_are_replaced() {
     let Some(redis) = Redis::start(&place) else { return };
     assert_eq!(Client::to(redis.address).ask("SET session 1 EX 600"), "OK");
     let await_problem = |server: &Server, expected: bool| {
-        wait_for("the verdict", || {
+        wait_until("the verdict", || {
             let report = server.client().ask("SLOTCASK HEALTH");
             let is_measured = report.contains("\"keys\":1");
-            (is_measured && report.contains("\"code\":\"import\"") == expected).then_some(())
+            is_measured && report.contains("\"code\":\"import\"") == expected
         });
     };
     let from = redis.address.to_string();
@@ -105,8 +104,8 @@ fn a_cut_over_notices_a_client_that_still_writes() {
         import.signal("INT");
         // The client's pause is the input. An import that does not watch the source ends within it.
         let pause_end = Instant::now() + Duration::from_millis(200);
-        wait_for("the end of the import, or of the pause", || {
-            (import.child.try_wait().unwrap().is_some() || Instant::now() > pause_end).then_some(())
+        wait_until("the end of the import, or of the pause", || {
+            import.child.try_wait().unwrap().is_some() || Instant::now() > pause_end
         });
         source.ask("INCR count");
         let is_stalled = began.elapsed() > Duration::from_millis(700);
@@ -151,7 +150,7 @@ fn a_dry_run_fails_if_the_source_cannot_be_followed() {
 fn a_strict_import_fails_at_a_warning() {
     let place = Place::new();
     let server = Server::start(&place.db(), &[]);
-    let (file, to) = (path(&place, "log"), server.address.to_string());
+    let (file, to) = (place.at("log"), server.address.to_string());
     assert_eq!(server.client().ask("SET old 1"), "OK");
     let sort = "SORT l BY w* ALPHA STORE s";
     let inexact = encode(&Vec::from_iter(sort.split(' ').map(str::as_bytes)));
@@ -174,7 +173,7 @@ fn a_strict_import_fails_at_a_warning() {
 #[test]
 fn a_dash_is_a_stream_or_is_refused_and_an_address_is_no_directory() {
     let place = Place::new();
-    let server = Server::start(&path(&place, "served"), &[]);
+    let server = Server::start(&place.at("served"), &[]);
     let (here, at) = (place.path("here"), server.address.to_string());
     std::fs::create_dir(&here).unwrap();
     let output = |line: &str, code| {

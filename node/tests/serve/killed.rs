@@ -1,7 +1,10 @@
 //! Leader and follower are killed repeatedly under load. No acknowledged write is lost, and the follower catches up
 //! each time. For a long run, use `SLOTCASK_TEST_KILLS=10` and `SLOTCASK_TEST_ROWS=1000000`.
 
-use crate::common::{Client, PATIENCE, Server, encode, json, run, slotcask, times, wait_for};
+use crate::common::{
+    Client, PATIENCE, Place, Server, encode, json, run, slotcask, times, wait_until,
+};
+use slotcask_testing::wait::Stop;
 use std::fmt::Write;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -71,9 +74,8 @@ fn caught_up(address: SocketAddr) {
 
 #[test]
 fn either_is_killed_under_load() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (first, second) = (path("first"), path("second"));
+    let place = Place::new();
+    let (first, second) = (place.at("first"), place.at("second"));
     let start = ["--replicate", "127.0.0.1:0"];
     let mut leader = Server::start(&first, &start);
     let address = leader.address;
@@ -85,13 +87,6 @@ fn either_is_killed_under_load() {
     let acknowledged: Vec<AtomicU64> = (0..WRITERS).map(|_| AtomicU64::new(0)).collect();
     let all = || acknowledged.iter().map(|last| last.load(Ordering::Relaxed)).collect::<Vec<_>>();
     let stop = AtomicBool::new(false);
-    /// Stops the writers, also after a failed assertion.
-    struct Stop<'a>(&'a AtomicBool);
-    impl Drop for Stop<'_> {
-        fn drop(&mut self) {
-            self.0.store(true, Ordering::Relaxed);
-        }
-    }
     std::thread::scope(|scope| {
         let stopping = Stop(&stop);
         for (writer, acknowledged) in (0..).zip(&acknowledged) {
@@ -99,20 +94,17 @@ fn either_is_killed_under_load() {
             scope.spawn(move || write(address, writer, acknowledged, stop));
         }
         let more = |than: &[u64]| {
-            wait_for("writes of all", || {
-                let is_more = all().iter().zip(than).all(|(now, before)| *now > before + 50);
-                is_more.then_some(())
+            wait_until("writes of all", || {
+                all().iter().zip(than).all(|(now, before)| *now > before + 50)
             });
         };
         for round in 0..times("SLOTCASK_TEST_KILLS", 2) {
             more(&all());
             if round % 2 == 0 {
-                leader.child.kill().unwrap();
-                leader.ended();
+                leader.kill();
                 leader = again(&first, address, &lead);
             } else {
-                follower.child.kill().unwrap();
-                follower.ended();
+                follower.kill();
                 follower = again(&second, copy, &follow);
             }
             let before = all();
@@ -127,15 +119,14 @@ fn either_is_killed_under_load() {
 
 #[test]
 fn a_follower_gets_a_store_that_was_loaded() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     let count = times("SLOTCASK_TEST_ROWS", 20_000);
     let mut rows = String::new();
     (0..count).for_each(|row| writeln!(rows, "key-{row}\tvalue of {row}").unwrap());
-    std::fs::write(path("rows.tsv"), rows).unwrap();
-    run(&["load", &path("first"), "keys", &path("rows.tsv"), "--kind", "cask"], 0);
-    let (leader, replicate) = crate::replicated::lead(&path("first"), "127.0.0.1:0", &[]);
-    let follower = crate::replicated::follow(&path("second"), &replicate);
+    std::fs::write(place.at("rows.tsv"), rows).unwrap();
+    run(&["load", &place.at("first"), "keys", &place.at("rows.tsv"), "--kind", "cask"], 0);
+    let (leader, replicate) = crate::replicated::lead(&place.at("first"), "127.0.0.1:0", &[]);
+    let follower = crate::replicated::follow(&place.at("second"), &replicate);
     let size = format!(":{count}");
     crate::replicated::await_answer(follower.address, "DBSIZE", &size);
     assert_eq!(leader.client().ask("DBSIZE"), size);

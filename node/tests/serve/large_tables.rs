@@ -1,7 +1,7 @@
 //! A server replicates and archives the large tables of its store, and serves none of them.
 
 use crate::addresses::free_address;
-use crate::common::{PATIENCE, Place, Server, json, run, serve, slotcask};
+use crate::common::{PATIENCE, Place, Server, json, run, serve, slotcask, stop};
 use crate::pages::{get, pages_of};
 use crate::replicated::{await_answer, follow, lead};
 use slotcask::archive::{ArchiveOptions, Archiver};
@@ -24,11 +24,6 @@ pub fn refused(mut command: Command, words: &str) {
     assert!(output.status.code() == Some(2) && said.contains(words), "{said}");
 }
 
-fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.ended().success());
-}
-
 #[test]
 fn no_server_or_cluster_takes_a_large_table() {
     for (table, options) in [("keys", &[][..]), ("etcd.meta", &["--etcd", "127.0.0.1:0"])] {
@@ -37,8 +32,7 @@ fn no_server_or_cluster_takes_a_large_table() {
     }
     // As with a user's table of another kind, the server keeps to database 0.
     let place = with_large("keys.db1");
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     let replies = [client.ask("SELECT 1"), client.ask("SET a 1")];
     assert!(replies.iter().any(|it| it.starts_with('-') && it.contains("keys.db1")), "{replies:?}");
 

@@ -1,13 +1,14 @@
 //! Values with parts: builds, the sweeper, eviction, readers beside writers, and other servers. `random_commands` compares the
 //! answers with Redis.
 
-use crate::clusters::{Stop, Trio};
-use crate::common::{Client, Place, Server, leader_and_follower, run, wait_for};
+use crate::clusters::Trio;
+use crate::common::{Client, Place, Server, create_keys, leader_and_follower, run, wait_until};
 use crate::power_cuts::{Running, open};
 use crate::replicated::await_answer;
 use slotcask_io::{SimDisk, SimOptions};
 use slotcask_raft::cluster::Application;
 use slotcask_redis::{Backend, Evaluator};
+use slotcask_testing::wait::Stop;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::runtime::Runtime;
@@ -39,36 +40,32 @@ fn assert_filled(client: &mut Client, len: usize) {
 
 /// Bytes of all keys and parts.
 fn size(client: &mut Client) -> usize {
-    let info = client.ask("INFO memory");
-    info.lines()
-        .find_map(|line| line.strip_prefix("used_memory_dataset:"))
-        .unwrap()
-        .parse()
-        .unwrap()
+    client.field("INFO memory", "used_memory_dataset")
 }
 
 fn await_size_below(client: &mut Client, max: usize) {
-    wait_for("the sweep", || (size(client) < max).then_some(()));
+    wait_until("the sweep", || size(client) < max);
 }
 
 /// A server whose transactions have at most 256 KiB.
 fn with_small_log(place: &Place) -> Server {
-    run(&["create", &place.db(), "--log-size", "2M", "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&place.db(), &["--log-size", "2M"]);
     Server::start(&place.db(), &[])
 }
 
 #[test]
 fn the_parts_of_a_key_go_however_the_key_goes() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     fill(&mut client, 2000);
     assert!(size(&mut client) > 150_000);
-    for command in
-        ["DEL h", "SET s text", "PEXPIRE z 1", "RENAME l moved", "MOVE moved 5", "RENAME s t"]
-    {
-        assert!(!client.ask(command).starts_with('-'), "{command}");
-    }
+    client.all_succeed(&[
+        "DEL h",
+        "SET s text",
+        "PEXPIRE z 1",
+        "RENAME l moved",
+        "MOVE moved 5",
+        "RENAME s t",
+    ]);
     await_size_below(&mut client, 30_000);
     client.ask("SELECT 5");
     assert_eq!(client.ask("LRANGE moved 0 -1"), format!("[{}]", words("'i#'", 0..2000)));
@@ -79,13 +76,11 @@ fn the_parts_of_a_key_go_however_the_key_goes() {
 #[test]
 fn values_survive_a_kill_and_a_sweep_goes_on_after_it() {
     let place = Place::new();
-    let mut server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (mut server, mut client) = place.serve(&[]);
     fill(&mut client, 2000);
     let filled = size(&mut client);
     assert_eq!([client.ask("COPY z gone"), client.ask("SET gone text")], [":1", "OK"]);
-    server.child.kill().unwrap();
-    server.ended();
+    server.kill();
     let server = Server::start(&place.db(), &[]);
     await_size_below(&mut server.client(), filled + 100);
     assert_filled(&mut server.client(), 2000);
@@ -113,9 +108,7 @@ fn commands_and_transactions_write_more_than_a_transaction_holds() {
 
 #[test]
 fn set_takes_a_string_beyond_one_value() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for end in ["0 EX 1000", "1 KEEPTTL"] {
         assert_eq!(client.ask(&format!("SET k {}{end}", "x".repeat(16 << 20))), "OK");
     }
@@ -127,16 +120,12 @@ fn a_small_change_of_a_large_value_logs_little() {
     let place = Place::new();
     // The count below would include the growth of further logs.
     run(&["create", &place.db(), "--shards", "1"], 0);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = place.serve(&[]);
     fill(&mut client, 10_000);
     assert_eq!(client.ask(&format!("SET whole {}", "x".repeat(1 << 20))), "OK");
     assert_eq!(client.ask("EXPIRE whole 1000"), ":1");
     assert_eq!(client.ask("SETBIT bits 4294967295 1"), ":0");
-    let logged = || {
-        let io = std::fs::read_to_string(format!("/proc/{}/io", server.child.id())).unwrap();
-        io.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse::<usize>().unwrap()
-    };
+    let logged = || server.figure("io", "wchar");
     let changes = "APPEND t x,SETRANGE t 9 y,EXPIRE whole 999,SETBIT bits 7 1,EXPIRE z 999,RENAME z y,ZADD y 5 m,HDEL h f000007,LSET l 5000 x";
     let before = logged();
     changes
@@ -151,8 +140,7 @@ fn a_small_change_of_a_large_value_logs_little() {
 
 #[test]
 fn readers_see_whole_commands_beside_writers() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--threads", "4"]);
+    let server = Server::fresh(&["--threads", "4"]);
     fill(&mut server.client(), 600);
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -175,7 +163,7 @@ fn readers_see_whole_commands_beside_writers() {
             });
         }
         let (mut client, _stop) = (server.client(), Stop(&is_over));
-        wait_for("the first write", || client.ask("HGET h f000000").contains('-').then_some(()));
+        wait_until("the first write", || client.ask("HGET h f000000").contains('-'));
         for question in ["HVALS h", "EVAL_RO return~redis.call('hvals','h') 0"].repeat(50) {
             let values = client.ask(question);
             let values: Vec<_> = values.trim_matches(['[', ']']).split(' ').collect();
@@ -187,10 +175,8 @@ fn readers_see_whole_commands_beside_writers() {
 
 #[test]
 fn eviction_covers_all_databases_and_frees_parts() {
-    let place = Place::new();
-    let server =
-        Server::start(&place.db(), &["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
-    let mut client = server.client();
+    let (_server, mut client) =
+        Server::with_client(&["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
     for key in 0..60 {
         client.ask(&format!("SELECT {}", key % 2));
         assert_eq!(client.ask(&format!("RPUSH l{key} {}", words("item#", 0..1500))), ":1500");
@@ -203,20 +189,16 @@ fn eviction_covers_all_databases_and_frees_parts() {
 
 #[test]
 fn a_lone_list_does_not_outgrow_maxmemory() {
-    let place = Place::new();
-    let server =
-        Server::start(&place.db(), &["--maxmemory", "200K", "--maxmemory-policy", "volatile-lru"]);
+    let server = Server::fresh(&["--maxmemory", "200K", "--maxmemory-policy", "volatile-lru"]);
     let (mut client, mut subscriber) = (server.client(), server.client());
     let push = format!("RPUSH queue {}", "x".repeat(9000));
     // The list has no time to live, although its table has counted one. Only the other database has a key to evict.
-    for command in ["SET gone 1 EX 999", "DEL gone", "SET other 1 EX 999", "MOVE other 1"] {
-        assert!(!client.ask(command).starts_with('-'), "{command}");
-    }
+    client.all_succeed(&["SET gone 1 EX 999", "DEL gone", "SET other 1 EX 999", "MOVE other 1"]);
     let mut accepted = (0..30).filter(|_| !client.ask(&push).starts_with("-OOM")).count();
-    wait_for("a refusal", || {
+    wait_until("a refusal", || {
         let is_refused = client.ask("RPUSH queue x").starts_with("-OOM");
         accepted += usize::from(!is_refused);
-        is_refused.then_some(())
+        is_refused
     });
     assert!(!client.ask("INFO keyspace").contains("db1"));
     subscriber.ask("SUBSCRIBE __keyevent@0__:evicted");
@@ -229,9 +211,7 @@ fn a_lone_list_does_not_outgrow_maxmemory() {
 
 #[test]
 fn an_idle_database_yields_to_a_growing_one() {
-    let place = Place::new();
-    let server =
-        Server::start(&place.db(), &["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
+    let server = Server::fresh(&["--maxmemory", "400K", "--maxmemory-policy", "allkeys-lru"]);
     let (mut idle, mut busy) = (server.client(), server.client());
     let fill = |client: &mut Client, keys: std::ops::Range<usize>| {
         let pairs: Vec<_> = keys.map(|key| format!("{key} {}", "v".repeat(900))).collect();
@@ -242,18 +222,16 @@ fn an_idle_database_yields_to_a_growing_one() {
     fill(&mut idle, 0..300);
     let len = |client: &mut Client| client.ask("DBSIZE")[1..].parse::<usize>().unwrap();
     let mut next = 100;
-    wait_for("the idle database to shrink", || {
+    wait_until("the idle database to shrink", || {
         next += 1;
         fill(&mut busy, next..next + 1);
-        (len(&mut idle) < 230).then_some(())
+        len(&mut idle) < 230
     });
 }
 
 #[test]
 fn eviction_keeps_its_share_of_more_keys_than_one_look_covers() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1m"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--script-time", "1m"]);
     for first in [0, 8000, 16_000] {
         let script =
             format!("for~i={first},{first}+7999~do~redis.call('rpush',i,('x'):rep(2100))~end");
@@ -272,7 +250,7 @@ fn eviction_keeps_its_share_of_more_keys_than_one_look_covers() {
 #[test]
 fn a_read_of_one_key_never_sees_the_middle_of_a_script() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let script = "EVAL for~i=1,200~do~redis.call('set','a',i)~end~redis.call('set','a',1) 0";
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -314,7 +292,7 @@ fn a_leader_runs_a_build_only_for_the_first_request() {
 #[test]
 fn a_follower_has_the_values_and_the_sweeps() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let mut client = leader.client();
     client.ask("SELECT 3");
     fill(&mut client, 2000);
@@ -352,9 +330,8 @@ fn a_cluster_builds_and_sweeps_also_under_a_new_leader() {
 #[test]
 fn a_collection_on_several_shards_grows_beyond_one_value() {
     let place = Place::new();
-    run(&["create", &place.db(), "--shards", "4", "--table", "keys", "--kind", "cask"], 0);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    create_keys(&place.db(), &["--shards", "4"]);
+    let (_server, mut client) = place.serve(&[]);
     fill(&mut client, 2000);
     for command in ["HSET h field", "SADD s", "ZADD z inf", "RPUSH l"] {
         let answer = client.ask(&format!("{command} {}", "x".repeat(60_000)));

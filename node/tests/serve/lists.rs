@@ -1,7 +1,7 @@
 //! Lists: their type, and clients that wait for items. `random_commands` compares the answers with Redis.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, run, slotcask, wait_for};
+use crate::common::{Client, Place, Server, refusal, run, slotcask, wait_until};
 
 /// Sends a blocking pop, and returns when the server has run the commands before it.
 fn begin_pop(client: &mut Client, command: &str) {
@@ -12,16 +12,16 @@ fn begin_pop(client: &mut Client, command: &str) {
 #[test]
 fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
     let place = Place::new();
-    let mut server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
-    for command in ["SET text a", "RPUSH old b c", "EXPIRE old 1000", "LPUSH old a", "RENAME old l"]
-    {
-        client.ask(command);
-    }
-    server.child.kill().unwrap();
-    server.ended();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (mut server, mut client) = place.serve(&[]);
+    client.ask_each(&[
+        "SET text a",
+        "RPUSH old b c",
+        "EXPIRE old 1000",
+        "LPUSH old a",
+        "RENAME old l",
+    ]);
+    server.kill();
+    let (_server, mut client) = place.serve(&[]);
     assert_eq!(client.ask("LRANGE l 0 -1"), "['a' 'b' 'c']");
     assert_eq!(client.ask("PERSIST l"), ":1");
     assert_eq!(client.ask("MGET l text"), "[nil 'a']");
@@ -33,9 +33,7 @@ fn a_list_keeps_its_type_and_expiry_time_after_a_kill() {
 
 #[test]
 fn notifications_name_the_command_that_changed_a_list() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let (mut subscriber, mut client) = (server.client(), server.client());
+    let (_server, [mut subscriber, mut client]) = Server::with_clients(&[]);
     client.ask("CONFIG SET notify-keyspace-events Klg");
     subscriber.ask("SUBSCRIBE __keyspace@0__:l");
     for (command, name) in [("RPUSH l a b", "rpush"), ("EXPIRE l 99", "expire"), ("LPOP l", "lpop")]
@@ -50,25 +48,21 @@ fn notifications_name_the_command_that_changed_a_list() {
 
 #[test]
 fn waiters_get_items_in_the_order_of_their_arrival() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let (mut first, mut second, mut pusher) = (server.client(), server.client(), server.client());
+    let (server, [mut first, mut second, mut pusher]) = Server::with_clients(&[]);
     let mut gone = server.client();
     begin_pop(&mut gone, "BLPOP l 0");
     begin_pop(&mut first, "BLPOP other l 0");
     begin_pop(&mut second, "BLPOP l 0\r\nLLEN l");
     drop(gone);
-    wait_for("a closed connection", || {
-        pusher.ask("INFO clients").contains("connected_clients:3").then_some(())
+    wait_until("a closed connection", || {
+        pusher.ask("INFO clients").contains("connected_clients:3")
     });
     assert_eq!(pusher.ask("RPUSH l a b c"), ":3");
     let items = [first.receive().unwrap(), second.receive().unwrap()];
     assert_eq!(items, ["['l' 'a']", "['l' 'b']"]);
     assert_eq!(second.receive().unwrap(), ":1");
     assert_eq!(first.ask("BRPOP none 0.01"), "nil");
-    for command in ["MULTI", "BLPOP none 0"] {
-        first.ask(command);
-    }
+    first.ask_each(&["MULTI", "BLPOP none 0"]);
     assert_eq!(first.ask("EXEC"), "[nil]");
 }
 
@@ -88,8 +82,7 @@ fn an_import_into_a_cluster_keeps_lists() {
     let (place, trio) = (Place::new(), Trio::steady());
     let mut server = Server::start(&place.db(), &[]);
     assert_eq!(server.client().ask("RPUSH l a b"), ":2");
-    server.signal("TERM");
-    server.ended();
+    server.terminate();
     run(&["cluster", "import", &trio.servers[0].address.to_string(), &place.db(), "keys"], 0);
     assert_eq!(trio.client(1).ask("LRANGE l 0 -1"), "['a' 'b']");
 }
@@ -101,8 +94,7 @@ fn an_import_into_a_cluster_warns_of_the_users_that_it_leaves() {
     for (line, warnings) in [("SET k v", 0), ("ACL SETUSER default >password", 1)] {
         let mut server = Server::start(&place.db(), &[]);
         assert_eq!(server.client().ask(line), "OK");
-        server.signal("TERM");
-        server.ended();
+        server.terminate();
         let import = ["--json", "cluster", "import", &address, &place.db(), "keys"];
         let output = slotcask(&import).output().unwrap();
         assert!(output.status.success());
@@ -126,12 +118,10 @@ fn an_import_into_a_cluster_writes_nothing_if_it_cannot_take_all_keys() {
         let mut server = Server::start(&place.db(), &["--script-time", "10m"]);
         assert_eq!(server.client().ask(&format!("EVAL {strings} 0")), "nil");
         assert!(!server.client().ask(last).starts_with('-'));
-        server.signal("TERM");
-        server.ended();
-        let output =
-            slotcask(&["cluster", "import", &address, &place.db(), "keys"]).output().unwrap();
-        let error = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(2) && error.contains(reason), "{error}");
+        server.terminate();
+        let error =
+            refusal(&mut slotcask(&["cluster", "import", &address, &place.db(), "keys"]), 2);
+        assert!(error.contains(reason), "{error}");
         assert_eq!(trio.client(1).ask("DBSIZE"), ":0");
     }
 }
@@ -150,8 +140,7 @@ fn a_blocking_pop_continues_under_a_new_leader() {
 
 #[test]
 fn pushes_of_a_script_do_not_count_as_messages() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "10m"]);
+    let server = Server::fresh(&["--script-time", "10m"]);
     let script = "for~i=1,3000~do~redis.call('lpush',KEYS[1],'x')~redis.call('ltrim',KEYS[1],0,0)~end~return~1";
     assert_eq!(server.client().ask(&format!("EVAL {script} 1 {}", "k".repeat(30_000))), ":1");
 }

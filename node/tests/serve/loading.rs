@@ -2,8 +2,8 @@
 //! opening waits.
 
 use crate::addresses::free_address;
-use crate::common::{Client, Place, Server, encode, slotcask, wait_for};
-use crate::replicated::lead;
+use crate::common::{Client, Place, Server, encode, slotcask, wait_for, wait_until};
+use crate::replicated::lead_with_a;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Child;
 
@@ -43,7 +43,7 @@ fn clients_are_told_to_come_back_and_orders_are_taken() {
     let _holder = Server::start(&place.db(), &[]);
     let mut server = Opening::start(&place.db(), &["--secret-file", &secret]);
     let mut client = Client::to(server.address);
-    for (command, answer) in [
+    client.check_starts(&[
         ("PING", "-NOAUTH "),
         ("HELLO 3", "-NOAUTH "),
         ("HELLO 2 AUTH default wrong", "-WRONGPASS "),
@@ -66,10 +66,7 @@ fn clients_are_told_to_come_back_and_orders_are_taken() {
         ("REPLICAOF NO ONE", "OK"),
         ("SHUTDOWN SAVE NOSAVE", "-ERR syntax error"),
         ("SHUTDOWN ABORT", "-ERR No shutdown in progress."),
-    ] {
-        let found = client.ask(command);
-        assert!(found.starts_with(answer), "{command}: {found}");
-    }
+    ]);
     client.send("SHUTDOWN");
     assert!(server.ended().success());
 }
@@ -86,22 +83,18 @@ fn a_signal_ends_the_server_and_the_store_opens_afterwards() {
     let server = Opening::start(&place.db(), &[]);
     assert!(Client::to(server.address).ask("GET a").starts_with("-LOADING "));
     drop(holder);
-    wait_for("the store", || {
-        (Client::to(server.address).ask_or_end("GET a") == "'1'").then_some(())
-    });
+    wait_until("the store", || Client::to(server.address).ask_or_end("GET a") == "'1'");
 }
 
 #[test]
 fn a_follower_without_a_copy_takes_orders() {
-    let place = Place::new();
-    let mut server = Server::start(&place.db(), &["--leader-addr", "127.0.0.1:1"]);
-    let mut client = server.client();
+    let (mut server, mut client) = Server::with_client(&["--leader-addr", "127.0.0.1:1"]);
     assert!(client.ask("PING").starts_with("-LOADING "));
     assert!(client.ask("REPLICAOF NO ONE").starts_with("-ERR "));
     assert_eq!(client.ask("REPLICAOF 127.0.0.1 2"), "OK");
-    wait_for("the other leader", || {
+    wait_until("the other leader", || {
         let role = Client::to(server.address).ask_or_end("ROLE");
-        role.starts_with("['slave' '127.0.0.1' :2 ").then_some(())
+        role.starts_with("['slave' '127.0.0.1' :2 ")
     });
     server.client().send("SHUTDOWN");
     assert!(server.ended().success());
@@ -110,10 +103,10 @@ fn a_follower_without_a_copy_takes_orders() {
 /// Repeats `GET` on one connection until the server returns the key.
 #[track_caller]
 fn ask_until_served(client: &mut Client, key: &str) {
-    wait_for("the store", || {
+    wait_until("the store", || {
         let answer = client.ask(&format!("GET {key}"));
         assert!(answer == "'1'" || answer.starts_with("-LOADING "), "{answer}");
-        (answer == "'1'").then_some(())
+        answer == "'1'"
     });
 }
 
@@ -152,12 +145,11 @@ fn a_connection_stays_when_the_store_has_been_opened() {
 #[test]
 fn a_connection_stays_when_a_follower_gets_its_copy() {
     let place = Place::new();
-    let copy = place.path("copy").to_str().unwrap().to_owned();
+    let copy = place.at("copy");
     let follower = Server::start(&copy, &["--leader-addr", "127.0.0.1:1"]);
     let mut client = follower.client();
     assert!(client.ask("GET a").starts_with("-LOADING "));
-    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (_leader, replicate) = lead_with_a(&place.db());
     // The server switches to another leader, and then serves the copy that it receives.
     let (host, port) = replicate.split_once(':').unwrap();
     assert_eq!(follower.client().ask(&format!("REPLICAOF {host} {port}")), "OK");
@@ -185,9 +177,7 @@ fn a_muted_client_gets_no_answers_without_a_store() {
     client.send("CLIENT REPLY SKIP");
     client.send("SET a 1");
     assert_eq!(client.ask("ECHO first"), "'first'");
-    for command in ["CLIENT REPLY OFF", "ECHO muted", "SET a 1"] {
-        client.send(command);
-    }
+    client.send_each(&["CLIENT REPLY OFF", "ECHO muted", "SET a 1"]);
     assert!(client.ask("CLIENT REPLY ON").starts_with("-LOADING "));
     assert_eq!(client.ask("ECHO last"), "'last'");
 }

@@ -1,7 +1,7 @@
 //! Log lines of a server: the first has its version and addresses, and the last has the reason why it stopped.
 
-use crate::common::{Place, Server, json, run, serve, wait_for};
-use crate::replicated::{await_answer, lead};
+use crate::common::{Place, Server, assert_begins, json, run, serve, stderr_of, wait_until};
+use crate::replicated::{await_answer, lead_with_a};
 use serde_json::Value;
 use slotcask::archive::Time;
 use std::io::Read;
@@ -74,8 +74,7 @@ fn each_line_of_a_json_log_is_an_object() {
 
     // The log also has the error that ends a server. Line breaks in paths are escaped.
     let dir = place.file("a file\nwith a line end", "");
-    let output = serve(&dir, &["--log-format", "json"]).env("RUST_LOG", "off").output().unwrap();
-    let log = String::from_utf8(output.stderr).unwrap();
+    let log = stderr_of(serve(&dir, &["--log-format", "json"]).env("RUST_LOG", "off"));
     let line: Value = serde_json::from_str(&log).unwrap_or_else(|error| panic!("{error}: {log}"));
     assert_eq!(line["level"], "ERROR", "{log}");
     assert!(line["message"].as_str().is_some_and(|text| text.contains("a file")), "{log}");
@@ -85,8 +84,7 @@ fn each_line_of_a_json_log_is_an_object() {
 #[test]
 fn a_first_copy_is_logged() {
     let (first, second) = (Place::new(), Place::new());
-    let (leader, replicate) = lead(&first.db(), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (_leader, replicate) = lead_with_a(&first.db());
     let log = log_of(&second, &["--leader-addr", &replicate], |follower| {
         await_answer(follower.address, "GET a", "'1'");
         follower.signal("TERM");
@@ -107,11 +105,10 @@ fn a_full_disk_of_a_leader_is_in_its_log_and_its_status() {
         Server::of(command.env_remove("RUST_LOG").stderr(std::fs::File::create(&log).unwrap()));
     let (mut client, address) = (server.client(), server.address.to_string());
     let write = format!("SET a {}", "x".repeat(3 << 20));
-    wait_for("the log and the status to name the disk", || {
-        let refused = client.ask(&write);
-        assert!(refused.starts_with("-MISCONF "), "{refused}");
+    wait_until("the log and the status to name the disk", || {
+        assert_begins(&client.ask(&write), "-MISCONF ");
         let is_logged = std::fs::read_to_string(&log).unwrap().contains("WARN the disk is full");
-        (is_logged && json(&["status", &address], 0)["disk_full"] == true).then_some(())
+        is_logged && json(&["status", &address], 0)["disk_full"] == true
     });
     assert!(run(&["status", &address], 0).starts_with("leader: the disk is full"));
 }

@@ -1,17 +1,15 @@
 //! Published messages: their receivers, their order, and the handling of subscribers that do not read.
 
-use crate::common::{Client, Place, Server, encode, wait_for};
+use crate::common::{Client, Server, encode, wait_until};
 
 #[test]
 fn messages_reach_channels_patterns_and_shard_channels() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let (mut publisher, mut one, mut all) = (server.client(), server.client(), server.client());
+    let (_server, [mut publisher, mut one, mut all]) = Server::with_clients(&[]);
     assert_eq!(one.ask("SUBSCRIBE news"), "['subscribe' 'news' :1]");
     assert_eq!(one.ask("SSUBSCRIBE news"), "['ssubscribe' 'news' :1]");
     assert_eq!(all.ask("PSUBSCRIBE n*"), "['psubscribe' 'n*' :1]");
     assert_eq!(all.ask("SUBSCRIBE news"), "['subscribe' 'news' :2]");
-    for (command, answer) in [
+    publisher.check(&[
         ("PUBLISH news first", ":3"),
         ("SPUBLISH news second", ":1"),
         ("PUBLISH other nothing", ":0"),
@@ -23,9 +21,7 @@ fn messages_reach_channels_patterns_and_shard_channels() {
         ("PUBSUB SHARDNUMSUB news", "['news' :1]"),
         ("PUBSUB NUMPAT", ":1"),
         ("PUBLISH news", "-ERR wrong number of arguments for 'publish' command"),
-    ] {
-        assert_eq!(publisher.ask(command), answer, "{command}");
-    }
+    ]);
     let expect = |client: &mut Client, messages: &[&str]| {
         messages.iter().for_each(|message| assert_eq!(client.text(), *message));
     };
@@ -45,16 +41,14 @@ fn messages_reach_channels_patterns_and_shard_channels() {
     assert_eq!(one.ask("SUNSUBSCRIBE"), "['sunsubscribe' 'news' :0]");
     assert_eq!(one.ask("PUBLISH news x"), ":2");
     drop(all);
-    wait_for("the end of the subscriptions", || {
-        (one.ask("PUBSUB CHANNELS") == "[]" && one.ask("PUBSUB NUMPAT") == ":0").then_some(())
+    wait_until("the end of the subscriptions", || {
+        one.ask("PUBSUB CHANNELS") == "[]" && one.ask("PUBSUB NUMPAT") == ":0"
     });
 }
 
 #[test]
 fn a_client_of_version_3_subscribes_publishes_and_runs_commands() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert!(client.ask("HELLO 3").starts_with('{'));
     assert_eq!(client.ask("SUBSCRIBE a"), ">['subscribe' 'a' :1]");
     assert_eq!(client.ask("SET k v"), "OK");
@@ -65,9 +59,7 @@ fn a_client_of_version_3_subscribes_publishes_and_runs_commands() {
 
 #[test]
 fn messages_before_the_end_of_a_subscription_arrive() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     client.ask("HELLO 3");
     let commands = [&b"SUBSCRIBE"[..], b"PUBLISH", b"UNSUBSCRIBE"];
     let words = [&[commands[0], b"a"][..], &[commands[1], b"a", b"x"], &[commands[2], b"a"]];
@@ -81,8 +73,7 @@ fn messages_before_the_end_of_a_subscription_arrive() {
 /// With concurrent publishers, each message arrives once, and each publisher's messages arrive in order.
 #[test]
 fn messages_of_a_publisher_keep_their_order() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     const PUBLISHERS: usize = 4;
     const EACH: usize = 5000;
     let mut subscribers: Vec<Client> = (0..3).map(|_| server.client()).collect();
@@ -119,16 +110,14 @@ fn messages_of_a_publisher_keep_their_order() {
 
 #[test]
 fn a_subscriber_that_does_not_read_is_disconnected_and_others_are_not() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let (mut slow, mut quick, mut publisher) = (server.client(), server.client(), server.client());
+    let (_server, [mut slow, mut quick, mut publisher]) = Server::with_clients(&[]);
     slow.ask("SUBSCRIBE c");
     quick.ask("SUBSCRIBE c");
     let message = encode(&[b"PUBLISH", b"c", &vec![b'x'; 1 << 20]]);
-    wait_for("the server to disconnect the slow subscriber", || {
+    wait_until("the server to disconnect the slow subscriber", || {
         publisher.raw(&message);
         assert!(quick.text().len() > 1 << 20);
-        (publisher.text() == ":1").then_some(())
+        publisher.text() == ":1"
     });
     while slow.receive().is_some() {}
     assert_eq!(quick.ask("PING"), "['pong' '']");

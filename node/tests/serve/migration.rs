@@ -1,7 +1,9 @@
 //! Keys move from the machine's Redis to slotcask and back, and bad dumps leave nothing behind.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_for};
+use crate::common::{
+    Client, Place, Server, assert_has, encode, json, refusal, run, slotcask, wait_until,
+};
 use crate::replies::Redis;
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
@@ -68,16 +70,10 @@ fn filled(place: &Place) -> Option<Redis> {
     Some(redis)
 }
 
-pub fn path(place: &Place, name: &str) -> String {
-    place.path(name).to_str().unwrap().to_owned()
-}
-
 /// Runs the binary, asserts its exit code, and returns standard error.
 #[track_caller]
 pub fn complaint(arguments: &[&str], code: i32) -> String {
-    let output = slotcask(arguments).output().unwrap();
-    let text = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(code), "{text}");
+    let text = refusal(&mut slotcask(arguments), code);
     text
 }
 
@@ -98,7 +94,7 @@ pub fn following_with(
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut notices = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
     let output = BufReader::new(child.stdout.take().unwrap());
-    let import = Server { child, address: server.address, output };
+    let import = Server { child, address: server.address, output, place: None };
     assert!(notices.any(|line| line.contains("caught up")));
     (import, notices)
 }
@@ -111,19 +107,17 @@ fn a_dump_goes_into_a_directory_and_back_to_redis() {
     let Some(redis) = filled(&place) else { return };
     let expected = eval(redis.address, DESCRIBE);
     assert_eq!(Client::to(redis.address).ask("SAVE"), "OK");
-    let imported = json(&["redis", "import", &path(&place, "redis/dump.rdb"), &place.db()], 0);
+    let imported = json(&["redis", "import", &place.at("redis/dump.rdb"), &place.db()], 0);
     assert_eq!(imported["keys"], 17);
     std::fs::create_dir(other.path("redis")).unwrap();
-    let dump = path(&other, "redis/dump.rdb");
+    let dump = other.at("redis/dump.rdb");
     assert_eq!(
         json(&["redis", "export", &place.db(), &dump, "--rdb-version", "10"], 0)["keys"],
         17
     );
     assert!(complaint(&["redis", "export", &place.db(), &dump], 2).contains("not overwritten"));
     let second = Redis::start(&other).unwrap();
-    wait_for("the dump to load", || {
-        (Client::to(second.address).ask("PING") == "PONG").then_some(())
-    });
+    wait_until("the dump to load", || Client::to(second.address).ask("PING") == "PONG");
     assert_eq!(eval(second.address, DESCRIBE), expected);
 }
 
@@ -149,7 +143,7 @@ fn a_server_without_psync_goes_through_a_cluster_and_its_export() {
     ];
     assert!(complaint(&[&import[..], &["--follow"]].concat(), 2).contains("refused PSYNC"));
     assert!(complaint(&import, 0).contains("one by one"));
-    let (dump, server) = (path(&place, "out.rdb"), Server::start(&place.db(), &PATIENT));
+    let (dump, server) = (place.at("out.rdb"), Server::start(&place.db(), &PATIENT));
     run(&["redis", "export", &member, &dump], 0);
     run(&["redis", "import", &dump, &server.address.to_string()], 0);
     assert_eq!(eval(server.address, DESCRIBE), eval(redis.address, DESCRIBE));
@@ -175,8 +169,7 @@ fn following_survives_a_broken_connection_and_postpones_expiry() {
     // Redis 7.0 does not replicate a group's count of read entries, so only the lag can be compared.
     for mut client in [source, server.client()] {
         assert_eq!(client.ask("SELECT 0"), "OK");
-        let groups = client.ask("XINFO GROUPS stream3");
-        assert!(groups.contains("'lag' :0] ['name' 'idle'"), "{groups}");
+        assert_has(&client.ask("XINFO GROUPS stream3"), &["'lag' :0] ['name' 'idle'"]);
         assert_eq!(client.ask("XGROUP SETID stream3 group $"), "OK");
     }
     assert_eq!(eval(server.address, DESCRIBE), eval(redis.address, DESCRIBE));
@@ -190,19 +183,17 @@ fn the_target_gets_pings_while_the_source_is_quiet() {
     let (server, mut source) = (Server::start(&place.db(), &[]), Client::to(redis.address));
     let mut client = server.client();
     let mut wait_for_ping = || {
-        wait_for("a ping", || client.ask("CLIENT LIST").contains("cmd=ping").then_some(()));
+        wait_until("a ping", || client.ask("CLIENT LIST").contains("cmd=ping"));
     };
-    for line in ["SET key 1 PXAT 4000000000000", "CONFIG SET repl-diskless-sync-delay 1000"] {
-        assert_eq!(source.ask(line), "OK");
-    }
+    source.all_ok(["SET key 1 PXAT 4000000000000", "CONFIG SET repl-diskless-sync-delay 1000"]);
     let [from, to] = [redis.address, server.address].map(|address| address.to_string());
     let mut command = slotcask(&["redis", "import", &from, &to, "--follow"]);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let output = BufReader::new(child.stdout.take().unwrap());
-    let mut import = Server { child, address: server.address, output };
+    let mut import = Server { child, address: server.address, output, place: None };
     wait_for_ping();
     assert_eq!(source.ask("CONFIG SET repl-diskless-sync-delay 0"), "OK");
-    wait_for("the key", || (server.client().ask("EXISTS key") == ":1").then_some(()));
+    wait_until("the key", || server.client().ask("EXISTS key") == ":1");
     wait_for_ping();
     import.signal("INT");
     assert!(import.ended().success());
@@ -231,8 +222,8 @@ fn payloads_go_in_both_directions() {
 #[test]
 fn bad_dumps_and_wrong_targets_change_nothing() {
     let place = Place::new();
-    let (leader, follower, _) = crate::common::leader_and_follower(&place.path(""));
-    let (to, file) = (leader.address.to_string(), path(&place, "dump.rdb"));
+    let (leader, follower, _) = crate::common::leader_and_follower(&place);
+    let (to, file) = (leader.address.to_string(), place.at("dump.rdb"));
     let write = |keys: &[u8]| {
         std::fs::write(&file, [b"REDIS0011\x00\x01b\x01v", keys, b"\xff", &[0; 8]].concat())
             .unwrap();
@@ -278,13 +269,11 @@ fn a_cut_over_fails_after_a_restart_unless_the_source_continues_its_stream() {
         let (mut import, notices) = following(&redis, &server);
         let mut source = Client::to(redis.address);
         // `SAVE` is refused until Redis has noticed the end of the import's dump.
-        wait_for(line, || (!source.ask(line).starts_with('-')).then_some(()));
+        wait_until(line, || !source.ask(line).starts_with('-'));
         assert_eq!(source.ask(&format!("SET before {}", "x".repeat(500))), "OK");
-        wait_for("the write", || (server.client().ask("EXISTS before") == ":1").then_some(()));
+        wait_until("the write", || server.client().ask("EXISTS before") == ":1");
         redis = redis.restart(&place);
-        wait_for("the load", || {
-            (Client::to(redis.address).ask("SET after 1") == "OK").then_some(())
-        });
+        wait_until("the load", || Client::to(redis.address).ask("SET after 1") == "OK");
         import.signal("INT");
         let (code, text) = (import.ended().code(), notices.collect::<String>());
         assert!(code == Some(6) && text.contains("has restarted"), "{code:?}: {text}");
@@ -294,9 +283,7 @@ fn a_cut_over_fails_after_a_restart_unless_the_source_continues_its_stream() {
     let (silent, mut source) =
         (TcpListener::bind("127.0.0.1:0").unwrap(), Client::to(redis.address));
     let demote = format!("REPLICAOF 127.0.0.1 {}", silent.local_addr().unwrap().port());
-    for line in [&demote, "REPLICAOF NO ONE", "SET promoted 1"] {
-        assert_eq!(source.ask(line), "OK");
-    }
+    source.all_ok([&demote, "REPLICAOF NO ONE", "SET promoted 1"]);
     import.signal("INT");
     assert!(import.ended().success(), "{}", notices.collect::<String>());
     assert_eq!(server.client().ask("GET promoted"), "'1'");
@@ -309,8 +296,7 @@ fn an_export_warns_of_entries_that_crash_newer_servers() {
     let fill = "for _, len in ipairs{123, 16377, 16378, 16379, 2097145, 2097146, 2097147} do \
         redis.call('xadd', 's' .. len, '7-1', 'f', string.rep('x', len)) end";
     eval(server.address, fill);
-    let text =
-        complaint(&["redis", "export", &server.address.to_string(), &path(&place, "out")], 0);
+    let text = complaint(&["redis", "export", &server.address.to_string(), &place.at("out")], 0);
     assert_eq!(text.matches("crash on").count(), 2, "{text}");
     for len in [16_378, 2_097_146] {
         assert!(text.contains(&format!("s{len}\" of database 0: its entry 7-1")), "{text}");
@@ -333,10 +319,10 @@ fn dump_of(code: u8, head: &[u8], lens: &[usize]) -> Vec<u8> {
 fn a_value_that_the_target_would_refuse_flushes_nothing() {
     const MIB: usize = 1 << 20;
     let place = Place::new();
-    let file = path(&place, "dump.rdb");
-    let (four, _follower) = crate::several_shards::beside_older_follower(&path(&place, "four"));
+    let file = place.at("dump.rdb");
+    let (four, _follower) = crate::several_shards::beside_older_follower(&place.at("four"));
     let one = Server::start(&place.db(), &[]);
-    let strict = Server::start(&path(&place, "strict"), &["--request-max", "1MiB"]);
+    let strict = Server::start(&place.at("strict"), &["--request-max", "1MiB"]);
     let import = |server: &Server, dump: Vec<u8>, code: i32| {
         for line in ["FLUSHALL", "SET old 1"] {
             assert_eq!(server.client().ask(line), "OK");
@@ -361,31 +347,29 @@ fn a_value_that_the_target_would_refuse_flushes_nothing() {
 #[test]
 fn the_directory_of_a_running_server_gets_advice_to_name_its_address() {
     let place = Place::new();
-    let (_server, file) = (Server::start(&place.db(), &[]), path(&place, "dump.rdb"));
+    let (_server, file) = (Server::start(&place.db(), &[]), place.at("dump.rdb"));
     std::fs::write(&file, dump_of(0, &[], &[2])).unwrap();
     for [verb, from, to] in
-        [["import", &file, &place.db()], ["export", &place.db(), &path(&place, "out")]]
+        [["import", &file, &place.db()], ["export", &place.db(), &place.at("out")]]
     {
-        let text = complaint(&["redis", verb, from, to, "--wait", "0"], 5);
-        assert!(text.contains("name its address"), "{text}");
+        assert_has(&complaint(&["redis", verb, from, to, "--wait", "0"], 5), &["name its address"]);
     }
 }
 
 #[test]
 fn the_directory_of_a_member_gets_advice_to_name_an_address() {
     let trio = Trio::new();
-    let (db, file) = (trio.db(0), path(&trio.place, "dump.rdb"));
+    let (db, file) = (trio.db(0), trio.place.at("dump.rdb"));
     std::fs::write(&file, dump_of(0, &[], &[2])).unwrap();
-    for [verb, from, to] in [["import", &file, &db], ["export", &db, &path(&trio.place, "out")]] {
-        let text = complaint(&["redis", verb, from, to], 2);
-        assert!(text.contains("name a member's address"), "{text}");
+    for [verb, from, to] in [["import", &file, &db], ["export", &db, &trio.place.at("out")]] {
+        assert_has(&complaint(&["redis", verb, from, to], 2), &["name a member's address"]);
     }
 }
 
 /// Writes a dump of Redis 8.10 without a checksum, and returns its path.
 pub fn dump_with(place: &Place, name: &str, content: &[u8]) -> String {
     std::fs::write(place.path(name), [b"REDIS0015", content, b"\xff", &[0; 8]].concat()).unwrap();
-    path(place, name)
+    place.at(name)
 }
 
 /// The bytes follow the source of Redis, and come from no server.
@@ -430,17 +414,15 @@ fn an_import_names_the_writes_that_it_lacks() {
     let (mut client, server) = (Client::to(redis.address), Server::start(&other.db(), &[]));
     let import = |from: &str, code| {
         complaint(
-            &["redis", "import", &path(&place, from), &server.address.to_string(), "--flush"],
+            &["redis", "import", &place.at(from), &server.address.to_string(), "--flush"],
             code,
         )
     };
-    for command in ["MSET a old b old", "SAVE", "CONFIG SET appendfsync always"] {
-        assert_eq!(client.ask(command), "OK");
-    }
+    client.all_ok(["MSET a old b old", "SAVE", "CONFIG SET appendfsync always"]);
     assert!(!import("redis/dump.rdb", 0).contains("warning"));
     assert_eq!(client.ask("CONFIG SET appendonly yes"), "OK");
     let base = "redis/appendonlydir/appendonly.aof.1.base.rdb";
-    wait_for("the rewrite", || place.path(base).exists().then_some(()));
+    wait_until("the rewrite", || place.path(base).exists());
     assert!(import(base, 0).contains("warning: this is the base of an append-only directory"));
     assert_eq!(client.ask("SET a new"), "OK");
     assert!(import(base, 2).contains(".incr.aof"));
@@ -458,16 +440,16 @@ fn an_import_names_the_writes_that_it_lacks() {
 #[test]
 fn unix_sockets_serve_as_source_and_target() {
     let places = [Place::new(), Place::new()];
-    let [from, to] = places.each_ref().map(|place| path(place, "socket"));
+    let [from, to] = places.each_ref().map(|place| place.at("socket"));
     let servers =
-        places.each_ref().map(|it| Server::start(&it.db(), &["--unixsocket", &path(it, "socket")]));
+        places.each_ref().map(|it| Server::start(&it.db(), &["--unixsocket", &it.at("socket")]));
     assert_eq!(servers[0].client().ask("SET a 1"), "OK");
     assert_eq!(json(&["redis", "import", &from, &to], 0)["keys"], 1);
-    assert_eq!(json(&["redis", "export", &to, &path(&places[1], "dump")], 0)["keys"], 1);
+    assert_eq!(json(&["redis", "export", &to, &places[1].at("dump")], 0)["keys"], 1);
     let import = |from: &str| json(&["redis", "import", from, &to, "--flush"], 0);
     let warnings = &import(&format!("unix://{from}"))["warnings"];
     assert!(warnings[0].as_str().unwrap().contains("one by one") && warnings[1].is_null());
-    let dump = path(&places[1], "dump");
+    let dump = places[1].at("dump");
     std::fs::File::open(&dump).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     places[1].file("appendonly.aof", "*");
     assert!(import(&dump)["warnings"][0].as_str().unwrap().contains("is newer"));
@@ -475,9 +457,7 @@ fn unix_sockets_serve_as_source_and_target() {
 
 #[test]
 fn the_highest_count_of_deliveries_stays() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!([client.ask("XADD x 1-0 a 1"), client.ask("XGROUP CREATE x g 0")], ["'1-0'", "OK"]);
     let mark = format!("XCLAIM x g c 0 1-0 FORCE RETRYCOUNT {}", i64::MAX);
     for delivery in

@@ -1,7 +1,7 @@
 //! `MONITOR`, `LATENCY`, and the descriptions of commands.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, wait_for};
+use crate::common::{Client, Place, Server, wait_until};
 
 /// A script that outlasts its first attempt, and so runs twice.
 const SLOW: &str = "EVAL redis.call('incr','n')~for~i=1,3e6~do~end 0";
@@ -32,7 +32,7 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
     assert!(watcher.ask("MONITOR").starts_with("-NOAUTH"));
     watcher.ask("AUTH hidden");
     let mut watcher = monitor(watcher);
-    for command in [
+    client.ask_each(&[
         "GET refused",
         "AUTH hidden",
         "HELLO 2 AUTH default hidden",
@@ -47,9 +47,7 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
         SLOW,
         "SELECT 2",
         "BLPOP list 0.01",
-    ] {
-        client.ask(command);
-    }
+    ]);
     let expected = [
         "[0 client] AUTH (redacted)",
         "[0 client] HELLO 2 AUTH (redacted) (redacted)",
@@ -68,7 +66,7 @@ fn a_monitor_sees_each_command_once_and_no_secret() {
     assert_eq!(lines(&mut watcher, &mut client), expected);
     assert!(client.ask("CLIENT LIST").contains(" flags=O "));
     watcher.send("RESET");
-    wait_for("the answer", || (watcher.text() == "RESET").then_some(()));
+    wait_until("the answer", || watcher.text() == "RESET");
     assert!(!client.ask("CLIENT LIST").contains(" flags=O "));
     assert_eq!(watcher.ask("AUTH hidden"), "OK");
 }
@@ -96,9 +94,7 @@ fn a_member_shows_its_own_clients_and_the_leader_the_commands_of_scripts() {
 
 #[test]
 fn latency_counts_calls_and_records_spikes() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     // The script ends when the clock has advanced by 20 ms.
     let spike = "EVAL local~function~now()~local~t=redis.call('time')~return~t[1]*1e6+t[2]~end~local~t=now()~while~now()<t+2e4~do~end 0";
     client.ask(spike);
@@ -116,9 +112,7 @@ fn latency_counts_calls_and_records_spikes() {
     );
     assert!(client.ask("LATENCY GRAPH command").starts_with("-ERR No samples"));
 
-    for command in ["GET a", "GET", "EVAL redis.call('get','a')~redis.call('get','b') 0"] {
-        client.ask(command);
-    }
+    client.ask_each(&["GET a", "GET", "EVAL redis.call('get','a')~redis.call('get','b') 0"]);
     let histogram = client.ask("LATENCY HISTOGRAM GET nonsense set");
     assert!(
         histogram.starts_with("['get' ['calls' :3 'histogram_usec' [:")
@@ -136,9 +130,7 @@ fn latency_counts_calls_and_records_spikes() {
 
 #[test]
 fn commands_have_the_flags_keys_and_categories_of_redis() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (name, expected) in [
         ("get", ":2 [readonly fast] :1 :1 :1 [@read @string @fast]"),
         ("spublish", ":3 [pubsub stale fast] :1 :1 :1 [@pubsub @fast]"),

@@ -1,35 +1,31 @@
 //! One server has a copy but no leader, and the other follows that copy. Neither accepts writes, and both report why.
 
-use crate::common::{Server, json, run, wait_for};
+use crate::common::{Place, Server, json, run, wait_until};
 use crate::pages::{get, pages_of};
-use crate::replicated::{await_answer, follow, lead};
+use crate::replicated::{await_answer, follow_with_a, lead_with_a};
 
 #[test]
 fn servers_that_wait_for_each_other_are_not_ready_and_can_be_mended() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (mut leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let mut follower = follow(&path("second"), &replicate);
-    await_answer(follower.address, "GET a", "'1'");
+    let place = Place::new();
+    let (mut leader, replicate) = lead_with_a(&place.at("first"));
+    let mut follower = follow_with_a(&place.at("second"), &replicate);
     for server in [&mut leader, &mut follower] {
-        server.signal("TERM");
-        assert_eq!(server.ended().code(), Some(0));
+        server.stop();
     }
 
     let open = ["--replicate", "127.0.0.1:0", "--metrics", "127.0.0.1:0"];
-    let mut copy = Server::start(&path("second"), &open);
+    let mut copy = Server::start(&place.at("second"), &open);
     let address = copy.address.to_string();
     let listens = json(&["status", &address], 0)["replicate"].as_str().unwrap().to_owned();
     let options = [&["--leader-addr", &listens][..], &open].concat();
-    let mut former = Server::start(&path("first"), &options);
+    let mut former = Server::start(&place.at("first"), &options);
     for (server, reason) in
         [(&mut copy, "without a leader"), (&mut former, "has no leader, or has not reached it")]
     {
         let pages = pages_of(server);
-        wait_for("the server to say that it is not ready", || {
+        wait_until("the server to say that it is not ready", || {
             let ready = get(&pages, "/readyz");
-            (ready.starts_with("HTTP/1.1 503 ") && ready.contains(reason)).then_some(())
+            ready.starts_with("HTTP/1.1 503 ") && ready.contains(reason)
         });
         assert!(get(&pages, "/metrics").contains("\nslotcask_replication_leading 0\n"));
     }

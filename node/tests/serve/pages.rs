@@ -1,7 +1,7 @@
 //! HTTP pages for health checks and Prometheus.
 
-use crate::common::{Place, Server, serve, wait_for};
-use crate::replicated::{await_answer, lead};
+use crate::common::{Place, Server, assert_begins, assert_has, serve, wait_for, wait_until};
+use crate::replicated::{await_answer, lead_with_a};
 use std::io::{BufRead, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::OwnedFd;
@@ -33,8 +33,7 @@ fn sample(address: &str, name: &str) -> Option<f64> {
 
 #[test]
 fn health_and_metrics() {
-    let place = Place::new();
-    let mut server = Server::start(&place.db(), &["--metrics", "127.0.0.1:0"]);
+    let mut server = Server::fresh(&["--metrics", "127.0.0.1:0"]);
     let address = &pages_of(&mut server);
     let mut client = server.client();
     client.ask("SET a 1");
@@ -43,19 +42,20 @@ fn health_and_metrics() {
     assert!(get(address, "/readyz").ends_with("\r\n\r\nready\n"));
     assert!(get(address, "/other").starts_with("HTTP/1.1 404 "));
     let metrics = get(address, "/metrics");
-    for line in [
-        "\nslotcask_server_commands_total 2\n",
-        "\nslotcask_server_hits_total 1\n",
-        "\nslotcask_server_clients 1\n",
-        "\nslotcask_server_keys 1\n",
-        "\nslotcask_flush_seconds_count ",
-        "\nslotcask_server_command_seconds_count{class=\"read\"} 1\n",
-        "\nslotcask_server_command_seconds_count{class=\"write\"} 1\n",
-        "\nslotcask_server_refused_writes_total{reason=\"disk_full\"} 0\n",
-        "\nslotcask_disk_free_bytes ",
-    ] {
-        assert!(metrics.contains(line), "{line:?} is not in {metrics}");
-    }
+    assert_has(
+        &metrics,
+        &[
+            "\nslotcask_server_commands_total 2\n",
+            "\nslotcask_server_hits_total 1\n",
+            "\nslotcask_server_clients 1\n",
+            "\nslotcask_server_keys 1\n",
+            "\nslotcask_flush_seconds_count ",
+            "\nslotcask_server_command_seconds_count{class=\"read\"} 1\n",
+            "\nslotcask_server_command_seconds_count{class=\"write\"} 1\n",
+            "\nslotcask_server_refused_writes_total{reason=\"disk_full\"} 0\n",
+            "\nslotcask_disk_free_bytes ",
+        ],
+    );
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn the_pages_are_ready_before_the_server_announces_itself() {
     let mut command = serve(&place.db(), &["--metrics", address]);
     let mut server = command.stdout(OwnedFd::from(output)).spawn().unwrap();
     wait_for("the pages", || TcpStream::connect(address).ok());
-    wait_for("readiness", || get(address, "/readyz").ends_with("\nready\n").then_some(()));
+    wait_until("readiness", || get(address, "/readyz").ends_with("\nready\n"));
     let keys = sample(address, "slotcask_server_keys");
     server.kill().unwrap();
     server.wait().unwrap();
@@ -80,12 +80,10 @@ fn the_pages_are_ready_before_the_server_announces_itself() {
 #[test]
 fn every_sample_has_a_type_and_a_help_text() {
     let place = Place::new();
-    let path = |name: &str| place.path(name).to_str().unwrap().to_owned();
-    let pages = ["--metrics", "127.0.0.1:0", "--backups", &path("backups")];
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let pages = ["--metrics", "127.0.0.1:0", "--backups", &place.at("backups")];
+    let (_leader, replicate) = lead_with_a(&place.at("leader"));
     let mut follower =
-        Server::start(&path("copy"), &[&pages[..], &["--leader-addr", &replicate]].concat());
+        Server::start(&place.at("copy"), &[&pages[..], &["--leader-addr", &replicate]].concat());
     let address = pages_of(&mut follower);
     await_answer(follower.address, "GET a", "'1'");
     let metrics = get(&address, "/metrics");
@@ -112,11 +110,9 @@ fn every_sample_has_a_type_and_a_help_text() {
 #[test]
 fn counters_go_on_after_a_promotion() {
     let place = Place::new();
-    let path = |name: &str| place.path(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("leader"));
     let options = ["--metrics", "127.0.0.1:0", "--leader-addr", &replicate];
-    let mut follower = Server::start(&path("copy"), &options);
+    let mut follower = Server::start(&place.at("copy"), &options);
     let address = pages_of(&mut follower);
     await_answer(follower.address, "GET a", "'1'");
     let mut client = follower.client();
@@ -150,8 +146,7 @@ fn writes_that_are_refused_for_want_of_space_show() {
     let mut server = Server::of(command.args(options));
     let address = pages_of(&mut server);
     let value = "x".repeat(1 << 20);
-    let refused = server.client().ask(&format!("SET a {value}"));
-    assert!(refused.starts_with("-MISCONF "), "{refused}");
+    assert_begins(&server.client().ask(&format!("SET a {value}")), "-MISCONF ");
     let ready = get(&address, "/readyz");
     assert!(ready.starts_with("HTTP/1.1 503 ") && ready.contains("writes are refused"), "{ready}");
     let full = "slotcask_server_refused_writes_total{reason=\"disk_full\"}";

@@ -1,8 +1,8 @@
 //! A leader fails, and its follower is promoted. The former leader returns as a follower, and keeps the records that
 //! only it had in a separate store.
 
-use crate::common::{Server, json, leader_and_follower, run, wait_for};
-use crate::replicated::{await_answer, follow, lead};
+use crate::common::{Place, assert_has, json, leader_and_follower, run, wait_until};
+use crate::replicated::{await_answer, follow, lead, lead_with_a, start_with_a};
 use crate::unknown_lag::Relay;
 use std::path::{Path, PathBuf};
 
@@ -17,9 +17,8 @@ fn aside(dir: &str) -> Vec<PathBuf> {
 
 #[test]
 fn a_former_leader_heals_and_keeps_its_own_writes() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (first, second) = (path("first"), path("second"));
+    let place = Place::new();
+    let (first, second) = (place.at("first"), place.at("second"));
     let (leader, replicate) = lead(&first, "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET shared 1"), "OK");
@@ -27,13 +26,12 @@ fn a_former_leader_heals_and_keeps_its_own_writes() {
     await_answer(follower.address, "GET shared", "'1'");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
     let address = follower.address.to_string();
-    wait_for("the follower to hear that it has all", || {
-        (json(&["status", &address], 0)["state"] == "following").then_some(())
+    wait_until("the follower to hear that it has all", || {
+        json(&["status", &address], 0)["state"] == "following"
     });
     let live = json(&["promote", &address, "--dry-run"], 0);
     assert_eq!(live["missing"], 0, "{live}");
-    follower.signal("TERM");
-    assert_eq!(follower.ended().code(), Some(0));
+    follower.stop();
     // These three writes reach no follower.
     for key in ["a", "b", "c"] {
         assert_eq!(client.ask(&format!("SET {key} alone")), "OK");
@@ -57,7 +55,7 @@ fn a_former_leader_heals_and_keeps_its_own_writes() {
     await_answer(old.address, "GET d", "'4'");
     let kept = aside(&first);
     assert_eq!(kept.len(), 1, "{kept:?}");
-    let status = json(&["status", &old.address.to_string()], 0);
+    let status = old.status();
     assert_eq!(status["aside"], kept[0].to_str().unwrap(), "{status}");
     // The store was not copied again, and the three records are listed.
     assert_eq!(status["shards"][0]["copied_bytes"], 0, "{status}");
@@ -80,62 +78,52 @@ fn own_writes_are_in(kept: &Path) {
 
 #[test]
 fn a_served_follower_is_promoted_through_its_port() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, follower, replicate) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, replicate) = leader_and_follower(&place);
     let address = follower.address.to_string();
     run(&["promote", &leader.address.to_string()], 2);
     // A leader that was killed may have acknowledged writes that it had not sent.
     drop(leader);
     run(&["promote", &address], 1);
-    let (mut leader, _) = lead(&path("first"), &replicate, &[]);
+    let (mut leader, _) = lead(&place.at("first"), &replicate, &[]);
     await_no_loss(&address);
-    leader.signal("TERM");
-    assert_eq!(leader.ended().code(), Some(0));
+    leader.stop();
     await_no_loss(&address);
     let promoted = json(&["promote", &address], 0);
     let replicate = promoted["replicate"].as_str().expect("others can follow it").to_owned();
     assert_eq!(follower.client().ask("SET a 2"), "OK");
     // The former leader returns as a follower of the new one.
-    let old = follow(&path("first"), &replicate);
+    let old = follow(&place.at("first"), &replicate);
     await_answer(old.address, "GET a", "'2'");
-    wait_for("the leader to see it", || {
-        let status = json(&["status", &address], 0);
-        (status["followers"][0]["copying"] == false).then_some(())
-    });
+    follower
+        .await_status("the leader to see it", |status| status["followers"][0]["copying"] == false);
 }
 
 fn await_no_loss(address: &str) {
-    wait_for("the follower to have everything", || {
-        json(&["status", address], 0)["loss"].is_null().then_some(())
+    wait_until("the follower to have everything", || {
+        json(&["status", address], 0)["loss"].is_null()
     });
 }
 
 /// The follower's connections end as if the leader had closed them, but the leader keeps accepting writes.
 #[test]
 fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let backups = path("backups");
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let place = Place::new();
+    let backups = place.at("backups");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let relay = Relay::to(&replicate);
     let options = ["--leader-addr", &relay.address, "--backups", &backups];
-    let follower = Server::start(&path("second"), &options);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = start_with_a(&place.at("second"), &options);
     let address = follower.address.to_string();
     await_no_loss(&address);
     relay.cut();
     assert_eq!(leader.client().ask("SET a 2"), "OK");
-    let status = wait_for("the follower to miss its leader", || {
-        let status = json(&["status", &address], 0);
-        (status["state"] == "connecting").then_some(status)
-    });
+    let status = follower
+        .await_status("the follower to miss its leader", |status| status["state"] == "connecting");
     assert!(status["loss"].as_str().unwrap().contains("has not announced its end"), "{status}");
     run(&["promote", &address], 1);
     assert!(follower.client().ask("SLOTCASK PROMOTE").starts_with("-LOSS "));
-    let dry = run(&["promote", &address, "--dry-run"], 1);
-    assert!(dry.contains("promote needs --accept-loss"), "{dry}");
+    assert_has(&run(&["promote", &address, "--dry-run"], 1), &["promote needs --accept-loss"]);
     let made = run(&["backup", &address, "monday"], 0);
     assert!(made.contains("a follower that was behind its leader by "), "{made}");
     run(&["promote", &address, "--accept-loss"], 0);
@@ -146,25 +134,19 @@ fn a_follower_that_was_cut_off_is_only_promoted_with_a_loss() {
 /// leader.
 #[test]
 fn a_promotion_takes_what_another_follower_has() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let place = Place::new();
+    let (leader, replicate) = lead_with_a(&place.at("leader"));
     let options = ["--leader-addr", &replicate, "--replicate", "127.0.0.1:0"];
-    let mut late = Server::start(&path("late"), &options);
-    await_answer(late.address, "GET a", "'1'");
-    let ahead = Server::start(&path("ahead"), &options);
-    await_answer(ahead.address, "GET a", "'1'");
-    late.signal("TERM");
-    assert_eq!(late.ended().code(), Some(0));
+    let mut late = start_with_a(&place.at("late"), &options);
+    let ahead = start_with_a(&place.at("ahead"), &options);
+    late.stop();
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     await_answer(ahead.address, "GET a", "'2'");
     drop(leader);
 
-    let late = Server::start(&path("late"), &options);
-    await_answer(late.address, "GET a", "'1'");
+    let late = start_with_a(&place.at("late"), &options);
     let address = late.address.to_string();
-    let status = json(&["status", &ahead.address.to_string()], 0);
+    let status = ahead.status();
     let sibling = status["replicate"].as_str().unwrap();
     let nobody = run(&["promote", &address, "--from", "127.0.0.1:1"], 6);
     assert_eq!(nobody, "", "what went wrong is on standard error");

@@ -1,6 +1,6 @@
 //! A leader and its follower in two processes.
 
-use crate::common::{Client, PATIENCE, Server, serve, wait_for};
+use crate::common::{Client, PATIENCE, Place, Server, assert_begins, serve};
 use std::io::BufRead;
 use std::net::SocketAddr;
 
@@ -19,6 +19,28 @@ pub fn follow(db: &str, leader: &str) -> Server {
     Server::start(db, &["--leader-addr", leader])
 }
 
+/// Starts a leader on a free port, and sets `a` to 1. Returns its address for followers.
+#[track_caller]
+pub fn lead_with_a(db: &str) -> (Server, String) {
+    let (leader, replicate) = lead(db, "127.0.0.1:0", &[]);
+    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    (leader, replicate)
+}
+
+/// Starts a server, and waits until it has the value of [`lead_with_a`].
+#[track_caller]
+pub fn start_with_a(db: &str, options: &[&str]) -> Server {
+    let server = Server::start(db, options);
+    await_answer(server.address, "GET a", "'1'");
+    server
+}
+
+/// As [`start_with_a`], for a follower without other options.
+#[track_caller]
+pub fn follow_with_a(db: &str, leader: &str) -> Server {
+    start_with_a(db, &["--leader-addr", leader])
+}
+
 /// Repeats a command until the expected answer arrives. Reconnects if the connection ends.
 #[track_caller]
 pub fn await_answer(address: SocketAddr, command: &str, expected: &str) {
@@ -34,16 +56,13 @@ pub fn await_answer(address: SocketAddr, command: &str, expected: &str) {
 
 #[test]
 fn either_may_be_killed_and_the_follower_may_lead() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (first, second) = (path("first"), path("second"));
+    let place = Place::new();
+    let (first, second) = (place.at("first"), place.at("second"));
     let (leader, address) = lead(&first, "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
-    let follower = follow(&second, &address);
-    await_answer(follower.address, "GET a", "'1'");
-    let refused = follower.client().ask("SET a 2");
-    assert!(refused.starts_with("-READONLY "), "{refused}");
+    let follower = follow_with_a(&second, &address);
+    assert_begins(&follower.client().ask("SET a 2"), "-READONLY ");
     assert_eq!(client.ask("SET b 2"), "OK");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
     assert_eq!(follower.client().ask("GET b"), "'2'");
@@ -62,16 +81,14 @@ fn either_may_be_killed_and_the_follower_may_lead() {
     assert_eq!(follower.client().ask("REPLICAOF NO ONE"), "OK");
     await_answer(follower.address, "SET e 5", "OK");
     await_answer(follower.address, "MGET a b c d e", "['1' '2' '3' '4' '5']");
-    let role = follower.client().ask("ROLE");
-    assert!(role.starts_with("['master' "), "{role}");
+    assert_begins(&follower.client().ask("ROLE"), "['master' ");
 }
 
 #[test]
 fn writes_are_answered_when_followers_have_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     let options = ["--sync-replicas", "1", "--replica-timeout", "200ms"];
-    let (leader, address) = lead(&path("first"), "127.0.0.1:0", &options);
+    let (leader, address) = lead(&place.at("first"), "127.0.0.1:0", &options);
     // One error for all commands of a transaction.
     let mut client = leader.client();
     let mut transact = |commands: &[&str]| {
@@ -89,8 +106,7 @@ fn writes_are_answered_when_followers_have_them() {
         .extend(["INCR a", "DEL a", "BLPOP jobs 1", "FLUSHALL", script].map(|it| client.ask(it)));
     assert!(refusals.iter().all(|it| it.starts_with("-NOREPLICAS ")), "{refusals:?}");
     assert_eq!(client.ask("GET a"), "'1'");
-    let follower = follow(&path("second"), &address);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&place.at("second"), &address);
     assert!(follower.client().ask("HELLO").contains("'role' 'replica'"));
     await_answer(leader.address, "SET b 2", "OK");
     assert_eq!(follower.client().ask("GET b"), "'2'");
@@ -98,8 +114,8 @@ fn writes_are_answered_when_followers_have_them() {
 
 #[test]
 fn clears_and_writes_without_effect_are_answered_when_followers_have_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let db = dir.path().join("db").to_str().unwrap().to_owned();
+    let place = Place::new();
+    let db = place.db();
     let options = ["--sync-replicas", "1", "--replica-timeout", "20ms"];
     for commands in [
         &["FLUSHALL"][..],
@@ -122,8 +138,8 @@ fn clears_and_writes_without_effect_are_answered_when_followers_have_them() {
 
 #[test]
 fn subscribers_of_a_follower_learn_of_expired_keys() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, _) = crate::common::leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = crate::common::leader_and_follower(&place);
     let mut subscriber = follower.client();
     subscriber.ask("SUBSCRIBE __keyevent@0__:expired");
     assert_eq!(leader.client().ask("SET b 2 PX 1"), "OK");
@@ -132,17 +148,13 @@ fn subscribers_of_a_follower_learn_of_expired_keys() {
 
 #[test]
 fn a_backup_is_a_store() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let server = Server::start(&path("db"), &["--backups", &path("backups")]);
+    let place = Place::new();
+    let server = Server::start(&place.at("db"), &["--backups", &place.at("backups")]);
     assert_eq!(server.client().ask("SET a 1"), "OK");
     assert_eq!(server.client().ask("BGSAVE"), "Background saving started");
-    wait_for("the backup", || {
-        let info = server.client().ask("INFO persistence");
-        info.contains("rdb_bgsave_in_progress:0\r").then_some(())
-    });
+    server.await_part("the backup", "INFO persistence", "rdb_bgsave_in_progress:0\r");
     assert_eq!(server.client().ask("SET a 2"), "OK");
-    let mut made = std::fs::read_dir(path("backups")).unwrap();
+    let mut made = std::fs::read_dir(place.at("backups")).unwrap();
     let backup = made.next().expect("there is one").unwrap().path();
     let copy = Server::of(&mut serve(backup.to_str().unwrap(), &[]));
     assert_eq!(copy.client().ask("GET a"), "'1'");

@@ -1,18 +1,14 @@
 //! A follower's copy is served without a leader. It reports its state, and can be promoted.
 
-use crate::common::{Server, json, run, serve};
-use crate::replicated::{await_answer, follow, lead};
+use crate::common::{Place, Server, assert_fails, json, run, serve};
+use crate::replicated::{await_answer, follow_with_a, lead_with_a};
 
 /// Creates the directory of a follower without a running leader.
 fn copy(dir: &tempfile::TempDir) -> String {
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let mut follower = follow(&path("second"), &replicate);
-    await_answer(follower.address, "GET a", "'1'");
-    follower.signal("TERM");
-    assert_eq!(follower.ended().code(), Some(0));
-    path("second")
+    let (_leader, replicate) = lead_with_a(&place.at("first"));
+    let mut follower = follow_with_a(&place.at("second"), &replicate);
+    follower.stop();
+    place.at("second")
 }
 
 #[test]
@@ -24,7 +20,7 @@ fn a_copy_without_a_leader_is_no_master_and_can_be_promoted() {
     let info = server.client().ask("INFO replication");
     assert!(info.contains("role:slave\r\n"), "{info}");
     assert!(info.contains("master_link_status:down\r\n"), "{info}");
-    let status = json(&["status", &address], 0);
+    let status = server.status();
     assert_eq!((&status["role"], &status["state"]), (&"follower".into(), &"stopped".into()));
     assert!(run(&["status", &address], 0).starts_with("a copy that follows no leader"));
     assert!(server.client().ask("SET a 2").starts_with("-READONLY "));
@@ -67,20 +63,16 @@ fn options_that_cannot_work_are_refused() {
         (&["--leader-addr", "db1.example"], "HOST:PORT"),
         (&["--leader-addr", "127.0.0.1:23999", "--replicate", "127.0.0.1:23999"], "itself"),
     ] {
-        let output = serve(&db, options).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{error}");
-        assert!(error.contains(part), "{error}");
+        assert_fails(&mut serve(&db, options), 2, &[part]);
     }
     assert!(!std::path::Path::new(&db).exists(), "nothing was made");
 }
 
 #[test]
 fn verbs_name_an_unfinished_first_copy() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    std::fs::create_dir_all(path("copy/next")).unwrap();
-    let (copy, to) = (path("copy"), path("to"));
+    let place = Place::new();
+    std::fs::create_dir_all(place.at("copy/next")).unwrap();
+    let (copy, to) = (place.at("copy"), place.at("to"));
     for verb in [&["status", &copy][..], &["check", &copy], &["backup", &copy, &to]] {
         let error = &json(verb, 2)["error"];
         assert!(error["help"].as_str().unwrap().contains("--leader-addr"), "{verb:?}: {error}");

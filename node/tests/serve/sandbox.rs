@@ -1,6 +1,6 @@
 //! No script ends the server or outlasts its limits, whichever function of Lua or of our libraries it calls.
 
-use crate::common::{Client, Place, Server, encode};
+use crate::common::{Client, Place, Server, assert_has, encode};
 
 /// Defines `sparse`, a table with 30 keys and the length 2^29.
 const SPARSE: &str = "local keys = {} for i = 29, 0, -1 do keys[#keys + 1] = '[' .. 2^i .. '] = 1' end \
@@ -14,9 +14,7 @@ fn eval(client: &mut Client, script: &str) -> String {
 
 /// Asserts that the answer to each script contains the expected text.
 fn check(options: &[&str], cases: &[(&str, &str)]) {
-    let place = Place::new();
-    let server = Server::start(&place.db(), options);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(options);
     for (script, expected) in cases {
         let answer = eval(&mut client, script);
         assert!(answer.contains(expected), "{script:.300}: {answer:.300}");
@@ -182,15 +180,13 @@ fn loops_outside_of_lua_end_at_the_time_limit() {
 /// Lua's hash skips the first bytes of these strings, so each new one is compared with all earlier ones.
 #[test]
 fn arguments_with_one_hash_end_at_the_time_limit() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "50ms"]);
+    let server = Server::fresh(&["--script-time", "50ms"]);
     let arguments: Vec<String> = (0..40_000).map(|number| format!("{number:x<320}")).collect();
     let mut words = vec![&b"EVAL"[..], b"return 1", b"0"];
     words.extend(arguments.iter().map(String::as_bytes));
     let mut client = server.client();
     client.raw(&encode(&words));
-    let answer = client.text();
-    assert!(answer.contains("(--script-time)"), "{answer}");
+    assert_has(&client.text(), &["(--script-time)"]);
 }
 
 #[test]

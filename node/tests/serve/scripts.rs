@@ -1,6 +1,6 @@
 //! Scripts: their answers, their limits, and that each is one transaction.
 
-use crate::common::{Client, Place, Server, encode, wait_for};
+use crate::common::{Client, Place, Server, assert_has, encode, wait_until};
 
 /// Sends `EVAL` with keys and arguments.
 fn send(client: &mut Client, script: &str, keys: &[&str], arguments: &[&str]) {
@@ -17,9 +17,7 @@ fn eval(client: &mut Client, script: &str, keys: &[&str], arguments: &[&str]) ->
 
 #[test]
 fn values_and_errors_are_those_of_redis() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (script, answer) in [
         ("return {KEYS[1], ARGV[1], 1.9, true, 'a', nil, 'b'}", "['k' 'x' :1 :1 'a']"),
         ("return redis.call('set', KEYS[1], 10)", "OK"),
@@ -84,8 +82,7 @@ fn values_and_errors_are_those_of_redis() {
 /// Clients move an amount between two keys, by scripts that fail now and then. Readers always see the same sum.
 #[test]
 fn other_clients_see_a_script_as_one_step() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     const MOVES: usize = 300;
     let mut client = server.client();
     assert_eq!(client.ask("MSET a 1000 b 1000 moves 0"), "OK");
@@ -120,8 +117,7 @@ fn a_crash_keeps_whole_scripts() {
     let script = "redis.call('set', 'a', ARGV[1]) redis.call('set', 'b', ARGV[1])";
     let mut last = 0_u64;
     for _ in 0..3 {
-        let mut server = Server::start(&place.db(), &[]);
-        let mut client = server.client();
+        let (mut server, mut client) = place.serve(&[]);
         let (a, b) = (client.ask("GET a"), client.ask("GET b"));
         assert_eq!(a, b);
         let number = a.trim_matches('\'').parse::<u64>().unwrap_or(0);
@@ -132,16 +128,13 @@ fn a_crash_keeps_whole_scripts() {
             .for_each(|number| send(&mut client, script, &[], &[&number.to_string()]));
         (0..100).for_each(|_| assert_eq!(client.text(), "nil"));
         last = from + 99;
-        server.child.kill().unwrap();
-        server.ended();
+        server.kill();
     }
 }
 
 #[test]
 fn a_script_without_end_is_ended_and_holds_up_no_other_client() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "300ms"]);
-    let (mut busy, mut client) = (server.client(), server.client());
+    let (_server, [mut busy, mut client]) = Server::with_clients(&["--script-time", "300ms"]);
     let answer = "-ERR the script ran for more than 300ms";
     for script in [
         "redis.call('set', 'a', 1) while true do end",
@@ -175,8 +168,7 @@ fn a_script_without_end_is_ended_and_holds_up_no_other_client() {
 
 #[test]
 fn a_script_that_needs_too_much_memory_is_ended() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h", "--script-memory", "8M"]);
+    let server = Server::fresh(&["--script-time", "1h", "--script-memory", "8M"]);
     let (mut busy, mut client) = (server.client(), server.client());
     for script in [
         "redis.call('set', 'a', 1) return ('x'):rep(1e9)",
@@ -199,21 +191,17 @@ fn ends_with(busy: &mut Client, client: &mut Client, script: &str, answer: &str)
 
 #[test]
 fn clients_end_a_long_script() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
-    let (mut busy, mut client) = (server.client(), server.client());
+    let (_server, [mut busy, mut client]) = Server::with_clients(&["--script-time", "1h"]);
     assert_eq!(client.ask("SCRIPT KILL"), "-NOTBUSY No scripts in execution right now.");
     send(&mut busy, "redis.call('set', 'a', 1) while true do end", &[], &[]);
-    wait_for("the script to run", || (client.ask("SCRIPT KILL") == "OK").then_some(()));
+    wait_until("the script to run", || client.ask("SCRIPT KILL") == "OK");
     assert!(busy.text().contains("Script killed by user with SCRIPT KILL"));
     assert_eq!(client.ask("GET a"), "nil");
 }
 
 #[test]
 fn long_and_short_scripts_of_one_pipeline_run_once_each() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--script-time", "1h"]);
     let script = b"local count = redis.call('incr', 'a') for _ = 1, ARGV[1] do end return count";
     let eval = |loops: &str| encode(&[b"EVAL", script, b"0", loops.as_bytes()]);
     let (long, short) = (eval("5000000"), eval("0"));
@@ -228,20 +216,16 @@ fn long_and_short_scripts_of_one_pipeline_run_once_each() {
 
 #[test]
 fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
-    let (mut client, mut other) = (server.client(), server.client());
+    let (_server, [mut client, mut other]) = Server::with_clients(&["--script-time", "1h"]);
     let script = "while redis.call('pubsub', 'numpat') == 0 do end";
     let sha = eval(&mut other, "return redis.sha1hex(ARGV[1])", &[], &[script]);
-    for line in ["SET k first", "WATCH k", "MULTI"] {
-        assert_eq!(client.ask(line), "OK");
-    }
+    client.all_ok(["SET k first", "WATCH k", "MULTI"]);
     assert_eq!([client.ask("SET copy stale"), client.ask("UNWATCH")], ["QUEUED"; 2]);
     assert_eq!(eval(&mut client, script, &[], &[]), "QUEUED");
     client.send("EXEC");
     // The server keeps the script from its first run on, which follows the check of the watched keys.
     let exists = format!("SCRIPT EXISTS {}", sha.trim_matches('\''));
-    wait_for("the script to run", || (other.ask(&exists) == "[:1]").then_some(()));
+    wait_until("the script to run", || other.ask(&exists) == "[:1]");
     assert_eq!(other.ask("SET k second"), "OK");
     other.ask("PSUBSCRIBE end");
     assert_eq!(client.text(), "nil");
@@ -250,9 +234,7 @@ fn a_repeated_transaction_checks_the_keys_that_it_unwatches() {
 
 #[test]
 fn messages_of_a_script_follow_its_writes() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let (mut subscriber, mut client) = (server.client(), server.client());
+    let (_server, [mut subscriber, mut client]) = Server::with_clients(&[]);
     assert_eq!(subscriber.ask("SUBSCRIBE c"), "['subscribe' 'c' :1]");
     let script =
         "local count = redis.call('publish', 'c', 'x') redis.call('set', 'a', count) error('late')";
@@ -264,9 +246,7 @@ fn messages_of_a_script_follow_its_writes() {
 
 #[test]
 fn writes_and_messages_of_a_script_are_limited_while_it_runs() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
-    let (mut busy, mut client) = (server.client(), server.client());
+    let (_server, [mut busy, mut client]) = Server::with_clients(&["--script-time", "1h"]);
     for command in ["set", "publish"] {
         let script = format!(
             "local s = ('x'):rep(1e6) for i = 1, 1e9 do redis.pcall('{command}', i, s) end"
@@ -277,9 +257,7 @@ fn writes_and_messages_of_a_script_are_limited_while_it_runs() {
 
 #[test]
 fn a_script_that_is_too_large_does_not_remove_all_keys() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--script-time", "1h"]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&["--script-time", "1h"]);
     assert_eq!(client.ask("SET kept 1"), "OK");
     let script = "redis.call('flushall') for i = 1, 3 do redis.call('set', i, ('x'):rep(15e6)) end";
     assert!(eval(&mut client, script, &[], &[]).starts_with("-ERR a batch or transaction of"));
@@ -288,9 +266,7 @@ fn a_script_that_is_too_large_does_not_remove_all_keys() {
 
 #[test]
 fn handlers_of_errors_and_numbers_as_arguments() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     for (script, answer) in [
         (
             "return {xpcall(function() error('a', 0) end, function(e) return e .. 'b' end)}",
@@ -309,9 +285,7 @@ fn handlers_of_errors_and_numbers_as_arguments() {
 
 #[test]
 fn listings_of_a_script_show_its_writes_between_them() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!(client.ask("MSET a 1 b 2"), "OK");
     let script = "local seen = {} \
         local function look() local keys = redis.call('scan', 0, 'count', 1000)[2] table.sort(keys) seen[#seen + 1] = table.concat(keys) end \
@@ -323,9 +297,7 @@ fn listings_of_a_script_show_its_writes_between_them() {
 #[test]
 fn messages_of_scripts_come_in_the_order_of_their_writes() {
     const EACH: usize = 500;
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut subscriber = server.client();
+    let (server, mut subscriber) = Server::with_client(&[]);
     assert_eq!(subscriber.ask("SUBSCRIBE c"), "['subscribe' 'c' :1]");
     std::thread::scope(|scope| {
         for mut client in (0..6).map(|_| server.client()) {
@@ -343,9 +315,7 @@ fn messages_of_scripts_come_in_the_order_of_their_writes() {
 
 #[test]
 fn info_counts_errors_by_their_code() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = Server::with_client(&[]);
     assert_eq!(
         eval(&mut client, "return redis.error_reply('MY:OWN text')", &[], &[]),
         "-MY:OWN text"
@@ -353,20 +323,15 @@ fn info_counts_errors_by_their_code() {
     assert_eq!(client.ask("CONFIG SET maxmemory 1"), "OK");
     (0..2).for_each(|_| assert!(client.ask("SET a 1").starts_with("-OOM ")));
     let info = client.ask("INFO errorstats");
-    assert!(
-        info.contains("errorstat_MY_OWN:count=1") && info.contains("errorstat_OOM:count=2"),
-        "{info}"
-    );
+    assert_has(&info, &["errorstat_MY_OWN:count=1", "errorstat_OOM:count=2"]);
     assert_eq!(client.ask("CONFIG RESETSTAT"), "OK");
     assert!(!client.ask("INFO errorstats").contains("errorstat_"));
 }
 
 #[test]
 fn an_error_in_a_script_or_transaction_counts_once() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
-    for command in [
+    let (_server, mut client) = Server::with_client(&[]);
+    client.ask_each(&[
         "SET text a",
         "EVAL return~redis.call('llen','text') 0",
         "EVAL redis.pcall('llen','text')~return~1 0",
@@ -376,19 +341,18 @@ fn an_error_in_a_script_or_transaction_counts_once() {
         "MULTI",
         "LLEN text",
         "EXEC",
-    ] {
-        client.ask(command);
-    }
+    ]);
     let info = client.ask("INFO errorstats stats commandstats");
-    for count in [
-        "WRONGTYPE:count=3",
-        "ERR:count=1",
-        "OWN:count=1",
-        "NOSCRIPT:count=1",
-        "total_error_replies:6",
-    ] {
-        assert!(info.contains(count), "{count}: {info}");
-    }
+    assert_has(
+        &info,
+        &[
+            "WRONGTYPE:count=3",
+            "ERR:count=1",
+            "OWN:count=1",
+            "NOSCRIPT:count=1",
+            "total_error_replies:6",
+        ],
+    );
     let line = |name| info.lines().find(|line| line.starts_with(name)).expect("it was called");
     assert!(line("cmdstat_eval:").ends_with("failed_calls=2"), "{info}");
     assert!(line("cmdstat_del:").ends_with("rejected_calls=1,failed_calls=0"), "{info}");
@@ -396,8 +360,7 @@ fn an_error_in_a_script_or_transaction_counts_once() {
 
 #[test]
 fn a_wrong_subcommand_gets_the_error_of_a_wrong_command() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let call =
         |words| eval(&mut server.client(), &format!("return redis.pcall({words})"), &[], &[]);
     assert_eq!(call("'object', 'none', 'key'"), call("'none'"));
@@ -406,8 +369,7 @@ fn a_wrong_subcommand_gets_the_error_of_a_wrong_command() {
 
 #[test]
 fn a_command_whose_answer_is_too_long_writes_nothing() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--answer-max", "64K"]);
+    let server = Server::fresh(&["--answer-max", "64K"]);
     let (mut client, item) = (server.client(), "x".repeat(40_000));
     assert_eq!(client.ask(&format!("RPUSH l {item} {item}")), ":2");
     let answer = client.ask("EVAL redis.call('incr','n')~redis.call('lpop','l',2) 0");
@@ -419,8 +381,7 @@ fn a_command_whose_answer_is_too_long_writes_nothing() {
 fn a_script_reaches_all_shards() {
     let place = Place::new();
     crate::common::run(&["create", &place.db(), "--shards", "4", "--log-size", "16M"], 0);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     let pairs: String = (0..32).map(|key| format!(" {key} {key}")).collect();
     assert_eq!(client.ask(&format!("MSET{pairs}")), "OK");
     let script = "redis.call('incr',0)~return~redis.call('del',unpack(ARGV,3))";

@@ -1,6 +1,8 @@
 //! Commands whose keys lie on several shards.
 
-use crate::common::{Client, Place, Server, encode_line, json, run, wait_for};
+use crate::common::{
+    Client, Place, Server, assert_has, create_keys, encode_line, json, run, wait_until,
+};
 use crate::redis_types_feature::follower_of_protocol;
 use crate::replicated::{await_answer, follow, lead};
 use std::net::TcpStream;
@@ -8,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 pub fn four_shards() -> Place {
     let place = Place::new();
-    run(&["create", &place.db(), "--shards", "4", "--table", "keys", "--kind", "cask"], 0);
+    create_keys(&place.db(), &["--shards", "4"]);
     place
 }
 
@@ -19,7 +21,7 @@ pub fn beside_older_follower(db: &str) -> (Server, TcpStream) {
     let (server, replicate) = lead(db, "127.0.0.1:0", &[]);
     let follower = follower_of_protocol(11, &replicate);
     let is_connected = || server.client().ask("INFO replication").contains("connected_slaves:1");
-    wait_for("the follower", || is_connected().then_some(()));
+    wait_until("the follower", is_connected);
     (server, follower)
 }
 
@@ -69,7 +71,7 @@ fn a_reader_sees_a_write_to_several_shards_whole() {
 fn a_reader_never_sees_a_head_with_older_parts() {
     let place = four_shards();
     let (leader, address) = lead(&place.db(), "127.0.0.1:0", &[]);
-    let follower = follow(place.path("copy").to_str().unwrap(), &address);
+    let follower = follow(&place.at("copy"), &address);
     let set = |key: usize, number: usize| {
         let fields = (0..300).map(|field| format!(" {field} {number:0100}"));
         format!("HSET {key}{}", fields.collect::<String>())
@@ -114,8 +116,7 @@ fn events_beside_a_swap_name_the_database_of_their_write() {
         |round| (0..8).map(move |key| format!("SET {round}:{key} 1")).chain(["SWAPDB 0 1".into()]);
     client.raw(&(0..50).flat_map(round).flat_map(|line| encode_line(&line)).collect::<Vec<_>>());
     for _ in 0..50 * 8 {
-        let event = subscriber.text();
-        assert!(event.contains("'__keyevent@0__:set'"), "{event}");
+        assert_has(&subscriber.text(), &["'__keyevent@0__:set'"]);
     }
 }
 
@@ -128,9 +129,7 @@ fn eviction_takes_the_coldest_large_values_of_all_shards() {
     let (mut client, items) = (server.client(), format!(" {}", "x".repeat(1000)).repeat(200));
     for key in 0..12 {
         let push = format!("RPUSH {key}{items}");
-        for command in ["MULTI", &push, &format!("EXPIRE {key} {}", 1000 + key)] {
-            client.ask(command);
-        }
+        client.ask_each(&["MULTI", &push, &format!("EXPIRE {key} {}", 1000 + key)]);
         assert_eq!(client.ask("EXEC"), "[:200 :1]");
         await_answer(server.address, "DBSIZE", &format!(":{}", 4.min(key + 1)));
     }
@@ -173,8 +172,7 @@ fn an_earlier_store_gets_waves_only_for_a_write_that_needs_them() {
         };
         let (server, follower) = beside_older_follower(&place.db());
         write_single_keys(&server);
-        let refusal = server.client().ask(&spanning);
-        assert!(refusal.starts_with("-ERR") && refusal.contains("follower first"), "{refusal}");
+        server.client().refuses(&spanning, "-ERR", "follower first");
         assert_eq!(server.client().ask("DBSIZE"), ":24");
         drop((server, follower));
 
@@ -197,7 +195,6 @@ fn stat_and_info_tell_whether_a_store_has_waves() {
         assert_eq!(run(&["stat", &place.db()], 0).contains("in waves"), !independent);
         assert_eq!(json(&["stat", &place.db()], 0)["waves"] == true, !independent);
         let server = Server::start(&place.db(), &[]);
-        let info = server.client().ask("INFO persistence");
-        assert!(info.contains(&format!("slotcask_waves:{flag}")), "{info}");
+        assert_has(&server.client().ask("INFO persistence"), &[&format!("slotcask_waves:{flag}")]);
     }
 }

@@ -2,7 +2,7 @@
 //! space stay within their limits. `SLOTCASK_TEST_SOAK` sets the duration in seconds: 1200 for a real test, 90 for a
 //! quick one.
 
-use crate::common::{Client, Server, encode, json, run, times};
+use crate::common::{Client, Place, Server, create_keys, encode, times};
 use crate::replicated::lead;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,9 +26,7 @@ const MEMORY_GROWTH: u64 = 64 << 20;
 const CACHE: &str = "--value-cache=16M";
 
 fn memory(server: &Server) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.child.id())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    line.split_whitespace().next().unwrap().parse::<u64>().unwrap() << 10
+    server.figure("status", "VmRSS") << 10
 }
 
 /// Bytes on disk. Skips files that are removed in the meantime.
@@ -62,28 +60,13 @@ fn write(address: std::net::SocketAddr, stop: &AtomicBool) {
 #[ignore = "takes a minute or more; .ci/long runs it"]
 fn memory_and_disk_stay_within_their_limits() {
     let seconds = times("SLOTCASK_TEST_SOAK", 90);
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     let names = ["leader", "steady", "killed"];
     let log = LOG.to_string();
-    run(
-        &[
-            "create",
-            &path("leader"),
-            "--shards",
-            "2",
-            "--log-size",
-            &log,
-            "--table",
-            "keys",
-            "--kind",
-            "cask",
-        ],
-        0,
-    );
-    let (leader, replicate) = lead(&path("leader"), "127.0.0.1:0", &[CACHE]);
+    create_keys(&place.at("leader"), &["--shards", "2", "--log-size", &log]);
+    let (leader, replicate) = lead(&place.at("leader"), "127.0.0.1:0", &[CACHE]);
     let [steady, mut killed] = ["steady", "killed"]
-        .map(|name| Server::start(&path(name), &["--leader-addr", &replicate, CACHE]));
+        .map(|name| Server::start(&place.at(name), &["--leader-addr", &replicate, CACHE]));
     let (stop, start, length) =
         (AtomicBool::new(false), Instant::now(), Duration::from_secs(seconds as u64));
     let mut warm = [0; 2];
@@ -97,8 +80,8 @@ fn memory_and_disk_stay_within_their_limits() {
             }
             next += Duration::from_secs(5);
             let rss = [memory(&leader), memory(&steady)];
-            let disk = names.map(|name| size(Path::new(&path(name))));
-            let lag = json(&["status", &steady.address.to_string()], 0)["lag_records"].clone();
+            let disk = names.map(|name| size(Path::new(&place.at(name))));
+            let lag = steady.status()["lag_records"].clone();
             eprintln!("{:?} memory {rss:?} disk {disk:?} lag {lag}", start.elapsed());
             let is_fine = disk.iter().all(|disk| *disk < DISK_MAX);
             let grown =
@@ -112,17 +95,15 @@ fn memory_and_disk_stay_within_their_limits() {
             if start.elapsed() < length / 3 {
                 warm = [0, 1].map(|at: usize| rss[at].max(warm[at]));
             }
-            killed.child.kill().unwrap();
-            killed.ended();
-            killed = Server::start(&path("killed"), &["--leader-addr", &replicate, "--wait", "60"]);
+            killed.kill();
+            killed =
+                Server::start(&place.at("killed"), &["--leader-addr", &replicate, "--wait", "60"]);
         }
         stop.store(true, Ordering::Relaxed);
     });
     for server in [&steady, &killed] {
-        let address = server.address.to_string();
-        crate::common::wait_for("the followers to catch up", || {
-            let status = json(&["status", &address], 0);
-            (status["state"] == "following" && status["lag_records"] == 0).then_some(())
+        server.await_status("the followers to catch up", |status| {
+            status["state"] == "following" && status["lag_records"] == 0
         });
     }
 }

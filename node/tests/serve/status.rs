@@ -1,20 +1,22 @@
 //! `slotcask status`, `INFO replication` and the metrics show the state of leader and follower.
 
-use crate::common::{Server, json, leader_and_follower, run, wait_for};
+use crate::common::{
+    Place, Server, assert_has, json, leader_and_follower, run, wait_for, wait_until,
+};
 use crate::pages::{get, pages_of};
-use crate::replicated::{await_answer, follow, lead};
+use crate::replicated::{await_answer, follow, lead, lead_with_a, start_with_a};
 use std::net::TcpListener;
 
 #[test]
 fn leader_and_follower_say_where_they_stand() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
-    let mut follower =
-        Server::start(&path("second"), &["--leader-addr", &replicate, "--metrics", "127.0.0.1:0"]);
-    await_answer(follower.address, "GET a", "'1'");
+    let mut follower = start_with_a(
+        &place.at("second"),
+        &["--leader-addr", &replicate, "--metrics", "127.0.0.1:0"],
+    );
     assert_eq!(client.ask("SET b 2"), "OK");
     assert_eq!(client.ask("WAIT 1 0"), ":1");
     let (first, second) = (leader.address.to_string(), follower.address.to_string());
@@ -45,17 +47,18 @@ fn leader_and_follower_say_where_they_stand() {
     assert!(ends(&copy).iter().sum::<u64>() >= 2);
 
     let info = follower.client().ask("INFO replication");
-    for field in [
-        "role:slave\r\n",
-        "master_host:127.0.0.1\r\n",
-        "master_link_status:up\r\n",
-        "master_last_io_seconds_ago:",
-        "master_sync_in_progress:0\r\n",
-        "slave_repl_offset:",
-        "slotcask_lag_records:0\r\nslotcask_lag_at_least:",
-    ] {
-        assert!(info.contains(field), "{field:?} is not in {info}");
-    }
+    assert_has(
+        &info,
+        &[
+            "role:slave\r\n",
+            "master_host:127.0.0.1\r\n",
+            "master_link_status:up\r\n",
+            "master_last_io_seconds_ago:",
+            "master_sync_in_progress:0\r\n",
+            "slave_repl_offset:",
+            "slotcask_lag_records:0\r\nslotcask_lag_at_least:",
+        ],
+    );
     let info = client.ask("INFO replication");
     assert!(info.contains("connected_slaves:1\r\n"), "{info}");
     assert!(info.contains("slave0:ip=127.0.0.1,port="), "{info}");
@@ -69,7 +72,7 @@ fn leader_and_follower_say_where_they_stand() {
         "\nslotcask_replication_lag_seconds{shard=\"0\"} 0\n",
         "\nslotcask_replication_copying 0\n",
     ] {
-        wait_for(line, || get(&pages, "/metrics").contains(line).then_some(()));
+        wait_until(line, || get(&pages, "/metrics").contains(line));
     }
 
     // Without its leader, the follower continues to answer, and reports the error.
@@ -82,25 +85,23 @@ fn leader_and_follower_say_where_they_stand() {
     assert!(follower.client().ask("INFO replication").contains("master_link_status:down\r\n"));
 
     // When the server is stopped, the status comes from the files.
-    follower.signal("TERM");
-    assert_eq!(follower.ended().code(), Some(0));
-    let closed = json(&["status", &path("second")], 0);
+    follower.stop();
+    let closed = json(&["status", &place.at("second")], 0);
     assert_eq!((&closed["role"], &closed["state"]), (&"follower".into(), &"closed".into()));
     assert_eq!(ends(&closed), ends(&status));
-    assert!(run(&["status", &path("first")], 0).starts_with("a leader's store, epoch "));
+    assert!(run(&["status", &place.at("first")], 0).starts_with("a leader's store, epoch "));
 }
 
 #[test]
 fn a_follower_without_a_copy_says_what_it_waits_for() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
+    let place = Place::new();
     // This listener accepts connections and never answers.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let leader = silent.local_addr().unwrap().to_string();
-    let secret = path("secret");
+    let secret = place.at("secret");
     std::fs::write(&secret, "a secret of sixteen bytes and more").unwrap();
     let follower =
-        Server::start(&path("copy"), &["--leader-addr", &leader, "--secret-file", &secret]);
+        Server::start(&place.at("copy"), &["--leader-addr", &leader, "--secret-file", &secret]);
     let address = follower.address.to_string();
     run(&["status", &address], 2);
     let status = json(&["status", &address, "--secret-file", &secret], 0);
@@ -136,11 +137,11 @@ fn who_names_the_directory_of_a_served_store_is_told_to_name_the_server() {
 
 #[test]
 fn a_server_that_hangs_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, _) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, _) = leader_and_follower(&place);
     let (first, second) = (leader.address.to_string(), follower.address.to_string());
-    wait_for("the follower to know where its leader answers", || {
-        (json(&["status", &second], 0)["leader_clients"] == first.as_str()).then_some(())
+    wait_until("the follower to know where its leader answers", || {
+        json(&["status", &second], 0)["leader_clients"] == first.as_str()
     });
     leader.signal("STOP");
     for (verb, within) in
@@ -154,12 +155,10 @@ fn a_server_that_hangs_is_named() {
 
 #[test]
 fn several_followers_are_told_apart() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let place = Place::new();
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let copies: Vec<Server> =
-        ["b", "c"].iter().map(|name| follow(&path(name), &replicate)).collect();
+        ["b", "c"].iter().map(|name| follow(&place.at(name), &replicate)).collect();
     for copy in &copies {
         await_answer(copy.address, "GET a", "'1'");
     }

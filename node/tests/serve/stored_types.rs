@@ -1,14 +1,13 @@
 //! The verbs of the command line on a store with collections, long strings and several databases.
 
-use crate::common::{Client, Place, Server, json, run, slotcask};
+use crate::common::{Client, Place, Server, assert_fails, json, run, slotcask};
 use slotcask::Store;
 
 fn with_server(db: &str, f: impl FnOnce(&mut Client)) {
     // `watch` reads the changes after the server has closed its store.
     let mut server = Server::start(db, &["--history-size", "256M"]);
     f(&mut server.client());
-    server.signal("TERM");
-    assert!(server.ended().success());
+    server.stop();
 }
 
 fn text() -> String {
@@ -32,13 +31,7 @@ fn filled(place: &Place) -> String {
 
 #[track_caller]
 fn refused(arguments: &[&str], reason: &str) {
-    let output = slotcask(arguments).output().unwrap();
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(2) && error.contains(reason), "{arguments:?}: {error}");
-}
-
-fn path(place: &Place, name: &str) -> String {
-    place.path(name).to_str().unwrap().to_owned()
+    assert_fails(&mut slotcask(arguments), 2, &[reason]);
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -56,7 +49,7 @@ fn strings_and_lists_leave_the_store_whole_and_heads_never() {
     assert!(run(&["watch", db, "keys.db1"], 0).starts_with("put\thash\t(hash)\n"));
     refused(&["get", db, "keys.db1", "hash"], "holds a hash");
 
-    let [file, loaded, copied] = ["rows.tsv", "loaded", "copied"].map(|name| path(&place, name));
+    let [file, loaded, copied] = ["rows.tsv", "loaded", "copied"].map(|name| place.at(name));
     refused(&["export", db, "keys.db1", "--output", &file], "slotcask redis export");
     refused(&["copy", db, "keys.db1", "alias"], "slotcask redis export");
     run(&["export", db, "keys", "--output", &file], 0);
@@ -92,7 +85,7 @@ fn strings_and_lists_leave_the_store_whole_and_heads_never() {
 #[test]
 fn parts_follow_their_keys_through_reshard_clear_and_drop() {
     let place = Place::new();
-    let (db, spread) = (&filled(&place), &path(&place, "spread"));
+    let (db, spread) = (&filled(&place), &place.at("spread"));
     assert_eq!(json(&["reshard", db, spread, "--shards", "4"], 0)["pinned"], serde_json::json!([]));
     with_server(spread, |client| {
         assert_eq!([client.ask("APPEND text !"), client.ask("MOVE list 2")], [":40003", ":1"]);
@@ -116,7 +109,7 @@ fn parts_follow_their_keys_through_reshard_clear_and_drop() {
 #[test]
 fn check_names_each_fault_and_salvage_mends_all_but_damaged_values() {
     let place = Place::new();
-    let (db, saved) = (&filled(&place), &path(&place, "saved"));
+    let (db, saved) = (&filled(&place), &place.at("saved"));
     let store = Store::open(db).unwrap();
     let [keys, second, parts, meta] =
         ["keys", "keys.db1", "keys.parts", "keys.meta"].map(|it| store.open_cask(it).unwrap());

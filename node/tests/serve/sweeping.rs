@@ -1,24 +1,14 @@
 //! The sweeper's list and bookmark: it reads nothing without a reason, and misses no removal.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, json, leader_and_follower, run, wait_for};
+use crate::common::{
+    Client, Place, Server, field, json, leader_and_follower, run, stop, wait_for, wait_until,
+};
 use crate::replicated::await_answer;
-use std::path::Path;
 
 /// Number of the lists that [`fill`] writes, and a lower bound on the bytes of the parts of each.
 const LISTS: usize = 300;
 const LIST_SIZE: usize = 3000;
-
-fn field(path: &Path, name: &str) -> u64 {
-    let text = std::fs::read_to_string(path).unwrap();
-    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    value.unwrap().trim().parse().unwrap()
-}
-
-/// A counter of the server's system calls.
-pub fn io_count(server: &Server, name: &str) -> u64 {
-    field(format!("/proc/{}/io", server.child.id()).as_ref(), name)
-}
 
 /// A counter of the sweeper's thread.
 fn sweeper_count(server: &Server, file: &str, name: &str) -> u64 {
@@ -27,7 +17,7 @@ fn sweeper_count(server: &Server, file: &str, name: &str) -> u64 {
         let mut paths = threads.flatten().map(|thread| thread.path());
         paths.find(|it| std::fs::read(it.join("comm")).is_ok_and(|name| name == b"sweeper\n"))
     });
-    field(&thread.join(file), name)
+    field(&std::fs::read_to_string(thread.join(file)).unwrap(), name)
 }
 
 /// Returns the bytes that the sweeper has read, after it has slept some more times.
@@ -49,8 +39,7 @@ fn fill(client: &mut Client) {
 }
 
 pub fn info(client: &mut Client, name: &str) -> usize {
-    let text = client.ask("INFO");
-    text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(':')?.parse().ok()).unwrap()
+    client.field("INFO", name)
 }
 
 pub fn size(client: &mut Client) -> usize {
@@ -59,12 +48,7 @@ pub fn size(client: &mut Client) -> usize {
 
 /// Waits until the parts of `count` lists are gone.
 fn await_sweeps(client: &mut Client, filled: usize, count: usize) {
-    wait_for("the sweeps", || (size(client) <= filled - count * LIST_SIZE).then_some(()));
-}
-
-pub fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.ended().success());
+    wait_until("the sweeps", || size(client) <= filled - count * LIST_SIZE);
 }
 
 /// Returns the bytes of the keys of a stopped store with lists.
@@ -83,15 +67,12 @@ fn a_start_reads_nothing_and_later_removals_are_still_swept() {
     let filled = filled(&place);
     // The first of these servers is killed.
     assert_eq!(read_at_rest(&Server::start(&place.db(), &[])) / 16_000, 0);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = place.serve(&[]);
     // A write before the sweeper's start counts as one of the last server, and causes a scan.
     read_at_rest(&server);
     assert_eq!(client.ask("SET new key"), "OK");
     assert_eq!(read_at_rest(&server) / 16_000, 0);
-    for command in ["SET 1 text", "DEL 2", "PEXPIRE 3 1", "RENAME 4 5", "COPY 6 7 REPLACE"] {
-        assert!(!client.ask(command).starts_with('-'), "{command}");
-    }
+    client.all_succeed(&["SET 1 text", "DEL 2", "PEXPIRE 3 1", "RENAME 4 5", "COPY 6 7 REPLACE"]);
     await_sweeps(&mut client, filled, 4);
     read_at_rest(&server);
     stop(server);
@@ -104,20 +85,16 @@ fn a_start_reads_nothing_and_later_removals_are_still_swept() {
 fn a_string_of_any_size_frees_the_parts_of_its_key() {
     let place = Place::new();
     filled(&place);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
-    for key in 1..=LISTS {
-        assert_eq!(client.ask(&format!("SET {key} {}", "s".repeat(key))), "OK");
-    }
-    wait_for("the sweeps", || (size(&mut client) < LISTS * 250).then_some(()));
+    let (_server, mut client) = place.serve(&[]);
+    client.all_ok((1..=LISTS).map(|key| format!("SET {key} {}", "s".repeat(key))));
+    wait_until("the sweeps", || size(&mut client) < LISTS * 250);
 }
 
 #[test]
 fn a_list_that_one_transaction_creates_and_replaces_is_swept() {
     let place = Place::new();
     let filled = filled(&place);
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (_server, mut client) = place.serve(&[]);
     let script = "redis.call('rpush','brief',('x'):rep(9000))~redis.call('set','brief',1)";
     assert_eq!(client.ask(&format!("EVAL {script} 0")), "nil");
     await_sweeps(&mut client, filled + 100, 0);
@@ -162,7 +139,7 @@ fn a_key_that_expires_between_two_servers_is_swept() {
     stop(server);
     let store = slotcask::Options::new().read_only(true).open(place.db()).unwrap();
     let keys = store.open_cask("keys").unwrap();
-    wait_for("the expiry", || keys.get("1").unwrap().is_none().then_some(()));
+    wait_until("the expiry", || keys.get("1").unwrap().is_none());
     drop((keys, store));
     await_sweeps(&mut Server::start(&place.db(), &[]).client(), filled, 1);
 }
@@ -170,7 +147,7 @@ fn a_key_that_expires_between_two_servers_is_swept() {
 #[test]
 fn a_promoted_follower_sweeps_for_its_killed_leader() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let mut client = leader.client();
     fill(&mut client);
     let filled = size(&mut client);
@@ -187,19 +164,18 @@ fn a_promoted_follower_sweeps_for_its_killed_leader() {
 fn a_new_leader_of_a_cluster_reads_nothing_and_sweeps() {
     let mut trio = Trio::with(&["--cluster-heartbeat", "500ms"]);
     let leader = trio.leader(0);
-    wait_for("the new types", || (trio.client(leader).ask("HSET hash f v") == ":1").then_some(()));
+    wait_until("the new types", || trio.client(leader).ask("HSET hash f v") == ":1");
     fill(&mut trio.client(leader));
     let filled = size(&mut trio.client(leader));
     let mut applied = (0, 0);
-    wait_for("a log at rest", || {
+    wait_until("a log at rest", || {
         read_at_rest(&trio.servers[leader]);
         applied = (applied.1, info(&mut trio.client(leader), "raft_applied"));
-        (applied.0 == applied.1).then_some(())
+        applied.0 == applied.1
     });
     // A restart empties the heir's cache.
     let heir = (leader + 1) % 3;
-    trio.servers[heir].signal("TERM");
-    trio.servers[heir].ended();
+    trio.servers[heir].terminate();
     trio.servers[heir] = trio.start(heir, "127.0.0.1:0");
     run(&["switchover", &trio.servers[heir].address.to_string()], 0);
     assert_eq!(read_at_rest(&trio.servers[heir]) / 300_000, 0);
@@ -211,15 +187,13 @@ fn a_new_leader_of_a_cluster_reads_nothing_and_sweeps() {
 #[test]
 fn the_parts_of_a_removed_key_cause_no_refusal_and_no_eviction() {
     for policy in ["noeviction", "allkeys-lru"] {
-        let place = Place::new();
-        let server = Server::start(&place.db(), &["--maxmemory-policy", policy]);
-        let mut client = server.client();
+        let (server, mut client) = Server::with_client(&["--maxmemory-policy", policy]);
         let push = format!("RPUSH big {}", vec!["x".repeat(1000); 2000].join(" "));
         assert_eq!([client.ask("SET a 1"), client.ask("SET b 1")], ["OK", "OK"]);
         for removal in ["DEL big", "SET big text"] {
             assert_eq!(client.ask("CONFIG SET maxmemory 0"), "OK");
             client.ask("DEL big other");
-            wait_for("the sweep", || (size(&mut client) < 1000).then_some(()));
+            wait_until("the sweep", || size(&mut client) < 1000);
             assert_eq!(client.ask(&push), ":2000");
             let max = size(&mut client) + 1000;
             assert_eq!(client.ask(&format!("CONFIG SET maxmemory {max}")), "OK");

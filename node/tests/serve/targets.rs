@@ -1,7 +1,7 @@
 //! A store that is made from other data is whole, or nothing opens it. Each verb of `--help` needs a row here.
 
 use crate::addresses::free_address;
-use crate::common::{PATIENCE, Place, Server, run, slotcask, wait_for};
+use crate::common::{PATIENCE, Place, Server, refusal, run, slotcask, wait_for, wait_until};
 use slotcask::Options;
 use slotcask_directory::Target;
 use slotcask_etcd::wire::{Empty, PutRequest, PutResponse, SnapshotResponse};
@@ -214,7 +214,7 @@ impl Site {
 
     /// Kills a command when its store has a log. Repeats this if the store already has all `rows`.
     fn kill(&self, line: &str, dir: &str, dirs: &str, rows: u64) {
-        wait_for("a kill in time", || {
+        wait_until("a kill in time", || {
             self.reset(dirs);
             let mut child = self.spawn(line, dir);
             wait_for(line, || {
@@ -223,7 +223,7 @@ impl Site {
             });
             child.kill().unwrap();
             child.wait().unwrap();
-            (self.rows(dir) != Some(rows)).then_some(())
+            self.rows(dir) != Some(rows)
         });
     }
 
@@ -259,7 +259,7 @@ async fn each_maker_meets_each_target() {
     let (mut site, etcd) = (Site::new(), free_address().to_string());
     site.prepare("cluster reset db member PEER");
     site.prepare("redis export db dump.rdb");
-    let _server = Server::start(site.place.path("etcd").to_str().unwrap(), &["--etcd", &etcd]);
+    let _server = Server::start(&site.place.at("etcd"), &["--etcd", &etcd]);
     fs::write(site.place.path("snapshot"), snapshot_of(&etcd).await).unwrap();
     site.words.push(("ETCD", etcd));
     for line in MAKERS {
@@ -345,8 +345,7 @@ fn a_file_beside_a_partial_store_does_not_remove_the_mark() {
 #[test]
 fn each_opener_refuses_what_a_kill_leaves() {
     let mut site = Site::new();
-    let (server, leader) =
-        crate::replicated::lead(site.place.path("leader").to_str().unwrap(), "127.0.0.1:0", &[]);
+    let (server, leader) = crate::replicated::lead(&site.place.at("leader"), "127.0.0.1:0", &[]);
     site.words.extend([("SERVER", server.address.to_string()), ("LEADER", leader)]);
     let refuse = |site: &mut Site, dir| {
         OPENERS.iter().for_each(|line| site.refuses(line, dir, &[2], "not complete"));
@@ -400,7 +399,7 @@ fn a_follower_and_a_backup_use_whole_volumes() {
     site.reset("from/lost+found/orphan");
     fs::create_dir_all(site.place.path("t/copy/lost+found")).unwrap();
     let (_leader, address) = crate::replicated::lead(&site.place.db(), "127.0.0.1:0", &[]);
-    let follower = crate::replicated::follow(site.place.path("t/copy").to_str().unwrap(), &address);
+    let follower = crate::replicated::follow(&site.place.at("t/copy"), &address);
     crate::replicated::await_answer(follower.address, "GET k299", "'v'");
     assert!(site.place.path("t/copy/lost+found").exists());
     site.prepare("backup backup t/from");
@@ -415,8 +414,6 @@ fn a_target_without_room_is_named() {
     let site = Site::new();
     let mut command = std::process::Command::new("sh");
     command.args(["-c", "ulimit -f 8; exec \"$0\" salvage db new", env!("CARGO_BIN_EXE_slotcask")]);
-    let output = command.current_dir(site.place.path("")).output().unwrap();
-    let message = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(4), "{message}");
+    let message = refusal(command.current_dir(site.place.path("")), 4);
     assert!(message.contains("no room for the copy in new: File too large"), "{message}");
 }

@@ -1,15 +1,14 @@
 //! Certificates and keys: bad files at the start, and new ones while the server runs.
 
 use crate::certificates::{Authority, Files};
-use crate::common::{Place, Server, serve, slotcask, wait_for};
+use crate::common::{Server, assert_fails, serve, slotcask, stderr_of, wait_until};
 use rcgen::date_time_ymd;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 #[test]
 fn what_is_wrong_with_the_options() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let other = place.file("other.pem", &Authority::new().sign().key);
     let (cert, key) = (files.certificate.as_str(), files.key.as_str());
     let listen = ["--tls-listen", "0"];
@@ -43,22 +42,17 @@ fn what_is_wrong_with_the_options() {
             "--secret-file FILE",
         ),
     ] {
-        let output = serve(&place.db(), options).output().unwrap();
-        let error = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(2), "{options:?}: {error}");
-        assert!(error.contains(what) && error.contains(help), "{options:?}: {error}");
+        assert_fails(&mut serve(&place.db(), options), 2, &[what, help]);
     }
     assert!(!place.path("db").exists(), "nothing was created");
     let same = ["serve", &place.db(), "--listen", "127.0.0.1:1", "--tls-listen", "1"];
-    let output = slotcask(&same).args(&files.options()[2..]).output().unwrap();
-    let error = String::from_utf8(output.stderr).unwrap();
+    let error = stderr_of(slotcask(&same).args(&files.options()[2..]));
     assert!(error.contains("--listen and --tls-listen have the same address"), "{error}");
 }
 
 #[test]
 fn a_hangup_reads_the_files_again() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let mut command = serve(&place.db(), &files.only());
     let mut server = Server::of(command.stderr(Stdio::piped()));
     let mut log = BufReader::new(server.child.stderr.take().unwrap()).lines().map(Result::unwrap);
@@ -75,16 +69,13 @@ fn a_hangup_reads_the_files_again() {
 
     place.file("key.pem", &renewed.key);
     server.signal("HUP");
-    wait_for("the new certificate", || {
-        (files.client(server.address).certificate() != before).then_some(())
-    });
+    wait_until("the new certificate", || files.client(server.address).certificate() != before);
     assert_eq!(old.ask("PING"), "PONG");
 }
 
 #[test]
 fn an_expired_certificate_is_used_with_a_warning() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let expired = files.authority.sign_with(|parameters| {
         parameters.not_before = date_time_ymd(2020, 1, 1);
         parameters.not_after = date_time_ymd(2021, 1, 1);

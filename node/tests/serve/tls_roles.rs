@@ -2,26 +2,25 @@
 
 use crate::addresses::free_address;
 use crate::certificates::{Files, Secure};
-use crate::common::{Place, Server, encode, wait_for};
+use crate::common::{Server, encode, wait_for, wait_until};
 use crate::loading::Opening;
-use crate::replicated::lead;
+use crate::replicated::lead_with_a;
 use std::net::TcpStream;
 
 /// Asks over one connection until the answer is `expected`.
 #[track_caller]
 fn ask_until(client: &mut Secure, command: &str, expected: &str) {
-    wait_for(expected, || {
+    wait_until(expected, || {
         let answer = client.ask(command);
         let is_early = ["-LOADING ", "-READONLY "].iter().any(|code| answer.starts_with(code));
         assert!(answer == expected || is_early, "{answer}");
-        (answer == expected).then_some(())
+        answer == expected
     });
 }
 
 #[test]
 fn while_the_store_is_opened() {
-    let place = Place::new();
-    let files = Files::new(&place);
+    let (place, files) = Files::in_new_place();
     let holder = Server::start(&place.db(), &[]);
     let address = free_address();
     let text = address.to_string();
@@ -42,11 +41,9 @@ fn while_the_store_is_opened() {
 
 #[test]
 fn after_a_promotion() {
-    let place = Place::new();
-    let files = Files::new(&place);
-    let (leader, replicate) = lead(&place.db(), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let copy = place.path("copy").to_str().unwrap().to_owned();
+    let (place, files) = Files::in_new_place();
+    let (leader, replicate) = lead_with_a(&place.db());
+    let copy = place.at("copy");
     let follower =
         Server::start(&copy, &[&files.only()[..], &["--leader-addr", &replicate]].concat());
     let mut client = files.client(follower.address);

@@ -1,6 +1,6 @@
 //! Stored bytes keep their type: no verb or command turns a string into a list, or a list into a string.
 
-use crate::common::{Client, Place, Server, encode, run, slotcask};
+use crate::common::{Client, Place, Server, assert_has, encode, run, slotcask, stderr_of};
 
 const MARK: &[u8] = b"\xff\x00\x9c\x4e\xb1\x27\xd8\x63\x05\xea\x7b\xc2\x36\x91\x58\xaf";
 
@@ -21,8 +21,7 @@ fn ask(client: &mut Client, words: &[&[u8]]) -> String {
 fn with_server(db: &str, options: &[&str], f: impl FnOnce(&mut Client)) {
     let mut server = Server::start(db, options);
     f(&mut server.client());
-    server.signal("TERM");
-    server.ended();
+    server.terminate();
 }
 
 #[test]
@@ -41,14 +40,13 @@ fn strings_that_look_like_lists_stay_strings_and_lists_survive_an_export() {
     });
     run(&["--hex", "put", &db, "keys", &hex(b"put"), &hex(&list)], 0);
     let file = place.file("rows.tsv", &format!("{}\t{}\n", hex(b"load"), hex(&list)));
-    let loaded = slotcask(&["--hex", "load", &db, "keys", &file]).output().unwrap();
-    assert!(String::from_utf8_lossy(&loaded.stderr).contains("--stored"), "{loaded:?}");
+    assert_has(&stderr_of(&mut slotcask(&["--hex", "load", &db, "keys", &file])), &["--stored"]);
     assert_eq!(run(&["--hex", "get", &db, "keys", &hex(b"put")], 0).trim(), hex(&list));
     let scanned = run(&["--hex", "scan", &db, "keys", "--prefix", &hex(b"load")], 0);
     assert_eq!(scanned, format!("{}\t{}\n", hex(b"load"), hex(&list)));
 
     for format in ["tsv", "csv", "ndjson"] {
-        let file = place.path(&format!("export.{format}")).to_str().unwrap().to_owned();
+        let file = place.at(&format!("export.{format}"));
         run(&["export", &db, "keys", "--unpad", "--output", &file], 0);
         run(&["load", &db, format, &file, "--kind", "cask"], 0);
         with_server(&db, &["--table", format], |client| {
@@ -73,26 +71,14 @@ fn unknown_tags_and_incomplete_lists_are_refused_and_kept() {
         [(b"new", [MARK, b"\x7fdata"].concat()), (b"cut", list[..21].to_vec()), (b"old", list)];
     let text: String =
         rows.iter().map(|(key, value)| format!("{}\t{}\n", hex(*key), hex(value))).collect();
-    run(
-        &[
-            "--hex",
-            "load",
-            &db,
-            "keys",
-            &place.file("rows.tsv", &text),
-            "--kind",
-            "cask",
-            "--stored",
-        ],
-        0,
-    );
+    let file = place.file("rows.tsv", &text);
+    run(&["--hex", "load", &db, "keys", &file, "--kind", "cask", "--stored"], 0);
     with_server(&db, &[], |client| {
         assert_eq!(client.ask("LRANGE old 0 -1"), "['a']");
         for (key, reason) in [("new", "unknown type tag 0x7f"), ("cut", "incomplete")] {
             for command in ["GET #", "APPEND # x", "SETBIT # 1 1", "DUMP #", "RPUSH # x", "LLEN #"]
             {
-                let answer = client.ask(&command.replace('#', key));
-                assert!(answer.starts_with("-WRONGTYPE ") && answer.contains(reason), "{answer}");
+                client.refuses(&command.replace('#', key), "-WRONGTYPE ", reason);
             }
             assert_eq!(client.ask(&format!("TYPE {key}")), "unknown");
             assert_eq!(client.ask(&format!("EXPIRE {key} 1000")), ":1");
@@ -110,8 +96,7 @@ fn an_escaped_string_of_an_earlier_export_gets_the_warning_too() {
     let row = format!("{}\t{}\n", hex(b"key"), hex(&[MARK, b"\0", MARK].concat()));
     let (db, file) = (place.db(), place.file("rows.tsv", &row));
     let load = ["--hex", "load", &db, "keys", &file, "--kind", "cask"];
-    let loaded = slotcask(&load).output().unwrap();
-    assert!(String::from_utf8_lossy(&loaded.stderr).contains("--stored"), "{loaded:?}");
+    assert_has(&stderr_of(&mut slotcask(&load)), &["--stored"]);
     run(&[&load[..], &["--stored"]].concat(), 0);
     assert_eq!(run(&["--hex", "get", &db, "keys", &hex(b"key")], 0).trim(), hex(MARK));
 }

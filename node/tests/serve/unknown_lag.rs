@@ -1,8 +1,11 @@
 //! A follower that cannot know how many records it lacks reports this, and is not promoted by default.
 
-use crate::common::{Server, json, leader_and_follower, run, slotcask, wait_for};
+use crate::common::{
+    Place, Server, assert_begins, assert_fails, assert_has, json, leader_and_follower, run,
+    slotcask, wait_for, wait_until,
+};
 use crate::pages::{get, pages_of};
-use crate::replicated::{await_answer, follow, lead};
+use crate::replicated::{await_answer, follow, follow_with_a, lead, lead_with_a, start_with_a};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -12,22 +15,17 @@ use std::time::{Duration, Instant};
 /// A follower is stopped during writes to its leader, and starts again after the leader has failed.
 #[test]
 fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
-    let mut follower = follow(&path("second"), &replicate);
-    await_answer(follower.address, "GET a", "'1'");
-    follower.signal("TERM");
-    assert_eq!(follower.ended().code(), Some(0));
+    let place = Place::new();
+    let (leader, replicate) = lead_with_a(&place.at("first"));
+    let mut follower = follow_with_a(&place.at("second"), &replicate);
+    follower.stop();
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     drop(leader);
 
     let options = ["--leader-addr", &replicate, "--metrics", "127.0.0.1:0"];
-    let mut follower = Server::start(&path("second"), &options);
-    await_answer(follower.address, "GET a", "'1'");
+    let mut follower = start_with_a(&place.at("second"), &options);
     let address = follower.address.to_string();
-    let status = json(&["status", &address], 0);
+    let status = follower.status();
     for key in ["lag_records", "lag_bytes", "lag_seconds"] {
         assert!(status[key].is_null() && status["shards"][0][key].is_null(), "{key}: {status}");
     }
@@ -37,17 +35,12 @@ fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
     assert!(info.contains("master_link_status:down\r\n"), "{info}");
     assert!(!info.contains("slotcask_lag_records"), "{info}");
     assert!(follower.client().ask("ROLE").ends_with(" 'connecting' :-1]"));
-    let metrics = metrics(&mut follower);
-    assert!(metrics.contains("\nslotcask_replication_lag_records{shard=\"0\"} NaN\n"), "{metrics}");
+    assert_has(&metrics(&mut follower), &["\nslotcask_replication_lag_records{shard=\"0\"} NaN\n"]);
 
     let dry = json(&["promote", &address, "--dry-run"], 1);
     assert!(dry["missing"].is_null() && dry["loss"].is_string(), "{dry}");
-    let refused = slotcask(&["promote", &address]).output().unwrap();
-    let error = String::from_utf8(refused.stderr).unwrap();
-    assert_eq!(refused.status.code(), Some(1), "{error}");
-    assert!(error.contains("is unknown") && error.contains("--accept-loss"), "{error}");
-    let refused = follower.client().ask("SLOTCASK PROMOTE");
-    assert!(refused.starts_with("-LOSS "), "{refused}");
+    assert_fails(&mut slotcask(&["promote", &address]), 1, &["is unknown", "--accept-loss"]);
+    assert_begins(&follower.client().ask("SLOTCASK PROMOTE"), "-LOSS ");
     run(&["promote", &address, "--accept-loss"], 0);
     assert_eq!(follower.client().ask("SET a 3"), "OK");
 }
@@ -55,32 +48,30 @@ fn a_follower_that_never_heard_its_leader_calls_its_lag_unknown() {
 /// The follower starts while its leader is away.
 #[test]
 fn a_follower_without_news_is_no_master_and_becomes_unready() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower, replicate) = leader_and_follower(dir.path());
+    let place = Place::new();
+    let (leader, follower, replicate) = leader_and_follower(&place);
     drop((follower, leader));
     let options = ["--leader-addr", &replicate, "--metrics", "127.0.0.1:0", "--redis-cluster"];
-    let mut follower = Server::start(dir.path().join("second").to_str().unwrap(), &options);
+    let mut follower = Server::start(&place.at("second"), &options);
     await_answer(follower.address, "DBSIZE", ":1");
-    let nodes = follower.client().ask("CLUSTER NODES");
-    assert!(nodes.contains("myself,slave") && nodes.contains("master,fail"), "{nodes}");
+    assert_has(&follower.client().ask("CLUSTER NODES"), &["myself,slave", "master,fail"]);
     assert!(follower.client().ask("SET a 2").starts_with("-READONLY "));
     let pages = pages_of(&mut follower);
-    wait_for("the lag to count", || {
+    wait_until("the lag to count", || {
         let ready = get(&pages, "/readyz");
-        (ready.starts_with("HTTP/1.1 503 ") && ready.contains("s behind its leader")).then_some(())
+        ready.starts_with("HTTP/1.1 503 ") && ready.contains("s behind its leader")
     });
 }
 
 #[test]
 fn a_copy_is_not_in_progress_without_a_leader() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     assert_eq!(leader.client().ask("SETRANGE a 4000000 x"), ":4000001");
     pipeline(&leader, 2000);
     let relay = Relay::to(&replicate);
     relay.pace.store(200, Ordering::Release);
-    let follower = follow(&path("second"), &relay.address);
+    let follower = follow(&place.at("second"), &relay.address);
     let says =
         |field: &str| follower.client().ask("INFO replication").contains(field).then_some(());
     wait_for("the copy", || says("master_sync_in_progress:1"));
@@ -175,13 +166,10 @@ impl Relay {
 /// The follower has never received an undelayed message, so it has no baseline for the delay.
 #[test]
 fn a_link_that_was_slow_from_the_start_hides_no_lag() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let place = Place::new();
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let relay = Relay::late(&replicate, Duration::from_millis(300));
-    let follower = follow(&path("second"), &relay.address);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&place.at("second"), &relay.address);
     let (is_over, mut client) = (Arc::new(AtomicBool::new(false)), leader.client());
     let over = Arc::clone(&is_over);
     let writer = std::thread::spawn(move || {
@@ -194,7 +182,7 @@ fn a_link_that_was_slow_from_the_start_hides_no_lag() {
     let sequence = |status: &serde_json::Value| status["shards"][0]["sequence"].as_u64().unwrap();
     let mut late = 0;
     while late < 30 {
-        let end = sequence(&json(&["status", &leader.address.to_string()], 0));
+        let end = sequence(&leader.status());
         let status = json(&["status", &address], 0);
         if sequence(&status) < end {
             assert!(status["lag_seconds"] != 0.0 && status["loss"].is_string(), "{end}: {status}");
@@ -206,8 +194,8 @@ fn a_link_that_was_slow_from_the_start_hides_no_lag() {
     run(&["promote", &address], 1);
     is_over.store(true, Ordering::Release);
     writer.join().unwrap();
-    wait_for("the leader to confirm that it has no more", || {
-        json(&["status", &address], 0)["loss"].is_null().then_some(())
+    wait_until("the leader to confirm that it has no more", || {
+        json(&["status", &address], 0)["loss"].is_null()
     });
     run(&["promote", &address], 0);
     assert_eq!(follower.client().ask("GET n"), leader.client().ask("GET n"));
@@ -215,25 +203,21 @@ fn a_link_that_was_slow_from_the_start_hides_no_lag() {
 
 #[test]
 fn lag_grows_while_the_link_is_silent() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let place = Place::new();
+    let (_leader, replicate) = lead_with_a(&place.at("first"));
     let relay = Relay::to(&replicate);
-    let follower = follow(&path("second"), &relay.address);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&place.at("second"), &relay.address);
     let address = follower.address.to_string();
-    let status = || json(&["status", &address], 0);
-    wait_for("the follower to be current", || (status()["lag_seconds"] == 0.0).then_some(()));
+    let status = || follower.status();
+    wait_until("the follower to be current", || status()["lag_seconds"] == 0.0);
     relay.is_silent.store(true, Ordering::Release);
     let late = wait_for("the lag to grow while the session stands", || {
         let status = status();
         (status["lag_seconds"].as_f64() > Some(2.0)).then_some(status)
     });
     assert_eq!(late["shards"][0]["reconnects"], status()["shards"][0]["reconnects"]);
-    wait_for("the link to count as down", || (status()["state"] == "connecting").then_some(()));
-    let info = follower.client().ask("INFO replication");
-    assert!(info.contains("master_link_status:down\r\n"), "{info}");
+    wait_until("the link to count as down", || status()["state"] == "connecting");
+    assert_has(&follower.client().ask("INFO replication"), &["master_link_status:down\r\n"]);
     let refused = run(&["promote", &address], 1);
     assert_eq!(refused, "", "the leader may go on behind the broken link");
 }
@@ -241,31 +225,25 @@ fn lag_grows_while_the_link_is_silent() {
 /// The middle follower of a chain still answers, but no longer hears from the leader.
 #[test]
 fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let place = Place::new();
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let relay = Relay::to(&replicate);
     let options = ["--leader-addr", &relay.address, "--replicate", "127.0.0.1:0"];
     let measured = ["--metrics", "127.0.0.1:0"];
-    let mut middle = Server::start(&path("second"), &[&options[..], &measured].concat());
-    await_answer(middle.address, "GET a", "'1'");
-    let status = |server: &Server| json(&["status", &server.address.to_string()], 0);
-    let replicate = status(&middle)["replicate"].as_str().unwrap().to_owned();
+    let mut middle = start_with_a(&place.at("second"), &[&options[..], &measured].concat());
+    let replicate = middle.status()["replicate"].as_str().unwrap().to_owned();
     let options = ["--leader-addr", &replicate];
-    let mut last = Server::start(&path("third"), &[&options[..], &measured].concat());
-    await_answer(last.address, "GET a", "'1'");
-    wait_for("the last follower to be current", || {
-        let status = status(&last);
-        (status["lag_seconds"] == 0.0 && status["loss"].is_null()).then_some(())
+    let mut last = start_with_a(&place.at("third"), &[&options[..], &measured].concat());
+    last.await_status("the last follower to be current", |status| {
+        status["lag_seconds"] == 0.0 && status["loss"].is_null()
     });
     let counted = metrics(&mut middle);
     assert!(!counted.contains("\nslotcask_replication_followers 0\n"), "{counted}");
 
     relay.is_silent.store(true, Ordering::Release);
     let late = wait_for("the lag to reach the last follower", || {
-        let before = status(&middle)["lag_seconds"].as_f64()?;
-        let status = status(&last);
+        let before = middle.status()["lag_seconds"].as_f64()?;
+        let status = last.status();
         // Both lags grow with time, so the one read later must be at least as high. The middle follower trusts
         // the leader's last answer for 1.25 s and a round trip, and passes on its doubt with its next heartbeat.
         (before > 3.5 && status["lag_seconds"].as_f64()? >= before).then_some(status)
@@ -280,53 +258,47 @@ fn a_follower_of_a_follower_that_is_cut_off_is_behind_as_well() {
     assert!(lag > 2.0, "{lag}");
 
     // A follower that was started meanwhile knows nothing of the leader.
-    let db = path("second");
+    let db = place.at("second");
     let options = ["--leader-addr", &relay.address, "--replicate", &replicate];
     drop(middle);
-    let middle = Server::start(&db, &options);
-    await_answer(middle.address, "GET a", "'1'");
-    wait_for("the end of the leader to be unknown", || {
-        let status = status(&last);
+    let _middle = start_with_a(&db, &options);
+    wait_until("the end of the leader to be unknown", || {
+        let status = last.status();
         let link = &status["shards"][0];
-        (link["connected"] == true && link["leader_sequence"].is_null()).then_some(())
+        link["connected"] == true && link["leader_sequence"].is_null()
     });
     assert!(last.client().ask("SLOTCASK PROMOTE").starts_with("-LOSS "));
 
     relay.is_silent.store(false, Ordering::Release);
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     await_answer(last.address, "GET a", "'2'");
-    wait_for("the last follower to be current again", || {
-        let status = status(&last);
-        (status["lag_seconds"] == 0.0 && status["loss"].is_null()).then_some(())
+    last.await_status("the last follower to be current again", |status| {
+        status["lag_seconds"] == 0.0 && status["loss"].is_null()
     });
 }
 
 /// Ten megabytes take ten seconds on this link: messages of the leader are old when they arrive.
 #[test]
 fn a_full_link_hides_no_lag() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
     let relay = Relay::to(&replicate);
-    let follower = follow(&path("second"), &relay.address);
-    await_answer(follower.address, "GET a", "'1'");
+    let follower = follow_with_a(&place.at("second"), &relay.address);
     let sequence = |server: &Server| {
-        let status = json(&["status", &server.address.to_string()], 0);
+        let status = server.status();
         (status["shards"][0]["sequence"].as_u64().unwrap(), status)
     };
-    wait_for("the follower to be current", || {
+    wait_until("the follower to be current", || {
         let status = sequence(&follower).1;
-        (status["lag_records"] == 0 && status["lag_at_least"] == false).then_some(())
+        status["lag_records"] == 0 && status["lag_at_least"] == false
     });
     let (before, _) = sequence(&follower);
     relay.pace.store(4, Ordering::Release);
-    for number in 0..100 {
-        assert_eq!(client.ask(&format!("SET n{number} {}", "x".repeat(100_000))), "OK");
-    }
+    client.all_ok((0..100).map(|number| format!("SET n{number} {}", "x".repeat(100_000))));
     let (end, _) = sequence(&leader);
-    wait_for("the first of them to arrive", || (sequence(&follower).0 > before).then_some(()));
+    wait_until("the first of them to arrive", || sequence(&follower).0 > before);
     let mut has_said_least = false;
     wait_for("the follower to have everything", || {
         let (here, status) = sequence(&follower);
@@ -352,57 +324,53 @@ fn pipeline(server: &Server, count: usize) {
 /// only some of these parts.
 #[test]
 fn a_chain_claims_no_less_than_the_age_of_a_missing_record() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let status = |server: &Server| json(&["status", &server.address.to_string()], 0);
+    let place = Place::new();
     let sequence = |status: &serde_json::Value| status["shards"][0]["sequence"].as_u64().unwrap();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
-    assert_eq!(leader.client().ask("SET a 1"), "OK");
+    let (leader, replicate) = lead_with_a(&place.at("first"));
     let upper = Relay::to(&replicate);
     let (middle, replicate) =
-        lead(&path("second"), "127.0.0.1:0", &["--leader-addr", &upper.address]);
+        lead(&place.at("second"), "127.0.0.1:0", &["--leader-addr", &upper.address]);
     await_answer(middle.address, "GET a", "'1'");
     let lower = Relay::to(&replicate);
-    let last = follow(&path("third"), &lower.address);
-    wait_for("the chain to be current", || (status(&last)["lag_seconds"] == 0.0).then_some(()));
+    let last = follow(&place.at("third"), &lower.address);
+    wait_until("the chain to be current", || last.status()["lag_seconds"] == 0.0);
 
     upper.budget.store(0, Ordering::Release);
     // A heartbeat is held in the link, so the next answer has all writes. The last follower learns of the stall one
     // heartbeat after the middle one.
     let await_lag = |least: f64| {
         wait_for("the lag to grow", || {
-            status(&last)["lag_seconds"].as_f64().filter(|lag| *lag > least)
+            last.status()["lag_seconds"].as_f64().filter(|lag| *lag > least)
         })
     };
     await_lag(1.5);
     pipeline(&leader, 900);
-    let (written, end) = (Instant::now(), sequence(&status(&leader)));
+    let (written, end) = (Instant::now(), sequence(&leader.status()));
     await_lag(await_lag(0.0) + 0.5);
     lower.pace.store(4, Ordering::Release);
     upper.budget.store(i64::MAX, Ordering::Release);
-    wait_for("the last follower to have everything", || {
-        let (age, status) = (written.elapsed().as_secs_f64(), status(&last));
+    wait_until("the last follower to have everything", || {
+        let (age, status) = (written.elapsed().as_secs_f64(), last.status());
         let is_whole = sequence(&status) == end;
         // Times in frames are whole milliseconds.
         let lag = status["lag_seconds"].as_f64().map(|lag| lag + 0.01);
         assert!(is_whole || lag.is_none_or(|lag| lag >= age), "{age} s: {status}");
-        is_whole.then_some(())
+        is_whole
     });
 }
 
 /// The link stalls in the middle of a frame, whose header has already told the follower the leader's last sequence.
 #[test]
 fn records_on_their_way_count_as_missing() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &[]);
+    let place = Place::new();
+    let (leader, replicate) = lead(&place.at("first"), "127.0.0.1:0", &[]);
     let mut client = leader.client();
     assert_eq!(client.ask("SET a 1"), "OK");
     let relay = Relay::to(&replicate);
-    let follower = follow(&path("second"), &relay.address);
+    let follower = follow(&place.at("second"), &relay.address);
     let address = follower.address.to_string();
-    let status = || json(&["status", &address], 0);
-    wait_for("the follower to be current", || (status()["lag_seconds"] == 0.0).then_some(()));
+    let status = || follower.status();
+    wait_until("the follower to be current", || status()["lag_seconds"] == 0.0);
     relay.budget.store(50_000, Ordering::Release);
     let pairs = (0..300).map(|number| format!(" n{number} {}", "x".repeat(1000)));
     assert_eq!(client.ask(&format!("MSET{}", pairs.collect::<String>())), "OK");
@@ -416,17 +384,16 @@ fn records_on_their_way_count_as_missing() {
 /// The leader is shut down, and started again where its follower does not reach it.
 #[test]
 fn the_announced_end_of_a_leader_is_no_proof_for_long() {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut leader, follower, _) = leader_and_follower(dir.path());
-    leader.signal("TERM");
-    assert_eq!(leader.ended().code(), Some(0));
-    let leader = Server::start(dir.path().join("first").to_str().unwrap(), &[]);
+    let place = Place::new();
+    let (mut leader, follower, _) = leader_and_follower(&place);
+    leader.stop();
+    let leader = Server::start(&place.at("first"), &[]);
     assert_eq!(leader.client().ask("SET a 2"), "OK");
     let address = follower.address.to_string();
     let status = wait_for("the announcement to expire", || {
         // Sleep between checks, to leave the processor to other tests.
         std::thread::sleep(Duration::from_millis(200));
-        Some(json(&["status", &address], 0)).filter(|status| status["loss"].is_string())
+        Some(follower.status()).filter(|status| status["loss"].is_string())
     });
     assert!(status["lag_records"].is_null(), "{status}");
     run(&["promote", &address], 1);

@@ -1,19 +1,17 @@
 //! Blocking commands: the order of waiters on one server and in a cluster, and the ends of a wait.
 
 use crate::clusters::Trio;
-use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run, wait_for};
+use crate::common::{Client, Place, Server, encode_line, leader_and_follower, run, wait_until};
 use crate::relays::Link;
 use std::thread::sleep;
 use std::time::Duration;
 
 fn blocked(server: &Server) -> usize {
-    let info = server.client().ask("INFO clients");
-    let count = info.lines().find_map(|line| line.strip_prefix("blocked_clients:"));
-    count.unwrap().trim().parse().unwrap()
+    server.client().field("INFO clients", "blocked_clients")
 }
 
 fn await_blocked(server: &Server, count: usize) {
-    wait_for("the number of waiters", || (blocked(server) == count).then_some(()));
+    wait_until("the number of waiters", || blocked(server) == count);
 }
 
 /// Sends a blocking command, and returns once the client has its place.
@@ -189,7 +187,7 @@ fn an_entry_reaches_all_readers_and_one_consumer_of_each_group() {
 #[test]
 fn a_reader_on_a_follower_gets_the_entries_of_the_leader() {
     let place = Place::new();
-    let (leader, follower, _) = leader_and_follower(&place.path(""));
+    let (leader, follower, _) = leader_and_follower(&place);
     let mut reader = block(&follower, "XREAD BLOCK 0 STREAMS s $");
     leader.client().ask("XADD s 1-1 f v");
     assert_eq!(answer(&mut reader), "[['s' [['1-1' ['f' 'v']]]]]");
@@ -198,7 +196,7 @@ fn a_reader_on_a_follower_gets_the_entries_of_the_leader() {
 #[test]
 fn a_follower_refuses_a_blocking_pop_at_once() {
     let place = Place::new();
-    let (_leader, follower, _) = leader_and_follower(&place.path(""));
+    let (_leader, follower, _) = leader_and_follower(&place);
     for pop in ["BRPOP l 0.1", "BLMOVE l m LEFT LEFT 0.1", "BZPOPMIN z 0"] {
         assert!(follower.client().ask(pop).starts_with("-READONLY"), "{pop}");
     }
@@ -207,8 +205,7 @@ fn a_follower_refuses_a_blocking_pop_at_once() {
 
 #[test]
 fn a_blocking_command_counts_once() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
+    let server = Server::fresh(&[]);
     let (mut waiter, mut client) = (block(&server, "BLPOP l 0"), server.client());
     pipeline(&mut client, &["MULTI", "RPUSH l a", "DEL l", "EXEC", "RPUSH l b"]);
     assert_eq!([answer(&mut waiter), waiter.ask("BLPOP l 0.01")], ["['l' 'b']", "nil"]);
@@ -223,10 +220,9 @@ fn waiters_keep_their_order_and_their_timeout_when_the_leader_is_killed() {
     let on = |at: usize| &trio.servers[others[at % 2]];
     let mut waiters: Vec<_> = (0..6).map(|at| block(on(at), "BLPOP l 0")).collect();
     let mut timed = block(on(0), "BLPOP other 2");
-    trio.servers[leader].child.kill().unwrap();
-    trio.servers[leader].ended();
+    trio.servers[leader].kill();
     let mut pusher = trio.client(others[0]);
-    wait_for("a new leader", || (trio.leader(others[0]) != leader).then_some(()));
+    wait_until("a new leader", || trio.leader(others[0]) != leader);
     assert_eq!(pipeline(&mut pusher, &["RPUSH l 0 1 2 3 4 5 6", "BLPOP l 0"]), [":7", "['l' '6']"]);
     for (at, waiter) in waiters.iter_mut().enumerate() {
         assert_eq!(answer(waiter), format!("['l' '{at}']"));
@@ -277,8 +273,7 @@ fn the_waiters_of_a_dead_member_take_no_job() {
     let (dead, living) = ((leader + 1) % 3, (leader + 2) % 3);
     let _lost: Vec<_> = (0..3).map(|_| block(&trio.servers[dead], "BLPOP l 0")).collect();
     let mut waiter = block(&trio.servers[living], "BLPOP l 0");
-    trio.servers[dead].child.kill().unwrap();
-    trio.servers[dead].ended();
+    trio.servers[dead].kill();
     assert_eq!(trio.client(leader).ask("RPUSH l a b"), ":2");
     assert_eq!([answer(&mut waiter), waiter.ask("LRANGE l 0 -1")], ["['l' 'a']", "['b']"]);
 }

@@ -41,12 +41,11 @@ async fn a_resharded_copy_of_a_member_takes_writes_and_repeats_no_revision() {
     let write = async || client.call::<_, PutResponse>(PUT, pair("key", "lost", 0)).await.ok();
     let lost = until("a write", write).await.header.unwrap().revision;
     old.running.clear();
-    let path = |place: &Place, name: &str| place.path(name).display().to_string();
-    let left = path(&old.place, "left");
-    run(&["cluster", "leave", &path(&old.place, "db-2"), &left], 0);
-    for source in [&left, &path(&old.place, "db-2/data/store-0")] {
+    let left = old.place.at("left");
+    run(&["cluster", "leave", &old.place.at("db-2"), &left], 0);
+    for source in [&left, &old.place.at("db-2/data/store-0")] {
         let place = Place::new();
-        run(&["reshard", source, &path(&place, "db-0"), "--shards", "8"], 0);
+        run(&["reshard", source, &place.at("db-0"), "--shards", "8"], 0);
         let new = Servers::start_in(place, 1, &[]);
         let client = new.client(0).await;
         for number in 0..10 {

@@ -1,8 +1,8 @@
 //! An import obeys the rules of Redis Cluster: one database, and one hash slot for each command.
 
 use super::{A, Groups};
-use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_for};
-use crate::migration::{PATIENT, complaint, eval, following_with, path};
+use crate::common::{Client, Place, Server, encode, json, run, slotcask, wait_until};
+use crate::migration::{PATIENT, complaint, eval, following_with};
 use crate::replies::Redis;
 use std::process::Stdio;
 
@@ -14,27 +14,23 @@ fn group() -> (Place, Server, String) {
     (place, server, address)
 }
 
-fn ask(mut client: Client, lines: &str) -> String {
-    Vec::from_iter(lines.split(',').map(|line| client.ask(line))).join(" ")
-}
-
 #[test]
 fn large_values_arrive_whatever_their_names() {
     let (place, server, to) = group();
-    let plain = Server::start(&path(&place, "plain"), &PATIENT);
+    let plain = Server::start(&place.at("plain"), &PATIENT);
     let fill = "for _, key in ipairs{'long', '{tag}ged', 'a}b', '{}', ''} do \
         for i = 1, 1001 do redis.call('rpush', key, i) end end";
     eval(plain.address, fill);
-    let dump = path(&place, "dump");
+    let dump = place.at("dump");
     json(&["redis", "export", &plain.address.to_string(), &dump], 0);
     json(&["redis", "import", &dump, &to, "--flush"], 0);
-    assert_eq!(ask(server.client(), "DBSIZE,LLEN a}b,LLEN '',TTL {}"), ":5 :1001 :1001 :-1");
+    assert_eq!(server.client().ask_list("DBSIZE,LLEN a}b,LLEN '',TTL {}"), ":5 :1001 :1001 :-1");
 }
 
 #[test]
 fn a_write_across_hash_slots_is_split_or_refused_beforehand() {
     let (place, server, to) = group();
-    let file = path(&place, "log");
+    let file = place.at("log");
     let write = |more: &str| {
         let lines = format!("MSET a 1 b 2 c 3,DEL b c,SADD s 1 2,SMOVE s t 1,RPUSH l 1 2,{more}");
         let command = |line: &str| encode(&Vec::from_iter(line.split(' ').map(str::as_bytes)));
@@ -59,7 +55,7 @@ fn a_write_across_hash_slots_is_split_or_refused_beforehand() {
     write("RENAME a {a}x,SORT l BY {l}* STORE {l}x,RPOPLPUSH l x");
     json(&[&import[..], &["--skip-unsupported"]].concat(), 0);
     assert_eq!(
-        ask(server.client(), "GET {a}x,SMEMBERS s,SMEMBERS t,LRANGE l 0 -1,LLEN {l}x,DBSIZE"),
+        server.client().ask_list("GET {a}x,SMEMBERS s,SMEMBERS t,LRANGE l 0 -1,LLEN {l}x,DBSIZE"),
         "'1' ['2'] ['1'] ['1'] :2 :5"
     );
 }
@@ -79,13 +75,14 @@ fn each_group_follows_its_part_of_a_source() {
     assert_eq!(groups.ask(0, "GET b"), "'old'");
     let options = format!("--merge --strict {}", groups.this_group(0));
     let imports = [0, 1].map(|at| following_with(&redis, &groups.servers[at], &options));
-    ask(Client::to(redis.address), "MSET a 1 b 2 c 3 d 4,DEL c d,SADD s 1,SUNIONSTORE {s}t s {s}u");
+    Client::to(redis.address)
+        .ask_list("MSET a 1 b 2 c 3 d 4,DEL c d,SADD s 1,SUNIONSTORE {s}t s {s}u");
     for (mut import, notices) in imports {
         import.signal("INT");
         assert!(import.ended().success(), "{:?}", Vec::from_iter(notices));
     }
-    assert_eq!(ask(groups.client(0), "GET b,GET c,SMEMBERS {s}t"), "'2' nil ['1']");
-    assert_eq!(ask(groups.client(1), "GET a,GET d"), "'1' nil");
+    assert_eq!(groups.client(0).ask_list("GET b,GET c,SMEMBERS {s}t"), "'2' nil ['1']");
+    assert_eq!(groups.client(1).ask_list("GET a,GET d"), "'1' nil");
 }
 
 #[test]
@@ -93,7 +90,7 @@ fn a_strict_import_follows_a_plain_redis_until_a_write_spans_hash_slots() {
     let (place, server, _) = group();
     let Some(redis) = Redis::start(&place) else { return };
     let (mut import, notices) = following_with(&redis, &server, "--flush --strict");
-    assert_eq!(ask(Client::to(redis.address), "SET a 1,RENAME a b"), "OK OK");
+    assert_eq!(Client::to(redis.address).ask_list("SET a 1,RENAME a b"), "OK OK");
     assert_eq!(import.ended().code(), Some(2));
     assert!(String::from_iter(notices).contains("another hash slot"));
 }
@@ -108,8 +105,7 @@ fn a_move_during_an_import_fails_it() {
         .map(|(at, options)| following_with(&redis, &groups.servers[at], options));
     groups.shift(0, 1, (A, A));
     for (mut import, notices) in imports {
-        import.signal("TERM");
-        assert_eq!(import.ended().code(), Some(6));
+        assert_eq!(import.terminate().code(), Some(6));
         assert!(String::from_iter(notices).contains("import into each group again"));
     }
 }
@@ -131,7 +127,7 @@ fn a_move_between_the_imports_for_two_groups_fails_the_second() {
     let (text, this_group) = (import(1, &this_group, 6), groups.this_group(1));
     assert!(text.contains(&this_group), "{text}");
     [0, 1].into_iter().for_each(|at| drop(import(at, &this_group, 0)));
-    assert_eq!(ask(groups.client(0), "GET a,GET b"), "'new' 'new'");
+    assert_eq!(groups.client(0).ask_list("GET a,GET b"), "'new' 'new'");
     // The same set of hash slots in another group is another layout.
     groups.shift(0, 1, (0, 16_383));
     import(0, &this_group, 6);
@@ -152,10 +148,9 @@ fn a_move_during_a_copy_fails_it() {
     let (this_group, before, to) = (groups.this_group(1), calls(), groups.address(1));
     let mut copy = slotcask(&["redis", "copy", &from.db(), &to, "a", &this_group, "--wait=120"]);
     let copy = copy.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    wait_for("the question of the copy", || (calls() != before).then_some(()));
+    wait_until("the question of the copy", || calls() != before);
     groups.shift(0, 1, (A, A));
-    holder.signal("TERM");
-    assert!(holder.ended().success());
+    holder.stop();
     let output = copy.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(6), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("for each group again"));

@@ -10,7 +10,7 @@ mod starts;
 mod verbs;
 
 use crate::addresses::free_address;
-use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, serve, wait_for};
+use crate::common::{Client, FOUND_AT_ONCE, Place, Server, json, run, serve, wait_for, wait_until};
 
 /// The hash slots of the hash tags `{a}` and `{b}`.
 const A: u16 = 15_495;
@@ -41,7 +41,7 @@ impl Groups {
     }
 
     fn dir(&self, name: impl ToString) -> String {
-        self.place.path(&name.to_string()).to_str().unwrap().to_owned()
+        self.place.at(&name.to_string())
     }
 
     fn start(&self, at: usize, dir: &str) -> Server {
@@ -58,8 +58,7 @@ impl Groups {
     }
 
     fn stop(&mut self, at: usize) {
-        self.servers[at].signal("TERM");
-        assert!(self.servers[at].ended().success());
+        self.servers[at].stop();
     }
 
     fn address(&self, at: usize) -> String {
@@ -84,7 +83,7 @@ impl Groups {
 
     fn await_answer(&self, at: usize, line: &str, answer: &str) {
         let mut client = self.client(at);
-        wait_for(&format!("{answer} to {line}"), || (client.ask(line) == answer).then_some(()));
+        wait_until(&format!("{answer} to {line}"), || client.ask(line) == answer);
     }
 
     /// The redirection to a group.

@@ -31,7 +31,7 @@ fn has_all_hash_slots(server: &Server) {
 }
 
 fn keeps_the_limits(client: &mut Client) {
-    for (line, answer) in [
+    client.check_starts(&[
         ("CLUSTER KEYSLOT x{a}", ":15495"),
         ("MSET {a}1 1 {a}2 2", "OK"),
         ("MSET a 1 b 2", CROSS_SLOT),
@@ -61,16 +61,12 @@ fn keeps_the_limits(client: &mut Client) {
         ("READONLY", "OK"),
         ("MGET a b", CROSS_SLOT),
         ("ASKING", "OK"),
-    ] {
-        let found = client.ask(line);
-        assert!(found.starts_with(answer), "{line}: {found}");
-    }
+    ]);
 }
 
 #[test]
 fn a_server_owns_all_hash_slots() {
-    let place = Place::new();
-    let server = Server::start(&place.db(), &["--redis-cluster"]);
+    let server = Server::fresh(&["--redis-cluster"]);
     has_all_hash_slots(&server);
     let answer = server.client().ask("CLUSTER MEET 127.0.0.1 1 1");
     assert!(answer.ends_with("start this server with --cluster"), "{answer}");
@@ -108,8 +104,7 @@ fn clients_get_the_announced_address() {
 #[test]
 fn the_option_is_refused_while_other_databases_have_keys() {
     let place = Place::new();
-    let server = Server::start(&place.db(), &[]);
-    let mut client = server.client();
+    let (server, mut client) = place.serve(&[]);
     assert_eq!(client.ask("CLUSTER SLOTS"), "-ERR This instance has cluster support disabled");
     assert_eq!([client.ask("SELECT 3"), client.ask("MSET a 1 b 2")], ["OK", "OK"]);
     drop(server);

@@ -3,7 +3,7 @@
 use super::{A, B, Groups};
 use crate::addresses::free_address;
 use crate::clusters::Trio;
-use crate::common::{Server, json, run, serve, slotcask, wait_for};
+use crate::common::{Server, assert_has, json, run, serve, slotcask, stderr_of, wait_until};
 
 #[test]
 fn each_way_to_a_key_of_another_group_is_refused() {
@@ -11,7 +11,7 @@ fn each_way_to_a_key_of_another_group_is_refused() {
     groups.shift(0, 1, (A, A));
     let (mut client, moved) = (groups.client(0), groups.moved(A, 1));
     let script = "EVAL redis.call('set','b',1)~redis.pcall('set','a',1) 1 b";
-    for (line, answer) in [
+    client.check_starts(&[
         ("SET a 1", &*moved),
         ("GET x{a}", &moved),
         ("BLPOP a 0", &moved),
@@ -26,10 +26,7 @@ fn each_way_to_a_key_of_another_group_is_refused() {
         ("EXEC", "-EXECABORT"),
         ("READONLY", "OK"),
         ("GET a", &moved),
-    ] {
-        let found = client.ask(line);
-        assert!(found.starts_with(answer), "{line}: {found}");
-    }
+    ]);
     assert_eq!([groups.ask(1, "SET a 1"), groups.ask(1, "SET b 1")], ["OK", &groups.moved(B, 0)]);
 }
 
@@ -64,8 +61,7 @@ fn health_shows_all_groups_their_users_and_their_silence() {
     assert_eq!(report["groups"][1]["members"][0]["clients"], groups.address(1));
     assert_eq!(groups.ask(1, "ACL SETUSER app on >secret +@all allkeys"), "OK");
     groups.await_problems(0, &["group_users"]);
-    let text = run(&["health", &groups.address(0)], 1);
-    assert!(text.contains("has other users") && text.contains("HASH SLOTS"), "{text}");
+    assert_has(&run(&["health", &groups.address(0)], 1), &["has other users", "HASH SLOTS"]);
     assert_eq!(groups.ask(0, "ACL SETUSER app on >secret +@all allkeys"), "OK");
     groups.await_problems(0, &[]);
     groups.stop(1);
@@ -91,12 +87,8 @@ fn health_reports_groups_that_announce_one_address() {
 fn only_an_empty_group_can_be_added() {
     let groups = Groups::apart(2);
     assert_eq!([groups.ask(0, "SET a 1"), groups.ask(1, "SET a 2")], ["OK", "OK"]);
-    let output =
-        slotcask(&["group", "add", &groups.address(0), &groups.address(1)]).output().unwrap();
-    assert!(
-        String::from_utf8_lossy(&output.stderr).contains("only a group without keys"),
-        "{output:?}"
-    );
+    let error = stderr_of(&mut slotcask(&["group", "add", &groups.address(0), &groups.address(1)]));
+    assert_has(&error, &["only a group without keys"]);
     assert_eq!([groups.ask(1, "GET a"), groups.ask(1, "DEL a")], ["'2'", ":1"]);
     groups.add(1);
     groups.add(1);
@@ -128,8 +120,7 @@ fn a_removed_group_leaves_its_keys_to_the_others() {
 fn a_database_that_was_selected_before_the_option_takes_no_keys() {
     let (mut trio, new) = (Trio::with(&["--redis-cluster"]), Groups::apart(1));
     let (leader, follower) = (trio.leader(0), (trio.leader(0) + 1) % 3);
-    trio.servers[follower].signal("TERM");
-    trio.servers[follower].ended();
+    trio.servers[follower].terminate();
     trio.options.clear();
     trio.servers[follower] = trio.start(follower, "127.0.0.1:0");
     let mut client = trio.client(follower);
@@ -150,7 +141,7 @@ fn a_group_learns_the_new_members_of_another_from_its_requests() {
     let successor = std::thread::scope(|scope| {
         let starting = scope.spawn(|| Server::of(command.arg(groups.place.path("secret"))));
         let add = || slotcask(&["cluster", "add", &first, &new]).output().unwrap().status;
-        wait_for("the new member", || add().success().then_some(()));
+        wait_until("the new member", || add().success());
         starting.join().unwrap()
     });
     run(&["cluster", "remove", &successor.address.to_string(), &old], 0);

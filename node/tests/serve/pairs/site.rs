@@ -1,6 +1,6 @@
 //! An encrypted store with three shards, tables of a program, and users and keys of both APIs.
 
-use crate::common::{Client, PATIENCE, Place, Server, encode, json, run, wait_for};
+use crate::common::{Client, PATIENCE, Place, Server, encode, json, run, wait_until};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use std::io::{BufRead, Read, Write};
@@ -44,7 +44,7 @@ impl Site {
     }
 
     pub fn path(&self, name: &str) -> String {
-        self.place.path(name).to_str().unwrap().to_owned()
+        self.place.at(name)
     }
 
     /// Runs a verb with the key, and returns its output.
@@ -160,12 +160,5 @@ pub fn assert_users(server: &Server, etcd: &Etcd) {
 /// Waits for the first base of a server's archive, so that later writes reach the archive as log.
 pub fn await_base(server: &Server) {
     let mut client = server.client();
-    wait_for("a base", || {
-        client.ask("INFO persistence").contains("archive_state:archiving").then_some(())
-    });
-}
-
-pub fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.ended().success());
+    wait_until("a base", || client.ask("INFO persistence").contains("archive_state:archiving"));
 }

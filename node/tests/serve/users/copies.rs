@@ -2,7 +2,7 @@
 
 use super::{Port, log_in};
 use crate::clusters::Trio;
-use crate::common::{Client, PATIENCE, Place, Server, leader_and_follower, run, wait_for};
+use crate::common::{Client, PATIENCE, Place, Server, leader_and_follower, run, wait_until};
 use crate::replicated::{await_answer, lead};
 use slotcask_replication::position::{EpochId, FollowerId, Position};
 use slotcask_replication::wire::{Ack, Frame, SyncRequest};
@@ -26,8 +26,8 @@ fn has_feature(dir: &str) -> bool {
 #[test]
 fn followers_backups_and_resharded_stores_have_the_users() {
     let place = Place::new();
-    let path = |name| place.path(name).to_str().unwrap().to_owned();
-    let (leader, follower, replicate) = leader_and_follower(&place.path(""));
+    let path = |name| place.at(name);
+    let (leader, follower, replicate) = leader_and_follower(&place);
     let mut admin = leader.client();
     admin.gets("ACL SETUSER app +nonsense", "-ERR Error in ACL SETUSER");
     assert_eq!((admin.say("ACL DELUSER app"), has_feature(&path("first"))), (":0".into(), false));
@@ -54,8 +54,7 @@ fn followers_backups_and_resharded_stores_have_the_users() {
     check_app(follower.address);
     // The first process recovers the killed store.
     let mut restarted = Server::start(&path("first"), &[]);
-    restarted.signal("TERM");
-    restarted.ended();
+    restarted.terminate();
     run(&["backup", &path("first"), &path("backup")], 0);
     run(&["restore", &path("backup"), &path("restored")], 0);
     run(&["reshard", &path("first"), &path("resharded"), "--shards", "3"], 0);
@@ -92,7 +91,7 @@ fn a_follower_of_protocol_7_delays_the_first_user_and_is_then_refused() {
         stream
     };
     let (older, mut admin) = (connect(), leader.client());
-    wait_for("the follower", || admin.say("INFO").contains("connected_slaves:1").then_some(()));
+    wait_until("the follower", || admin.say("INFO").contains("connected_slaves:1"));
     admin.gets(APP, "-ERR users need this release on all followers");
     assert!(!has_feature(&place.db()));
     drop(older);
@@ -166,7 +165,7 @@ fn a_member_that_missed_the_closing_of_default_admits_nobody_for_good() {
     early.write(&super::words("SET k anonymous"));
     trio.servers[away].signal("CONT");
     assert!(early.read().starts_with("-NOAUTH"));
-    wait_for("the change", || early.say("PING").starts_with("-NOAUTH").then_some(()));
+    wait_until("the change", || early.say("PING").starts_with("-NOAUTH"));
     ops.gets("GET k", "nil");
     early.ok("AUTH word");
     early.ok("SET k known");
@@ -181,8 +180,7 @@ fn a_lost_row_of_default_does_not_open_the_store() {
     let place = Place::new();
     let mut server = Server::start(&place.db(), &[]);
     server.client().ok("ACL SETUSER ops on >word +@all");
-    server.signal("TERM");
-    server.ended();
+    server.terminate();
     let store = slotcask::Store::open(place.db()).unwrap();
     let users = store.open_cask(slotcask_format::superblock::REDIS_USERS_TABLE).unwrap();
     users.delete("user default").unwrap();

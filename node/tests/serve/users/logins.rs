@@ -1,7 +1,7 @@
 //! Passwords, the rotation of the secret, the way back after a lockout, and the file of users.
 
 use super::{Port, log_in};
-use crate::common::{Place, Server, run, serve, slotcask, wait_for};
+use crate::common::{Place, Server, run, serve, slotcask, stderr_of, wait_until};
 use crate::replicated::lead;
 use std::io::Read;
 use std::process::Stdio;
@@ -57,7 +57,7 @@ fn the_secret_rotates_on_a_leader_and_its_follower() {
     const OLD: &str = "the-old-secret-of-all";
     const NEW: &str = "the-new-secret-of-all";
     let place = Place::new();
-    let path = |name| place.path(name).to_str().unwrap().to_owned();
+    let path = |name| place.at(name);
     let (secret, other) = (place.file("secret", OLD), path("other"));
     let options = ["--secret-file", &secret, "--other-secret-file", &other];
     let (leader, replicate) = lead(&path("first"), "127.0.0.1:0", &options);
@@ -76,21 +76,21 @@ fn the_secret_rotates_on_a_leader_and_its_follower() {
             Server::start(&path(name), &["--leader-addr", &replicate, "--secret-file", &file]);
         let mut client = follower.client();
         client.ok(&format!("AUTH {word}"));
-        wait_for("the copy", || (client.say("GET a") == "'1'").then_some(()));
+        wait_until("the copy", || client.say("GET a") == "'1'");
         (follower, client)
     };
     admin.ok("SET a 1");
     place.file("other", OLD);
     place.file("secret", NEW);
-    wait_for("the new secret", || takes(NEW).then_some(()));
+    wait_until("the new secret", || takes(NEW));
     assert!(takes(OLD));
     let (_early, mut early) = follow("early", OLD);
     std::fs::remove_file(&other).unwrap();
-    wait_for("the end of the old secret", || (!takes(OLD)).then_some(()));
+    wait_until("the end of the old secret", || !takes(OLD));
     follow("late", NEW);
     // Open connections go on.
     admin.ok("SET a 2");
-    wait_for("the write", || (early.say("GET a") == "'2'").then_some(()));
+    wait_until("the write", || early.say("GET a") == "'2'");
 }
 
 #[test]
@@ -106,15 +106,12 @@ fn an_operator_recovers_from_a_lockout_and_verbs_log_in_as_users() {
     run(&["status", &address, "--secret-file", &secret], 2);
     run(&["status", &address, "--user", "ops", "--secret-file", &word], 0);
     for verb in [&["backup", &address, "name"][..], &["watch", &address, "keys"]] {
-        let output =
-            slotcask(verb).args(["--user", "ops", "--secret-file", &word]).output().unwrap();
-        let error = String::from_utf8_lossy(&output.stderr);
+        let error = stderr_of(slotcask(verb).args(["--user", "ops", "--secret-file", &word]));
         assert!(error.contains("User ops has no permissions"), "{error}");
     }
     drop(server);
 
-    let server = Server::start(&place.db(), &["--secret-file", &secret, "--acl-recover"]);
-    let mut admin = server.client();
+    let (server, mut admin) = place.serve(&["--secret-file", &secret, "--acl-recover"]);
     admin.gets("PING", "-NOAUTH ");
     admin.ok("AUTH a-secret");
     admin.ok("ACL SETUSER default on +@all");
@@ -127,9 +124,8 @@ fn an_operator_recovers_from_a_lockout_and_verbs_log_in_as_users() {
 #[test]
 fn a_file_replaces_all_users_or_none() {
     let place = Place::new();
-    let file = place.path("users").to_str().unwrap().to_owned();
-    let server = Server::start(&place.db(), &["--acl-file", &file]);
-    let mut admin = server.client();
+    let file = place.at("users");
+    let (_server, mut admin) = place.serve(&["--acl-file", &file]);
     admin.gets("ACL LOAD", &format!("-ERR {file}: "));
     admin.ok("ACL SETUSER app on >word %R~a:* &b +@read -keys (+set ~c)");
     admin.ok("ACL SAVE");
