@@ -4,7 +4,7 @@ use crate::common::{Place, Server, assert_fails, json, run, serve};
 use crate::replicated::{await_answer, follow_with_a, lead_with_a};
 
 /// Creates the directory of a follower without a running leader.
-fn copy(dir: &tempfile::TempDir) -> String {
+fn copy(place: &Place) -> String {
     let (_leader, replicate) = lead_with_a(&place.at("first"));
     let mut follower = follow_with_a(&place.at("second"), &replicate);
     follower.stop();
@@ -13,8 +13,8 @@ fn copy(dir: &tempfile::TempDir) -> String {
 
 #[test]
 fn a_copy_without_a_leader_is_no_master_and_can_be_promoted() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(&copy(&dir), &["--replicate", "127.0.0.1:0"]);
+    let place = Place::new();
+    let server = Server::start(&copy(&place), &["--replicate", "127.0.0.1:0"]);
     let address = server.address.to_string();
     assert_eq!(server.client().ask("ROLE"), "['slave' '' :0 'connect' :-1]");
     let info = server.client().ask("INFO replication");
@@ -34,8 +34,8 @@ fn a_copy_without_a_leader_is_no_master_and_can_be_promoted() {
 
 #[test]
 fn redis_clients_make_a_copy_without_a_leader_lead() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(&copy(&dir), &[]);
+    let place = Place::new();
+    let server = Server::start(&copy(&place), &[]);
     assert_eq!(server.client().ask("REPLICAOF NO ONE"), "OK");
     await_answer(server.address, "SET a 2", "OK");
     assert!(server.client().ask("ROLE").starts_with("['master' "));
@@ -43,8 +43,8 @@ fn redis_clients_make_a_copy_without_a_leader_lead() {
 
 #[test]
 fn a_first_copy_that_is_not_complete_is_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let db = dir.path().join("db");
+    let place = Place::new();
+    let db = place.path("db");
     std::fs::create_dir_all(db.join("next")).unwrap();
     let db = db.to_str().unwrap();
     for verb in [&["serve", db, "--listen", "127.0.0.1:0"][..], &["promote", db]] {
@@ -56,8 +56,8 @@ fn a_first_copy_that_is_not_complete_is_named() {
 
 #[test]
 fn options_that_cannot_work_are_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    let db = dir.path().join("db").to_str().unwrap().to_owned();
+    let place = Place::new();
+    let db = place.db();
     for (options, part) in [
         (&["--sync-replicas", "1"][..], "--replicate"),
         (&["--leader-addr", "db1.example"], "HOST:PORT"),

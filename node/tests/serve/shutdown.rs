@@ -1,10 +1,10 @@
 //! A leader that is stopped waits until its followers have received all records.
 
-use crate::common::{Server, json, wait_until};
+use crate::common::{Place, Server, json, wait_until};
 use crate::replicated::{await_answer, follow_with_a, lead};
 
 /// Creates a leader with a stopped follower that lacks a record.
-fn behind(dir: &tempfile::TempDir) -> (Server, Server) {
+fn behind(place: &Place) -> (Server, Server) {
     let (leader, replicate) =
         lead(&place.at("leader"), "127.0.0.1:0", &["--shutdown-timeout", "60s"]);
     assert_eq!(leader.client().ask("SET a 1"), "OK");
@@ -17,8 +17,8 @@ fn behind(dir: &tempfile::TempDir) -> (Server, Server) {
 
 #[test]
 fn shutdown_waits_for_followers_and_tells_them_where_it_ended() {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut leader, follower) = behind(&dir);
+    let place = Place::new();
+    let (mut leader, follower) = behind(&place);
     leader.client().send("SHUTDOWN");
     await_loading(&leader);
     assert_eq!(leader.child.try_wait().unwrap(), None, "it waits");
@@ -40,8 +40,8 @@ fn shutdown_waits_for_followers_and_tells_them_where_it_ended() {
 
 #[test]
 fn shutdown_now_waits_for_nobody() {
-    let dir = tempfile::tempdir().unwrap();
-    let (mut leader, follower) = behind(&dir);
+    let place = Place::new();
+    let (mut leader, follower) = behind(&place);
     leader.client().send("SHUTDOWN NOW");
     assert_eq!(leader.ended().code(), Some(0));
     follower.signal("CONT");
@@ -49,8 +49,8 @@ fn shutdown_now_waits_for_nobody() {
 
 #[test]
 fn a_shutdown_that_waits_can_be_aborted() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower) = behind(&dir);
+    let place = Place::new();
+    let (leader, follower) = behind(&place);
     leader.client().send("SHUTDOWN");
     await_loading(&leader);
     assert_eq!(leader.client().ask("SHUTDOWN ABORT"), "OK");
@@ -61,8 +61,8 @@ fn a_shutdown_that_waits_can_be_aborted() {
 
 #[test]
 fn a_transaction_that_ends_without_a_store_forgets_its_watched_keys() {
-    let dir = tempfile::tempdir().unwrap();
-    let (leader, follower) = behind(&dir);
+    let place = Place::new();
+    let (leader, follower) = behind(&place);
     let mut clients = [leader.client(), leader.client()];
     for client in &mut clients {
         assert_eq!([client.ask("WATCH a"), client.ask("MULTI")], ["OK", "OK"]);

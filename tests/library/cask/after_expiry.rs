@@ -156,7 +156,8 @@ fn followers_get_a_minute_to_read_each_record() {
 #[test]
 fn a_followed_store_on_a_full_disk_removes_expired_rows_without_a_write() {
     let disk = SimDisk::new(SimOptions { capacity_bytes: Some(24 << 20), ..SimOptions::default() });
-    let (world, store) = World::opened(options()).on(disk);
+    let world = World::new(options()).on(disk);
+    let store = world.open();
     let _leader = slotcask::parts::ReplicaReader::new(&store).unwrap();
     let table = store.cask("t").unwrap();
     // A followed store logs whole keys, so these removals need more than the room that is kept for deletes.
