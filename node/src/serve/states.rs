@@ -200,6 +200,7 @@ impl Roles<'_, '_> {
         self.monitor.play(Some(role));
         Ok(match decide(&next_role, role.has_to_wait()) {
             Leave::SeeOff => {
+                // The wait ends with a renewal or an immediate stop, so it does not repeat.
                 State::Leaving(self.startup.see_off(role, self.args.shutdown_timeout)?)
             }
             Leave::Stop => self.stop(Ok(())),

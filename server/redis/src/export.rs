@@ -124,7 +124,7 @@ impl Export {
         let mut rows = meta.iter();
         while let Some(row) = rows.next_record()? {
             if is_timer_key(row.key())
-                && let Some(Timer { slot, key }) = Timer::decode(row.value())
+                && let Some(Timer { slot, key }) = Timer::from_row(row.value())
                 && let Some((db, table)) = self.databases.iter().find(|it| it.0 == mapping.db(slot))
                 && selection.has((*db).into(), &key)
                 && table

@@ -152,8 +152,7 @@ fields! {
     Timer { slot, key }
 }
 
-// `it.encode()` would be the method of `Field`, which calls this one.
-field!([Sweep], |it, out| Sweep::encode(*it).write(out), |reader| reader.u32().map(Self::decode));
+field!([Sweep], |it, out| it.number().write(out), |reader| reader.u32().map(Self::of_number));
 field!([Slot], |it, out| it.number().write(out), |reader| reader.u8().map(Self::of_keys));
 
 field!(

@@ -149,7 +149,7 @@ fn add_rows(server: &Server, rows: &[Row], writes: &mut WriteSet) -> Result<(), 
         }
     }
     for timer in timers {
-        writes.put(meta, &timer_key(None, slot, &timer.key), &timer.encode(), None);
+        writes.put(meta, &timer_key(None, slot, &timer.key), &timer.to_row(), None);
     }
     // Notes without events replace those that the rows imply.
     if let Some((key, value)) = notes::keys().next().zip(notes::encode(std::iter::empty(), 1)) {

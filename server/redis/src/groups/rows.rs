@@ -48,7 +48,7 @@ impl Sieve {
         } else if let Some(id) = receipt::id_of(key) {
             Receipt::decode(row).filter(|(it, _)| has(it.key)).map(|_| Meta::Receipt(id))
         } else {
-            Timer::decode(row).filter(|it| is_timer_key(key) && has(&it.key)).map(|_| Meta::Timer)
+            Timer::from_row(row).filter(|it| is_timer_key(key) && has(&it.key)).map(|_| Meta::Timer)
         }
     }
 

@@ -62,6 +62,7 @@ pub(super) fn foreign_table(store: &Store, names: &[String]) -> Option<String> {
 impl Keyspace {
     /// Returns whether the store has the table of `feature`.
     fn has(&self, feature: &Required) -> bool {
+        debug_assert_ne!(feature.bit, 0, "the flags need a bit");
         let is_found = || self.feature.found.load(Ordering::Relaxed) & feature.bit != 0;
         if !is_found() && self.store.open_cask(table_of(feature)).is_ok() {
             self.feature.found.fetch_or(feature.bit, Ordering::Relaxed);

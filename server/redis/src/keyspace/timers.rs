@@ -30,12 +30,12 @@ pub struct Timer {
 
 impl Timer {
     /// Encodes the row.
-    pub fn encode(&self) -> Vec<u8> {
+    pub fn to_row(&self) -> Vec<u8> {
         [&[self.slot.number()], &self.key[..]].concat()
     }
 
     /// Decodes a row; `None` if it is empty.
-    pub fn decode(row: &[u8]) -> Option<Self> {
+    pub fn from_row(row: &[u8]) -> Option<Self> {
         row.split_first().map(|(slot, key)| Self { slot: Slot::of_keys(*slot), key: key.to_vec() })
     }
 }
@@ -156,7 +156,7 @@ impl Timers {
     fn note_change(&self, row: Row, put: Option<(&[u8], &[u8])>) -> bool {
         let ((key, value), mut schedule) = (put.unwrap_or_default(), self.schedule.lock());
         if row.0 == Slot::META {
-            schedule.new.extend(is_timer_key(key).then_some(value).and_then(Timer::decode));
+            schedule.new.extend(is_timer_key(key).then_some(value).and_then(Timer::from_row));
         } else if let Some(lifetime) = lifetime(value) {
             schedule.add(row, key, lifetime.first_ms);
             if lifetime.first_ms < schedule.asleep_until_ms {

@@ -152,7 +152,7 @@ impl Check<'_> {
                 }
                 None if is_timer_key(&key) => {
                     self.timers
-                        .extend(Timer::decode(&row).map(|it| timer_key(None, it.slot, &it.key)));
+                        .extend(Timer::from_row(&row).map(|it| timer_key(None, it.slot, &it.key)));
                 }
                 // Other keys are left to later releases.
                 None if key != MAPPING_KEY => {}
@@ -205,7 +205,7 @@ impl Check<'_> {
         self.note(slot, key, Fault::Owner);
         let meta = self.family.table(Slot::META).filter(|_| self.mends);
         meta.map_or(Ok(()), |meta| {
-            meta.put_with(row, Timer { slot, key: key.to_vec() }.encode(), &buffered())
+            meta.put_with(row, Timer { slot, key: key.to_vec() }.to_row(), &buffered())
         })
     }
 

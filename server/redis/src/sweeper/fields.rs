@@ -146,7 +146,7 @@ impl Fields {
                 Err(error) if error.is_corruption() => continue,
                 row => row?,
             };
-            let timer = is_timer_key(&key).then_some(&row[..]).and_then(Timer::decode);
+            let timer = is_timer_key(&key).then_some(&row[..]).and_then(Timer::from_row);
             let Some(timer) = timer.filter(|timer| self.unread.has(timer.slot)) else { continue };
             let own = keyspace.timer_key(timer.slot, &timer.key);
             // `slotcask reshard` has moved the hash to another shard.

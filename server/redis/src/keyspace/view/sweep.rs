@@ -30,7 +30,7 @@ pub enum Sweep {
 
 impl Sweep {
     /// The state as a number, for requests to the leader.
-    pub const fn encode(self) -> u32 {
+    pub const fn number(self) -> u32 {
         match self {
             Self::From(at) => at,
             Self::Alive => u32::MAX - 1,
@@ -38,8 +38,8 @@ impl Sweep {
         }
     }
 
-    /// Reverses [`Sweep::encode`].
-    pub const fn decode(number: u32) -> Self {
+    /// Reverses [`Sweep::number`].
+    pub const fn of_number(number: u32) -> Self {
         match u32::MAX - number {
             0 => Self::Gone,
             1 => Self::Alive,

@@ -105,7 +105,7 @@ impl<'a> View<'a> {
         self.keyspace.require_field_expiry()?;
         let timer = Timer { slot: self.slot()?, key: key.to_vec() };
         let row = self.keyspace.timer_key(timer.slot, key);
-        self.stage(Slot::META, &row, Some((&timer.encode(), WriteOptions::new())))
+        self.stage(Slot::META, &row, Some((&timer.to_row(), WriteOptions::new())))
     }
 
     /// Prepares a changed hash for [`View::save`] or [`View::store`]: removes up to `count` expired fields, and writes
