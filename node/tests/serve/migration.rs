@@ -73,8 +73,7 @@ fn filled(place: &Place) -> Option<Redis> {
 /// Runs the binary, asserts its exit code, and returns standard error.
 #[track_caller]
 pub fn complaint(arguments: &[&str], code: i32) -> String {
-    let text = refusal(&mut slotcask(arguments), code);
-    text
+    refusal(&mut slotcask(arguments), code)
 }
 
 /// Starts an import with `--follow`, and waits until it has caught up. Returns it with its later notices.

@@ -69,7 +69,7 @@ impl Life {
             row.ticks = self.rows().get(&key).map_or(row.ticks, |old| old.ticks);
             options = options.keep_ttl();
         }
-        let new = Some(row).filter(|_| self.random.u32(..8) > 0);
+        let new = (self.random.u32(..8) > 0).then_some(row);
         let old = self.set(&key, new.clone()).map(|row| row.value);
         let new = new.map(|row| row.value);
         let replace = |found: Option<&[u8]>| {
