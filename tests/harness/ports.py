@@ -1,6 +1,6 @@
 """Reserves TCP ports of 127.0.0.1, which stay free until their server starts, and across its restarts.
 
-A UDP socket with the same number is the lock, as in raft/tests/raft/clusters/addresses.rs.
+A UDP socket with the same number is the lock, as in tests/support/src/addresses.rs.
 For bash and Tcl, `ports.py PID COUNT` prints ports that are reserved until the process PID ends.
 """
 

@@ -20,11 +20,11 @@ impl StateMachine for Notes {
 
     fn apply(&self, entries: &[Entry]) -> Result<Vec<Bytes>> {
         for entry in entries {
-            match Payload::decode(&entry.payload) {
-                Ok(Payload::Command(it)) => {
+            match Payload::decode(&entry.payload)? {
+                Payload::Command(it) => {
                     self.1.lock().unwrap().push((it.first().copied(), it.len()))
                 }
-                Ok(Payload::Members(it)) => self.0.lock().unwrap().members = Some((entry.id, it)),
+                Payload::Members(it) => self.0.lock().unwrap().members = Some((entry.id, it)),
                 _ => {}
             }
             self.0.lock().unwrap().last = Some(entry.id);

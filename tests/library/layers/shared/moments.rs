@@ -7,14 +7,15 @@ use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 /// A future that the test polls by hand.
-pub struct Task<'a, T>(Pin<Box<dyn Future<Output = T> + Send + 'a>>, Arc<AtomicBool>);
+pub struct Task<'a, T>(Pin<Box<dyn Future<Output = T> + Send + 'a>>, Arc<AtomicBool>, Waker);
 
 impl<'a, T> Task<'a, T> {
     pub fn new(future: impl Future<Output = T> + Send + 'a) -> Self {
-        Self(Box::pin(future), Arc::new(true.into()))
+        let is_woken = Arc::new(AtomicBool::new(true));
+        Self(Box::pin(future), Arc::clone(&is_woken), waker(move || is_woken.store(true, SeqCst)))
     }
 
     pub fn is_woken(&self) -> bool {
@@ -23,9 +24,8 @@ impl<'a, T> Task<'a, T> {
 
     /// Polls the future if it is new or was woken.
     pub fn step(&mut self) -> Option<T> {
-        let is_woken = self.1.swap(false, SeqCst).then(|| Arc::clone(&self.1))?;
-        let waker = waker(move || is_woken.store(true, SeqCst));
-        match self.0.as_mut().poll(&mut Context::from_waker(&waker)) {
+        self.1.swap(false, SeqCst).then_some(())?;
+        match self.0.as_mut().poll(&mut Context::from_waker(&self.2)) {
             Poll::Ready(output) => Some(output),
             Poll::Pending => None,
         }

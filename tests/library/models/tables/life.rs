@@ -26,6 +26,8 @@ pub(super) use weights;
 
 pub struct Workload {
     pub options: Options,
+    /// Each opening takes one of these values of [`Options::large_memory`], if there are any.
+    pub large_memories: &'static [u64],
     pub tables: Vec<Kind>,
     /// A key that is listed several times is drawn more often.
     pub keys: Vec<Vec<u8>>,
@@ -54,6 +56,7 @@ impl Default for Workload {
     fn default() -> Self {
         Self {
             options: tiny(1),
+            large_memories: &[],
             tables: Vec::new(),
             keys: Vec::new(),
             value_len: |random| random.usize(..100),
@@ -98,7 +101,9 @@ pub struct Life {
 impl Workload {
     pub fn open(&self, seed: u64, disk: &SimDisk, clock: &Arc<SimClock>) -> (Store, Vec<Any>) {
         let env = Env { clock: clock.clone(), ..env_of(seed, disk) };
-        let store = self.options.clone().open_in(env, ROOT).unwrap();
+        let memory = self.large_memories.get(seed as usize % self.large_memories.len().max(1));
+        let options = memory.copied().into_iter().fold(self.options.clone(), Options::large_memory);
+        let store = options.open_in(env, ROOT).unwrap();
         let open = |(at, kind): (usize, &Kind)| kind.open_or_create(&store, &at.to_string());
         let tables = self.tables.iter().enumerate().map(open).collect();
         (store, tables)
@@ -197,6 +202,8 @@ impl Life {
             _ => (self.workload.value_len)(&mut self.random),
         };
         let mut value = self.random.u64(..).to_le_bytes().repeat(len.div_ceil(8));
+        // A part from a wrong offset must differ, and the value must stay compressible.
+        value.chunks_mut(8).enumerate().for_each(|(at, word)| word[0] ^= at as u8);
         value.truncate(len);
         let expires = self.random.u32(..100) < self.workload.expiring_percent;
         Row { value, ticks: expires.then(|| self.random.u32(1..5)) }

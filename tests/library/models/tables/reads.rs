@@ -78,12 +78,14 @@ impl Life {
     }
 
     pub fn compare_len(&mut self) -> Result<()> {
-        let table = self.pick_any();
-        let (len, live) = (table.len(), self.rows().len() as u64);
-        let counts_expired = self.workload.expiring_percent > 0 && !self.kind().is_large();
-        assert!(len == live || counts_expired && len > live, "{len} keys instead of {live}");
-        for Moment { snapshot, lens, .. } in self.moments() {
-            assert_eq!(on!(table, table => table.at(snapshot).len())?, lens[self.at]);
+        for (at, table) in self.tables.iter().enumerate() {
+            self.at = at;
+            let (len, live) = (table.len(), self.rows().len() as u64);
+            let counts_expired = self.workload.expiring_percent > 0 && !self.kind().is_large();
+            assert!(len == live || counts_expired && len > live, "{len} keys instead of {live}");
+            for Moment { snapshot, lens, .. } in self.moments() {
+                assert_eq!(on!(table, table => table.at(snapshot).len())?, lens[self.at]);
+            }
         }
         Ok(())
     }

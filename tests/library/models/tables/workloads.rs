@@ -93,6 +93,14 @@ fn ordered_tables_survive_range_deletes_and_crashes() {
             1: sync + cut_power + scan_both_ways + get_all + ends + range + prefix + pages,
             1: scan_both_ways + get_all + ends + range + prefix + pages,
         },
+        last: &[
+            Life::scan_both_ways,
+            Life::get_all,
+            Life::ends,
+            Life::range,
+            Life::prefix,
+            Life::pages,
+        ],
         ..Workload::default()
     });
 }
@@ -163,7 +171,8 @@ fn large_tables_survive_kills() {
     run(10, |seed| {
         let prefix_len = by(seed / 2, [0, 7, 0, 20]);
         Workload {
-            options: tiny(by(seed, [1, 4])).large_memory(by(seed, [0, 2 << 10, 1 << 20])),
+            options: tiny(by(seed, [1, 4])),
+            large_memories: &[0, 2 << 10, 1 << 20],
             tables: vec![by(seed, [PackedLarge, Large, Large, Large, Large])],
             keys: (0..by(seed / 3, [90, 700, 12])).map(|n| nested_key(prefix_len, n)).collect(),
             value_len: |random| [0, 8, 8, 8, 60, 60, 700][random.usize(..7)],
