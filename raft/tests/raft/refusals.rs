@@ -233,7 +233,7 @@ fn a_wait_ends_although_entries_are_applied() {
         let index = std::cell::Cell::new(0);
         wait_until("the timeout never ends", || {
             index.set(index.get() + 1);
-            handler.apply_chunk(&[entry(1, index.get(), 0)]).unwrap();
+            handler.apply_chunk(&[command(index.get(), 0, Vec::new())]).unwrap();
             waiting.is_finished()
         });
         let error = waiting.join().unwrap().unwrap_err();
