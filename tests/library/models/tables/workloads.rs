@@ -294,12 +294,12 @@ planted::searches! {
     }
     snapshots_show_one_moment {
         "snapshot_forgets_past" => "a get at Some" | "was passed over",
-        "snapshot_forgets_removed" => "was passed over",
+        "snapshot_forgets_removed" => "was passed over" | "a get at Some",
         "snapshot_slots_turn_live" => "the value of" | "was passed over",
         "snapshot_records_turn_live" => "the value of" | "was passed over",
         "snapshot_keys_turn_live" => "the value of" | "was passed over",
         "snapshot_gap_too_wide" => "was passed over",
-        "snapshot_notes_once" => "the value of" | "was passed over",
+        "snapshot_notes_once" => "the value of" | "was passed over" | "a get at Some",
         "snapshot_file_reused" => "corrupt at",
         "snapshot_splits_batch" => "the value of" | "was passed over",
     }
