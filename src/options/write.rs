@@ -79,7 +79,7 @@ impl WriteOptions {
 
     /// Keeps the expiry time of the previous value; the new value does not expire if the previous one did not. For a
     /// new key, [`WriteOptions::ttl`] or [`WriteOptions::deadline_ms`] apply if they are set too. A put to a cask table
-    /// has to read the previous value to find its expiry time.
+    /// has to read the previous value to find its expiry time. This option replaces an earlier [`WriteOptions::lease`].
     #[must_use]
     pub const fn keep_ttl(mut self) -> Self {
         if let Some(Expiration::With(_)) = self.vanish {
