@@ -116,10 +116,6 @@ impl Disk for Counted<OsDisk> {
     fn pins(&self, dir: &Path, user: PinUser) -> Result<Option<Arc<dyn Pins>>> {
         self.0.pins(dir, user)
     }
-
-    fn fallbacks(&self) -> Vec<String> {
-        Vec::new()
-    }
 }
 
 impl File for Counted<Arc<dyn File>> {
