@@ -16,6 +16,8 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed};
 
 /// The shard's thread tends the reserve after this many bytes of log for each table.
 const LOGGED_PER_TABLE: u64 = 32;
+/// The same while only other tables are written, which matter only because they fill the disk.
+const LOGGED_BESIDE_TABLE: u64 = 4096;
 
 /// The inputs of the reserve's size.
 #[derive(Debug, Clone, Copy)]
@@ -152,18 +154,18 @@ impl Shard {
 
     /// Returns whether [`Shard::tend_large_space`], which visits all tables, may have work.
     fn is_space_due(&self) -> bool {
-        let (position, tables) = {
+        let (position, step) = {
             let guard = self.lock();
-            (guard.position(), guard.state_ref().large.parts.len() as u64)
+            let large = &guard.state_ref().large;
+            let each = if large.is_written { LOGGED_PER_TABLE } else { LOGGED_BESIDE_TABLE };
+            (guard.position(), large.parts.len() as u64 * each)
         };
         let work = &self.large;
         let state =
             (work.commit_count.load(Relaxed), work.reserved.load(Relaxed), self.log.is_refused());
         let tended = &mut *work.tended.lock();
         let is_due = work.is_short.load(Relaxed)
-            || tended.is_none_or(|it| {
-                it.state != state || position > it.position + tables * LOGGED_PER_TABLE
-            });
+            || tended.is_none_or(|it| it.state != state || position > it.position + step);
         if is_due {
             *tended = Some(Tended { position, state });
         }
