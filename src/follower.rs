@@ -45,6 +45,7 @@ pub struct FollowerOptions {
     drops_old: bool,
     client_port: Option<u16>,
     heir: Option<FollowerId>,
+    complete: Option<aside::Complete>,
 }
 
 impl FollowerOptions {
@@ -77,6 +78,14 @@ impl FollowerOptions {
     /// connects to this copy, this copy tells `heir` to become the leader.
     pub const fn handed_over_to(mut self, heir: FollowerId) -> Self {
         self.heir = Some(heir);
+        self
+    }
+
+    /// For values that span several rows. When records are set aside, `complete` gets the old copy and the store of
+    /// these records, and adds the unchanged rows that they need.
+    #[doc(hidden)]
+    pub const fn complete_aside(mut self, complete: aside::Complete) -> Self {
+        self.complete = Some(complete);
         self
     }
 
@@ -265,7 +274,7 @@ impl Follower {
         let mut dir = CopyDir::open(env, path, options.store, &client.leader)?;
         dir.gate = gate;
         dir.publish();
-        dir.drops_old = options.drops_old;
+        (dir.drops_old, dir.complete) = (options.drops_old, options.complete);
         if let (Some(store), Some(heir)) = (dir.store(), options.heir) {
             store.inner.set_heir(heir);
         }

@@ -1,7 +1,8 @@
 //! Saves the end of a store's log as a separate store.
 
-use super::backup::begin_copy;
+use super::backup::{begin_copy, give_away};
 use crate::copy::apply::Sequences;
+use crate::follower::aside::Complete;
 use crate::options::Options;
 use crate::store::Store;
 use slotcask_directory::look;
@@ -16,7 +17,12 @@ const PIECE: usize = 1 << 20;
 impl Store {
     /// Creates a store in `path` with the tables of this store and the rows of the records after `cuts`. Returns the
     /// number of these records, or `None` if a shard's log no longer has them.
-    pub(crate) fn copy_end(&self, cuts: &[u64], path: &Path) -> Result<Option<u64>> {
+    pub(crate) fn copy_end(
+        &self,
+        cuts: &[u64],
+        path: &Path,
+        complete: Option<Complete>,
+    ) -> Result<Option<u64>> {
         let inner = &self.inner;
         let is_there = |(shard, cut): (&std::sync::Arc<slotcask_shard::Shard>, &u64)| {
             shard.log.oldest() <= cut + 1 || shard.lock().last_sequence() <= *cut
@@ -27,7 +33,7 @@ impl Store {
         let (superblock, _) = look(&inner.env, &inner.root)?.store(&inner.root)?;
         let options = Options::new().huge_pages(inner.options.huge_pages);
         let history = self.history();
-        let copy = begin_copy(&inner.outside, path, &superblock, history.clone(), options)?;
+        let copy = begin_copy(&inner.outside, path, &superblock, history.clone(), options.clone())?;
         let mut records = 0;
         for (shard, cut) in cuts.iter().enumerate() {
             copy.apply(shard, &inner.shards[shard].creations(), Sequences::Own)?;
@@ -36,6 +42,12 @@ impl Store {
         let ends = copy.inner.shards.iter().map(|shard| shard.lock().last_sequence());
         let ends: Vec<u64> = ends.collect();
         copy.release(history, &ends)?;
+        if let Some(complete) = complete {
+            let copy = options.background(false).open_in(inner.outside.clone(), path)?;
+            complete(self, &copy)?;
+            copy.close()?;
+            give_away(&inner.outside, path, u64::MAX)?;
+        }
         Ok(Some(records))
     }
 

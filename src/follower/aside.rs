@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 /// Suffix of incomplete directories.
 const UNFINISHED: &str = ".unfinished";
 
+pub(crate) type Complete = fn(&crate::Store, &crate::Store) -> Result<()>;
+
 /// Records that were set aside: a store that can be opened with [`crate::Options::adopt_copy`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

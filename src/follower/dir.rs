@@ -25,6 +25,7 @@ pub struct CopyDir {
     leader: String,
     /// Delete the old copy before a new one is made.
     pub(super) drops_old: bool,
+    pub(super) complete: Option<aside::Complete>,
     /// Leads the proxies to the copy, if the follower has any.
     pub(super) gate: Option<Arc<Gate>>,
     pub(super) state: Mutex<Copies>,
@@ -64,8 +65,8 @@ impl CopyDir {
         options.check_scope()?;
         // The leader decides these.
         (options.shards, options.shard_prefix_bits, options.segment_size) = (None, None, None);
-        let (state, held) = (Mutex::default(), Mutex::new(None));
-        let dir = Self { env, root, options, leader, drops_old: false, gate: None, state, held };
+        let (drops_old, complete, gate, state, held) = Default::default();
+        let dir = Self { env, root, options, leader, drops_old, complete, gate, state, held };
         if is_vacant(&dir.env, &dir.root)? {
             refuse_unfinished(&dir.env, &dir.root)?;
             make_root(&dir.env, &dir.root)?;

@@ -60,7 +60,7 @@ impl CopyDir {
             return Ok(true);
         }
         let path = aside::begin(&self.env, &self.root)?;
-        let Some(records) = store.copy_end(cuts, &path)? else {
+        let Some(records) = store.copy_end(cuts, &path, self.complete)? else {
             self.env.disk.remove_dir_all(&path)?;
             return Ok(false);
         };

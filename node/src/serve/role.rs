@@ -368,6 +368,7 @@ fn shared(secret: Option<&Secret>) -> Result<Option<slotcask::Secret>, Failure> 
 /// If the secret is unsuitable for replication.
 pub fn following(secret: Option<&Secret>) -> Result<FollowerOptions, Failure> {
     let following = FollowerOptions::new().store(crate::keys::options());
+    let following = following.complete_aside(slotcask_redis::offline::Family::complete);
     Ok(match shared(secret)? {
         Some(secret) => following.secret(secret),
         None => following,

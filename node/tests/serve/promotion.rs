@@ -68,6 +68,34 @@ fn a_former_leader_heals_and_keeps_its_own_writes() {
     assert!(aside(&first).is_empty());
 }
 
+#[test]
+fn writes_to_large_collections_are_set_aside_with_the_other_elements() {
+    let place = Place::new();
+    let (leader, mut follower, _) = leader_and_follower(&place);
+    let (first, second, dump) = (place.at("first"), place.at("second"), place.at("aside.rdb"));
+    let fields = String::from_iter((0..300).map(|at| format!(" field-{at} value-{at}")));
+    let mut client = leader.client();
+    for key in ["changed", "timed", "same"] {
+        assert_eq!(client.ask(&format!("HSET {key}{fields}")), ":300");
+    }
+    assert_eq!([client.ask("SWAPDB 0 1"), client.ask("WAIT 1 0")], ["OK", ":1"]);
+    follower.stop();
+    let lost = ["SELECT 1", "HSET changed extra 1", "EXPIRE timed 9000"];
+    assert_eq!(lost.map(|command| client.ask(command)), ["OK", ":1", ":1"]);
+    drop((client, leader));
+    run(&["promote", &second, "--accept-loss"], 0);
+    let (_new, replicate) = lead(&second, "127.0.0.1:0", &[]);
+    let old = follow(&first, &replicate);
+    old.await_status("the records to be set aside", |status| !status["aside"].is_null());
+
+    run(&["redis", "export", aside(&first)[0].to_str().unwrap(), &dump], 0);
+    let reader = crate::common::Server::start(&place.at("reader"), &[]);
+    run(&["redis", "import", &dump, &reader.address.to_string()], 0);
+    let mut client = reader.client();
+    let reads = ["SELECT 1", "DBSIZE", "HLEN changed", "HGET timed field-7"];
+    assert_eq!(reads.map(|command| client.ask(command)), ["OK", ":2", ":301", "'value-7'"]);
+}
+
 fn own_writes_are_in(kept: &Path) {
     let kept = kept.to_str().unwrap();
     run(&["repair", kept, "--adopt", "--yes"], 0);

@@ -128,6 +128,35 @@ impl Family {
         }
         self.store.sync()
     }
+
+    /// Completes `aside`, which has only some rows of `whole`: adds the parts of its heads, and the map of databases.
+    ///
+    /// # Errors
+    /// Errors of either store.
+    pub fn complete(whole: &Store, aside: &Store) -> Result<(), Error> {
+        for from in Self::all(whole)? {
+            let to = Self { store: aside.clone(), first: from.first.clone() };
+            let copy = |slot, key: &[u8]| {
+                let Some((from, to)) = from.table(slot).zip(to.table(slot)) else { return Ok(()) };
+                from.get(key)?.map_or(Ok(()), |row| to.put_with(key, row, &buffered()).map(drop))
+            };
+            copy(Slot::META, MAPPING_KEY)?;
+            for row in from.table(Slot::META).iter().flat_map(CaskTable::iter) {
+                let (key, row) = row?;
+                if let Some((id, owner)) = owner_id(&key).zip(Owner::decode(&row))
+                    && let Some(heads) = to.table(owner.slot)
+                    && heads.contains(owner.key)?
+                {
+                    copy(Slot::META, &key)?;
+                    owner
+                        .extent
+                        .numbers()
+                        .try_for_each(|at| copy(Slot::PARTS, &part_key(id, at)))?;
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 pub(super) fn buffered() -> WriteOptions {
