@@ -175,6 +175,13 @@ impl Leader {
         self.server.clients_of(follower)
     }
 
+    /// As [`Leader::clients_of`], for all followers that have connected since the last call, also if they have left.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_introduced(&self) -> Vec<(FollowerId, SocketAddr)> {
+        self.server.take_introduced()
+    }
+
     /// Returns the remote address of a connected follower whose release does not know the Redis server's collections and
     /// databases, if there is one. Such followers are refused once the store has any.
     #[must_use]

@@ -186,6 +186,12 @@ impl ReplicationServer {
         self.shared.connections.clients_of(follower)
     }
 
+    /// The addresses for clients that followers have reported since the last call, also of those that have left.
+    #[must_use]
+    pub fn take_introduced(&self) -> Vec<(FollowerId, SocketAddr)> {
+        self.shared.connections.take_introduced().into_iter().collect()
+    }
+
     /// The address of a connected follower that cannot copy a store with the required feature `redis_types`.
     #[must_use]
     pub fn older_follower(&self) -> Option<SocketAddr> {

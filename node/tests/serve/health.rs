@@ -90,6 +90,17 @@ fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
 }
 
 #[test]
+fn a_leader_misses_followers_that_die_between_two_samples() {
+    let place = Place::new();
+    let (leader, replicate) = crate::replicated::lead_with_a(&place.db());
+    // A sample may see one of them, but hardly all.
+    for name in ["one", "two", "three"] {
+        drop(crate::replicated::follow_with_a(&place.at(name), &replicate));
+    }
+    await_verdict(&leader, "degraded unreachable unreachable unreachable");
+}
+
+#[test]
 fn a_restarted_leader_misses_its_follower() {
     let place = Place::new();
     let replicate = crate::addresses::free_address().to_string();

@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+/// Maximum number of addresses for clients that wait to be taken.
+const INTRODUCED_MAX: usize = 256;
+
 #[derive(Debug, Default)]
 pub(super) struct Connections {
     open: Mutex<Open>,
@@ -18,6 +21,8 @@ pub(super) struct Connections {
 #[derive(Debug, Default)]
 struct Open {
     connections: BTreeMap<u64, Connection>,
+    /// The addresses for clients that followers have reported since they were last taken.
+    introduced: BTreeMap<FollowerId, SocketAddr>,
 }
 
 #[derive(Debug)]
@@ -86,10 +91,14 @@ impl Connections {
         client_port: Option<u16>,
     ) {
         let who = Some((follower, shard));
-        for (other, connection) in &mut self.open.lock().connections {
+        let Open { connections, introduced } = &mut *self.open.lock();
+        for (other, connection) in connections {
             if *other == number {
                 connection.who = who;
                 connection.client_port = client_port.or(connection.client_port);
+                if introduced.len() < INTRODUCED_MAX {
+                    introduced.extend(connection.clients().map(|address| (follower, address)));
+                }
             } else if *other < number && connection.who == who {
                 connection.close();
             }
@@ -118,10 +127,11 @@ impl Connections {
 
     /// The address at which a follower accepts clients.
     pub(super) fn clients_of(&self, follower: FollowerId) -> Option<SocketAddr> {
-        self.find(follower, |one| {
-            let port = one.client_port.filter(|port| *port > 0)?;
-            Some(SocketAddr::new(one.stream.as_ref()?.peer_addr().ok()?.ip(), port))
-        })
+        self.find(follower, Connection::clients)
+    }
+
+    pub(super) fn take_introduced(&self) -> BTreeMap<FollowerId, SocketAddr> {
+        std::mem::take(&mut self.open.lock().introduced)
     }
 
     fn find<T>(&self, follower: FollowerId, what: impl Fn(&Connection) -> Option<T>) -> Option<T> {
@@ -184,6 +194,11 @@ impl Open {
 }
 
 impl Connection {
+    fn clients(&self) -> Option<SocketAddr> {
+        let port = self.client_port.filter(|port| *port > 0)?;
+        Some(SocketAddr::new(self.stream.as_ref()?.peer_addr().ok()?.ip(), port))
+    }
+
     fn close(&self) {
         if let Some(stream) = &self.stream {
             end_connection(stream);

@@ -105,6 +105,9 @@ impl Sampler {
         own: &str,
         (now, ends): (Instant, &[u64]),
     ) -> Vec<Server> {
+        // A follower may come and go between two samples.
+        let introduced = role.leader().filter(|_| matches!(role, Role::Leads { .. }));
+        let introduced = introduced.map(|leader| leader.take_introduced()).unwrap_or_default();
         let (replicas, leads) = (role.replicas(), matches!(role, Role::Leads { .. }));
         let earlier = self.roster.read_once(&monitor.args.dir);
         let mut known = monitor.followers.lock();
@@ -117,13 +120,15 @@ impl Sampler {
             let expected = std::mem::take(&mut *monitor.expected.lock());
             known.extend(expected.into_iter().map(|address| (address, String::new())));
         }
-        let mut followers = Vec::from_iter(replicas.iter().map(|replica| {
-            let clients = replica.clients.map(|it| it.to_string());
+        let brief = introduced.into_iter().map(|(id, clients)| (id.to_string(), Some(clients)));
+        for (id, clients) in brief.chain(replicas.iter().map(|it| (it.id.clone(), it.clients))) {
             // A follower that returns has its id, or after a new copy at least its address.
-            known.retain(|_, id| *id != replica.id);
+            known.retain(|_, other| *other != id);
             if known.len() < KNOWN_MAX {
-                known.extend(clients.map(|address| (address, replica.id.clone())));
+                known.extend(clients.map(|address| (address.to_string(), id)));
             }
+        }
+        let mut followers = Vec::from_iter(replicas.iter().map(|replica| {
             let records =
                 ends.iter().zip(&replica.durable).map(|(end, has)| end.saturating_sub(*has));
             let seconds = self.sequences.age(now, &replica.durable).as_secs_f64();
