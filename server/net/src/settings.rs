@@ -1,10 +1,12 @@
 //! Reads the files that options name, and finds the secrets in them.
 
 use crate::Error;
+use parking_lot::Mutex;
 use slotcask_io::saved;
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 /// Maximum bytes of a file of secrets or keys.
@@ -47,7 +49,11 @@ pub fn read_private<T, E: From<Error>>(
         PRIVATE_SIZE_MAX,
         "name a file with one secret or key in each line",
     )?)?;
-    if path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o007 != 0) {
+    // A command reads its secret again for each connection.
+    static WARNED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+    if path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o007 != 0)
+        && WARNED.lock().insert(path.to_owned())
+    {
         tracing::warn!(file = %path.display(), "every user of this machine can read the secret: chmod 600");
     }
     Ok(parsed)
