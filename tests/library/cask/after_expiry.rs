@@ -3,7 +3,6 @@
 
 use crate::common::{World, crash, crash_keeping_all, moments_during, tiny, ttl};
 use slotcask::{CaskOptions, Durability, Options, Store, TableOptions, WriteOptions};
-use slotcask_io::{SimDisk, SimOptions};
 
 fn options() -> Options {
     tiny(1).segment_size(4 << 20).log_size(32 << 20).value_cache(0).durability(Durability::Buffered)
@@ -155,6 +154,7 @@ fn followers_get_a_minute_to_read_each_record() {
 #[cfg(feature = "replication")]
 #[test]
 fn a_followed_store_on_a_full_disk_removes_expired_rows_without_a_write() {
+    use slotcask_io::{SimDisk, SimOptions};
     let disk = SimDisk::new(SimOptions { capacity_bytes: Some(24 << 20), ..SimOptions::default() });
     let world = World::new(options()).on(disk);
     let store = world.open();

@@ -1,7 +1,7 @@
 //! Renames under power losses, and in the copies that tools make.
 
 use super::shared::users::{EMAIL, User, own_user};
-use crate::common::{ROOT, crash, crash_keeping_all, store_with, tiny, world};
+use crate::common::{ROOT, crash, crash_keeping_all, store_with, tiny};
 use slotcask::{Durability, Error, Options, Result, Store, tools};
 use slotcask_io::sim::env_of;
 use std::path::Path;
@@ -131,7 +131,7 @@ fn a_backup_has_the_rename_however_far_its_shards_are_apart() {
     use slotcask::parts::{Backup, BackupPart};
     for (slow, steps) in (0..2).flat_map(|slow| [0, 1, 2, 3, 5, 30, 200].map(|steps| (slow, steps)))
     {
-        let (env, _disk) = world(1);
+        let (env, _disk) = crate::common::world(1);
         let store = options().open_in(env.clone(), ROOT).unwrap();
         prepare(&store);
         let (backup, mut parts) = Backup::begin(&store, Path::new("/backup")).unwrap();
