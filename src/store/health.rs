@@ -14,6 +14,7 @@ const FREE_MIN: u64 = 512 << 20;
 /// The free share of a disk below which merges may lack room.
 const FREE_PERCENT_MIN: u64 = 15;
 
+pub(super) const SUPERBLOCK_DAMAGED: &str = "one copy of the superblock is damaged";
 const MAKE_ROOM: &str = "enlarge the disk, or delete rows or other files";
 
 impl Store {
@@ -60,6 +61,7 @@ impl Store {
             }
             store.judge_space(&mut health);
         }
+        store.judge_headers(&mut health);
         store.judge_replication(&mut health);
         judge_aside(&store.env, &store.root, &mut health);
         self.judge_migrations(&mut health);
@@ -159,6 +161,16 @@ fn judge_shards(shards: &[ShardStats], is_copy: bool, health: &mut Health) {
 }
 
 impl StoreInner {
+    fn judge_headers(&self, health: &mut Health) {
+        let of_shards = self.recovery.shards.iter().map(|it| it.headers_damaged).sum::<u64>();
+        let of_store = self.recovery.warnings.iter().any(|it| it.starts_with(SUPERBLOCK_DAMAGED));
+        if let copies @ 1.. = of_shards + u64::from(of_store) {
+            let what = format!("the opening found damaged copies of file headers ({copies})");
+            let next = "check the disk; a backup or a new copy has whole headers";
+            health.add(Degraded, "disk_errors", what, next);
+        }
+    }
+
     fn judge_replication(&self, health: &mut Health) {
         if self.role.follows() && !self.options.follow && !self.read_only {
             let what = "the store is a copy that follows no leader, and takes no writes".to_owned();

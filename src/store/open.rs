@@ -184,9 +184,8 @@ impl Store {
         } else {
             let (superblock, damage) = found.store(root)?;
             if let Some(reason) = damage {
-                report.warnings.push(format!(
-                    "one copy of the superblock is damaged ({reason}); the other was used"
-                ));
+                let what = super::health::SUPERBLOCK_DAMAGED;
+                report.warnings.push(format!("{what} ({reason}); the other was used"));
             }
             *superblock
         };

@@ -84,13 +84,18 @@ pub(crate) fn refuse(path: &Path, at: u64, reason: Reason) -> Error {
         Reason::Version { .. } | Reason::Unknown { what: "required features", .. } => {
             Error::NewerFormat { path: path.to_owned(), reason: reason.to_string() }
         }
-        Reason::Magic { .. } if path.file_name().is_some_and(|name| name == SUPERBLOCK) => {
+        // Zeros are what a failed disk or an interrupted copy leaves.
+        Reason::Magic { found: 1.., .. }
+            if path.file_name().is_some_and(|name| name == SUPERBLOCK) =>
+        {
             let reason = format!(
                 "the file {:?} is not slotcask's ({reason})",
                 path.file_name().unwrap_or_default()
             );
             Error::NotAStore { path: path.parent().unwrap_or(path).to_owned(), reason }
         }
+        // Only whole blocks were read.
+        Reason::Short { found: 0, .. } => Error::corrupt(path, at, "the file has lost its end"),
         reason => Error::corrupt(path, at, reason.to_string()),
     }
 }

@@ -88,7 +88,7 @@ pub enum Error {
     /// The time to live is shorter than a millisecond, or too long.
     #[error(
         "a time to live has to be at least a millisecond and end within the next 580 million years: the deadline would be {}, and it is {now_ms} ms since 1970",
-        deadline_ms.map_or_else(|| "none".to_owned(), |deadline| format!("{deadline} ms"))
+        deadline_ms.map_or_else(|| "out of range".to_owned(), |deadline| format!("{deadline} ms"))
     )]
     Deadline {
         /// The resulting expiry time in milliseconds since 1970, if it can be represented.
@@ -112,7 +112,8 @@ pub enum Error {
     },
     /// The table was opened as the wrong kind (fixed, cask or large).
     #[error(
-        "table {table:?} is a {found} table, not a {expected} table; open it as a {found} table"
+        "table {table:?} is a {found} table, not a {expected} table; open it as a {found} table{}",
+        if *found == "large" { ", with `large` or `large_map`" } else { "" }
     )]
     TableKind {
         /// Name of the table.
@@ -663,10 +664,12 @@ impl Error {
             FixedError::Corrupt(found) => Self::Corrupt {
                 path: found.path,
                 at: found.at,
-                reason: format!(
-                    "{} {} of table {} : {}",
-                    found.what, found.at, found.table, found.reason
-                ),
+                reason: match found.what {
+                    "file" => format!("table {}: {}", found.table, found.reason),
+                    what => {
+                        format!("{what} {} of table {}: {}", found.at, found.table, found.reason)
+                    }
+                },
             },
             FixedError::SlotsExhausted { slot_count_max, .. } => {
                 Self::SlotsExhausted { table: table.to_owned(), max: slot_count_max }

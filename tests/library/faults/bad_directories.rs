@@ -184,9 +184,14 @@ fn a_damaged_superblock_copy_is_survived_two_are_not() {
     disk.flip_bit(&path, 8 * 40);
     let opened = reopen(&disk, 2).unwrap();
     assert!(opened.recovery().warnings.iter().any(|warning| warning.contains("superblock")));
+    assert!(opened.health().problems.iter().any(|problem| problem.code == "disk_errors"));
     drop(opened);
     disk.flip_bit(&path, 8 * (SUPERBLOCK_FILE_SIZE as u64 / 2 + 40));
     assert_matches!(&refused(&disk, tiny(2)), Error::Corrupt { path: found, .. } if *found == path);
+    for (length, text) in [(SUPERBLOCK_FILE_SIZE, "magic"), (4000, "lost its end")] {
+        disk.put_file(&path, &vec![0; length]);
+        assert_says(&refused(&disk, tiny(2)), &["corrupt", text]);
+    }
 }
 
 #[test]
