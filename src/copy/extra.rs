@@ -16,7 +16,7 @@ const PIECE: usize = 1 << 20;
 
 impl Store {
     /// Creates a store in `path` with the tables of this store and the rows of the records after `cuts`. Returns the
-    /// number of these records, or `None` if a shard's log no longer has them.
+    /// number of these records, or `None` if a shard's log no longer has them, or `complete` fails.
     pub(crate) fn copy_end(
         &self,
         cuts: &[u64],
@@ -44,7 +44,10 @@ impl Store {
         copy.release(history, &ends)?;
         if let Some(complete) = complete {
             let copy = options.background(false).open_in(inner.outside.clone(), path)?;
-            complete(self, &copy)?;
+            if let Err(error) = complete(self, &copy) {
+                tracing::warn!(%error, "the last records cannot be kept without the whole store");
+                return Ok(None);
+            }
             copy.close()?;
             give_away(&inner.outside, path, u64::MAX)?;
         }

@@ -2,7 +2,7 @@
 //! subdirectory of the follower's directory.
 
 use super::rejoin::no_such;
-use slotcask_directory::swap::ASIDE;
+use slotcask_directory::swap::{ASIDE, INSTALL};
 use slotcask_io::{Disk, Env, OsOptions};
 use slotcask_shard::Result;
 use std::path::{Path, PathBuf};
@@ -39,9 +39,14 @@ pub fn list(dir: impl AsRef<Path>) -> Result<Vec<Aside>> {
 /// Deletes a store that was set aside. `name` is one of the names that [`list`] returns.
 ///
 /// # Errors
-/// [`crate::Error::NotAStore`] when no store has this name; errors of the disk.
+/// [`crate::Error::NotAStore`] when no store has this name, or a new copy is being installed; errors of the disk.
 pub fn remove(dir: impl AsRef<Path>, name: &str) -> Result<Aside> {
     let env = Env::system(OsOptions::default());
+    if env.disk.stat(&dir.as_ref().join(INSTALL))?.is_some() {
+        let reason =
+            "its old store is being set aside; start the follower to finish that".to_owned();
+        return Err(crate::Error::NotAStore { path: dir.as_ref().to_owned(), reason });
+    }
     let mut all = list_in(&env, dir.as_ref())?.into_iter();
     let found = all.find(|one| one.name == name).ok_or_else(|| no_such(name))?;
     env.disk.remove_dir_all(&found.path)?;

@@ -60,9 +60,10 @@ impl CopyDir {
             return Ok(true);
         }
         let path = aside::begin(&self.env, &self.root)?;
-        let Some(records) = store.copy_end(cuts, &path, self.complete)? else {
-            self.env.disk.remove_dir_all(&path)?;
-            return Ok(false);
+        let copied = store.copy_end(cuts, &path, self.complete);
+        let Ok(Some(records)) = copied else {
+            let removed = self.env.disk.remove_dir_all(&path);
+            return copied.and_then(|_| Ok(removed.map(|()| false)?));
         };
         let kept = aside::finish(&self.env, &path)?;
         tracing::info!(records, "the leader lacks records that this copy had");

@@ -82,11 +82,15 @@ fn print(all: &[Aside], output: &mut Output) -> Result<Exit, Failure> {
     let mut lines = Vec::new();
     let mut objects = Vec::new();
     for one in all {
-        let tables = tables(one, output);
+        let (tables, error) =
+            tables(one, output).map_or_else(|it| (Vec::new(), Some(it.what)), |it| (it, None));
         let rows = tables.iter().map(|(table, rows)| format!("{rows} in {}", shown(table)));
         let rows: Vec<String> = rows.collect();
-        let rows =
-            if rows.is_empty() { "no rows: only deletes".to_owned() } else { rows.join(", ") };
+        let rows = match &error {
+            Some(error) => format!("its rows cannot be read ({})", shown(error)),
+            None if rows.is_empty() => "no rows: only deletes".to_owned(),
+            None => rows.join(", "),
+        };
         let age = now.saturating_sub(Duration::from_millis(one.time_ms)).as_secs_f64();
         let (size, age) = (display_size(one.bytes), seconds(age));
         lines.push(format!("{}: {rows}; {size}, kept {age} ago", one.name));
@@ -94,7 +98,7 @@ fn print(all: &[Aside], output: &mut Output) -> Result<Exit, Failure> {
             tables.iter().map(|(table, rows)| json!({ "table": table, "rows": rows.rows, "rows_estimated": rows.is_estimate })).collect();
         objects.push(json!({
             "name": one.name, "path": one.path, "time_ms": one.time_ms, "bytes": one.bytes, "tables": tables,
-            "reason": "the leader lacks them",
+            "reason": "the leader lacks them", "error": error,
         }));
     }
     if lines.is_empty() {
@@ -104,13 +108,12 @@ fn print(all: &[Aside], output: &mut Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Tables with rows, and their numbers of rows. Empty if the store cannot be read.
-fn tables(one: &Aside, output: &Output) -> Vec<(String, RowCount)> {
-    let Ok(store) = opening::for_reading(&one.path, output.wait()) else { return Vec::new() };
-    let stats = store.stats().map(|stats| stats.tables).unwrap_or_default();
-    let tables = stats.into_iter().map(|table| {
+/// Tables with rows, and their numbers of rows.
+fn tables(one: &Aside, output: &Output) -> Result<Vec<(String, RowCount)>, Failure> {
+    let store = opening::for_reading(&one.path, output.wait())?;
+    let tables = store.stats()?.tables.into_iter().map(|table| {
         let counted = AnyTable::open(&store, &table.name).map(|opened| opened.row_count());
         (table.name, counted.unwrap_or(RowCount::exact(table.len)))
     });
-    tables.filter(|(_, count)| count.rows > 0).collect()
+    Ok(tables.filter(|(_, count)| count.rows > 0).collect())
 }

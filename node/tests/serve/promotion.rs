@@ -68,18 +68,18 @@ fn a_former_leader_heals_and_keeps_its_own_writes() {
     assert!(aside(&first).is_empty());
 }
 
-#[test]
-fn writes_to_large_collections_are_set_aside_with_the_other_elements() {
-    let place = Place::new();
-    let (leader, mut follower, _) = leader_and_follower(&place);
-    let (first, second, dump) = (place.at("first"), place.at("second"), place.at("aside.rdb"));
+/// Loses writes to large collections in a failover. Returns the store that the former leader sets aside.
+fn lose_collections(place: &Place) -> String {
+    let (leader, mut follower, _) = leader_and_follower(place);
+    let (first, second, mut client) = (place.at("first"), place.at("second"), leader.client());
     let fields = String::from_iter((0..300).map(|at| format!(" field-{at} value-{at}")));
-    let mut client = leader.client();
     for key in ["changed", "timed", "same"] {
         assert_eq!(client.ask(&format!("HSET {key}{fields}")), ":300");
     }
+    client.ask("HEXPIRE changed 9000 FIELDS 1 field-1");
     assert_eq!([client.ask("SWAPDB 0 1"), client.ask("WAIT 1 0")], ["OK", ":1"]);
     follower.stop();
+    assert_eq!([client.ask(&format!("HSET gone{fields}")), client.ask("FLUSHDB")], [":300", "OK"]);
     let lost = ["SELECT 1", "HSET changed extra 1", "EXPIRE timed 9000"];
     assert_eq!(lost.map(|command| client.ask(command)), ["OK", ":1", ":1"]);
     drop((client, leader));
@@ -87,13 +87,27 @@ fn writes_to_large_collections_are_set_aside_with_the_other_elements() {
     let (_new, replicate) = lead(&second, "127.0.0.1:0", &[]);
     let old = follow(&first, &replicate);
     old.await_status("the records to be set aside", |status| !status["aside"].is_null());
+    aside(&first)[0].to_str().unwrap().to_owned()
+}
 
-    run(&["redis", "export", aside(&first)[0].to_str().unwrap(), &dump], 0);
+#[test]
+fn large_collections_are_set_aside_whole() {
+    let place = Place::new();
+    let (kept, dump) = (lose_collections(&place), place.at("aside.rdb"));
+    run(&["check", &kept], 0);
+    run(&["redis", "export", &kept, &dump], 0);
     let reader = crate::common::Server::start(&place.at("reader"), &[]);
     run(&["redis", "import", &dump, &reader.address.to_string()], 0);
     let mut client = reader.client();
-    let reads = ["SELECT 1", "DBSIZE", "HLEN changed", "HGET timed field-7"];
-    assert_eq!(reads.map(|command| client.ask(command)), ["OK", ":2", ":301", "'value-7'"]);
+    let reads = ["DBSIZE", "SELECT 1", "DBSIZE", "HLEN changed", "HGET timed field-7"];
+    assert_eq!(reads.map(|command| client.ask(command)), [":0", "OK", ":2", ":301", "'value-7'"]);
+
+    // An interrupted installation has moved only some files of a store aside.
+    let (first, name) = (place.at("first"), kept.rsplit('/').next().unwrap());
+    std::fs::remove_file(format!("{kept}/store")).unwrap();
+    std::fs::create_dir(format!("{first}/install")).unwrap();
+    assert_has(&run(&["aside", &first], 0), &["cannot be read"]);
+    run(&["aside", &first, "--remove", name, "--yes"], 2);
 }
 
 fn own_writes_are_in(kept: &Path) {

@@ -1,9 +1,11 @@
 //! Finds the tables that belong together, and removes the parts of keys that a verb has removed.
 
-use crate::keyspace::owners::{Owner, owner_id, part_key};
+use crate::keyspace::owners::{Owner, owner_id, owner_key, part_key, summary_of};
 use crate::keyspace::tables::{BOOKMARK_KEY, MAPPING_KEY, Mapping, Slot};
+use crate::keyspace::timers::timer_key;
+use crate::types::value::lifetime;
 use slotcask::{CaskTable, Durability, Error, Store, WriteOptions};
-use slotcask_collections::{self as collections, Source};
+use slotcask_collections::{self as collections, Source, Summary};
 use slotcask_format::superblock::{FEATURE_REDIS_TYPES, REDIS_TYPES_TABLE};
 use slotcask_io::Env;
 use std::path::Path;
@@ -129,29 +131,35 @@ impl Family {
         self.store.sync()
     }
 
-    /// Completes `aside`, which has only some rows of `whole`: adds the parts of its heads, and the map of databases.
+    /// Completes `aside`, which has only the last records of `whole`, with the other rows that its keys need.
     ///
     /// # Errors
     /// Errors of either store.
     pub fn complete(whole: &Store, aside: &Store) -> Result<(), Error> {
         for from in Self::all(whole)? {
             let to = Self { store: aside.clone(), first: from.first.clone() };
-            let copy = |slot, key: &[u8]| {
-                let Some((from, to)) = from.table(slot).zip(to.table(slot)) else { return Ok(()) };
-                from.get(key)?.map_or(Ok(()), |row| to.put_with(key, row, &buffered()).map(drop))
+            let get = |slot, key: &[u8]| from.table(slot).map_or(Ok(None), |it| it.get(key));
+            let copy = |slot, key: &[u8]| match get(slot, key)?.zip(to.table(slot)) {
+                Some((row, table)) => table.put_with(key, row, &buffered()),
+                None => Ok(()),
             };
             copy(Slot::META, MAPPING_KEY)?;
-            for row in from.table(Slot::META).iter().flat_map(CaskTable::iter) {
-                let (key, row) = row?;
-                if let Some((id, owner)) = owner_id(&key).zip(Owner::decode(&row))
-                    && let Some(heads) = to.table(owner.slot)
-                    && heads.contains(owner.key)?
-                {
-                    copy(Slot::META, &key)?;
-                    owner
-                        .extent
-                        .numbers()
-                        .try_for_each(|at| copy(Slot::PARTS, &part_key(id, at)))?;
+            for (slot, heads) in Slot::all_of_keys().filter_map(|it| Some((it, to.table(it)?))) {
+                for row in heads.iter() {
+                    let (key, head) = row?;
+                    let (summary, has_times) = (summary_of(&head), lifetime(&head).is_some());
+                    // `aside` omits a flush, but has the sweeper's deletes after it.
+                    if (summary.is_some() || has_times) && get(slot, &key)? != Some(head) {
+                        heads.delete_with(&key, &buffered())?;
+                        continue;
+                    }
+                    for spread in [None, Some(whole)].into_iter().filter(|_| has_times) {
+                        copy(Slot::META, &timer_key(spread, slot, &key))?;
+                    }
+                    if let Some(Summary { id, extent, .. }) = summary {
+                        copy(Slot::META, &owner_key(id))?;
+                        extent.numbers().try_for_each(|at| copy(Slot::PARTS, &part_key(id, at)))?;
+                    }
                 }
             }
         }
