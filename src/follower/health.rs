@@ -4,7 +4,7 @@ use super::{Follower, FollowerShard, FollowerState, FollowerStatus};
 use crate::health::Health;
 use crate::health::Verdict::{Degraded, Failing};
 use crate::store::judge_aside;
-use std::time::Duration;
+use std::{cmp::max_by_key, time::Duration};
 
 /// A copy that has reported no newer state for this time has lost its own leader.
 const SILENT_MAX: Duration = Duration::from_secs(10);
@@ -29,9 +29,13 @@ impl Follower {
             && let Some((copy, (leader_ms, _))) = copy.zip(self.shared.meter.leader_time())
         {
             // A copy that is behind takes the leader's time, of which this estimate is never behind.
-            let ahead_ms = copy.inner.now_ms().saturating_sub(leader_ms).cast_signed();
-            let next = "synchronize the clocks of both machines: values expire early here";
-            health.compare_clock(ahead_ms, "the leader's time", next);
+            let wall_ms = self.shared.dir.env.clock.wall_ms();
+            let ahead_ms = copy.inner.now_ms().max(wall_ms).saturating_sub(leader_ms).cast_signed();
+            // The leader's store may be ahead on purpose, so a clock counts as behind only if it was set back.
+            let back_ms = leader_ms.min(self.shared.meter.unset_ms()).saturating_sub(wall_ms);
+            let offset_ms = max_by_key(-back_ms.cast_signed(), ahead_ms, |it| it.unsigned_abs());
+            let next = "synchronize the clocks of both machines, or expiry times are wrong here. If they are right, restart the leader, and then this follower";
+            health.compare_clock(offset_ms, "the leader's time", next);
         }
         health
     }

@@ -113,6 +113,8 @@ impl Gauge {
 /// Measurements of all shards.
 pub(super) struct Meter {
     clock: Arc<dyn Clock>,
+    /// Start of the follower, by the wall clock.
+    started_ms: u64,
     state: Mutex<State>,
 }
 
@@ -164,7 +166,7 @@ impl Meter {
         let clock = Arc::clone(&env.clock);
         let now = clock.monotonic();
         let state = State { shards: Vec::new(), leader_clock: None, started: now, copy_began: now };
-        Self { clock, state: Mutex::new(state) }
+        Self { started_ms: clock.wall_ms(), clock, state: Mutex::new(state) }
     }
 
     fn note(&self, shard: u8, change: impl FnOnce(&mut Gauge)) {
@@ -239,6 +241,11 @@ impl Meter {
     /// Time since the follower started.
     pub(super) fn running_for(&self) -> Duration {
         self.clock.monotonic().saturating_sub(self.state.lock().started)
+    }
+
+    /// What the wall clock would show if nobody had set it since the follower started.
+    pub(super) fn unset_ms(&self) -> u64 {
+        self.started_ms.saturating_add(millis(self.running_for()))
     }
 
     /// Time since the copy that is being made began.
