@@ -6,6 +6,7 @@ use crate::follower::aside::Complete;
 use crate::options::Options;
 use crate::store::Store;
 use slotcask_directory::look;
+use slotcask_format::feature::Feature;
 use slotcask_format::record::{RecordKind, decode};
 use slotcask_log::LogError;
 use slotcask_shard::{Error, Result};
@@ -16,7 +17,7 @@ const PIECE: usize = 1 << 20;
 
 impl Store {
     /// Creates a store in `path` with the tables of this store and the rows of the records after `cuts`. Returns the
-    /// number of these records, or `None` if a shard's log no longer has them, or `complete` fails.
+    /// number of these records, or `None` if a shard's log no longer has them, or nothing completes their values.
     pub(crate) fn copy_end(
         &self,
         cuts: &[u64],
@@ -27,7 +28,8 @@ impl Store {
         let is_there = |(shard, cut): (&std::sync::Arc<slotcask_shard::Shard>, &u64)| {
             shard.log.oldest() <= cut + 1 || shard.lock().last_sequence() <= *cut
         };
-        if !inner.shards.iter().zip(cuts).all(is_there) {
+        let has_parts = complete.is_none() && self.requires(&Feature::REDIS_TYPES);
+        if has_parts || !inner.shards.iter().zip(cuts).all(is_there) {
             return Ok(None);
         }
         let (superblock, _) = look(&inner.env, &inner.root)?.store(&inner.root)?;
@@ -43,12 +45,11 @@ impl Store {
         let ends: Vec<u64> = ends.collect();
         copy.release(history, &ends)?;
         if let Some(complete) = complete {
-            let copy = options.background(false).open_in(inner.outside.clone(), path)?;
-            if let Err(error) = complete(self, &copy) {
+            let copy = options.background(false).open_in(inner.outside.clone(), path);
+            if let Err(error) = copy.and_then(|copy| complete(self, &copy).and(copy.close())) {
                 tracing::warn!(%error, "the last records cannot be kept without the whole store");
                 return Ok(None);
             }
-            copy.close()?;
             give_away(&inner.outside, path, u64::MAX)?;
         }
         Ok(Some(records))

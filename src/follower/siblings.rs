@@ -33,7 +33,8 @@ impl Follower {
         self.stop();
         for sibling in siblings {
             let mut client = self.shared.client.clone();
-            client.leader.clone_from(sibling);
+            // A sibling would miss a follower that has named a port for clients.
+            (client.leader, client.client_port) = (sibling.clone(), None);
             take_from(&self.shared.dir.again(sibling)?, client, timeout)?;
         }
         self.shared.dir.promote()

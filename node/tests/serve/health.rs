@@ -11,7 +11,7 @@ use serde_json::Value;
 
 /// Waits until the server reports this verdict and these codes.
 #[track_caller]
-fn await_verdict(server: &Server, expected: &str) -> Value {
+pub fn await_verdict(server: &Server, expected: &str) -> Value {
     let mut client = server.client();
     wait_for(expected, || {
         let report: Value =
@@ -90,14 +90,18 @@ fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
 }
 
 #[test]
-fn a_leader_misses_followers_that_die_between_two_samples() {
-    let place = Place::new();
-    let (leader, replicate) = crate::replicated::lead_with_a(&place.db());
-    // A sample may see one of them, but hardly all.
-    for name in ["one", "two", "three"] {
-        drop(crate::replicated::follow_with_a(&place.at(name), &replicate));
+fn a_server_misses_followers_that_die_between_two_samples() {
+    let (place, inner) = (Place::new(), free_address().to_string());
+    let (leader, outer) = crate::replicated::lead_with_a(&place.db());
+    let middle =
+        Server::start(&place.at("middle"), &["--leader-addr", &outer, "--replicate", &inner]);
+    for (server, replicate) in [(&leader, &outer), (&middle, &inner)] {
+        // A sample may see one of them, but hardly all.
+        for _ in 0..3 {
+            drop(crate::replicated::follow_with_a(&Place::new().db(), replicate));
+        }
+        await_verdict(server, "degraded unreachable unreachable unreachable");
     }
-    await_verdict(&leader, "degraded unreachable unreachable unreachable");
 }
 
 #[test]

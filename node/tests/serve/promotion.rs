@@ -68,8 +68,9 @@ fn a_former_leader_heals_and_keeps_its_own_writes() {
     assert!(aside(&first).is_empty());
 }
 
-/// Loses writes to large collections in a failover. Returns the store that the former leader sets aside.
-fn lose_collections(place: &Place) -> String {
+/// Loses writes to large collections in a failover. Returns the store that the former leader sets aside, once `follow` has
+/// made it a follower.
+fn lose_collections<F>(place: &Place, follow: fn(&str, &str) -> F) -> String {
     let (leader, mut follower, _) = leader_and_follower(place);
     let (first, second, mut client) = (place.at("first"), place.at("second"), leader.client());
     let fields = String::from_iter((0..300).map(|at| format!(" field-{at} value-{at}")));
@@ -85,15 +86,26 @@ fn lose_collections(place: &Place) -> String {
     drop((client, leader));
     run(&["promote", &second, "--accept-loss"], 0);
     let (_new, replicate) = lead(&second, "127.0.0.1:0", &[]);
-    let old = follow(&first, &replicate);
-    old.await_status("the records to be set aside", |status| !status["aside"].is_null());
+    let _old = follow(&first, &replicate);
+    wait_until("a store aside", || {
+        aside(&first).first().is_some_and(|it| it.extension().is_none())
+    });
+    wait_until("its end", || !Path::new(&first).join("install").exists());
     aside(&first)[0].to_str().unwrap().to_owned()
+}
+
+#[test]
+fn a_program_that_follows_a_server_sets_no_parts_aside() {
+    let place = Place::new();
+    let start = |dir: &str, leader: &str| slotcask::Follower::start(dir, leader, <_>::default());
+    let kept = lose_collections(&place, start);
+    run(&["redis", "export", &kept, &place.at("aside.rdb")], 0);
 }
 
 #[test]
 fn large_collections_are_set_aside_whole() {
     let place = Place::new();
-    let (kept, dump) = (lose_collections(&place), place.at("aside.rdb"));
+    let (kept, dump) = (lose_collections(&place, follow), place.at("aside.rdb"));
     run(&["check", &kept], 0);
     run(&["redis", "export", &kept, &dump], 0);
     let reader = crate::common::Server::start(&place.at("reader"), &[]);
@@ -197,4 +209,7 @@ fn a_promotion_takes_what_another_follower_has() {
     assert!(promoted["replicate"].is_string(), "{promoted}");
     assert_eq!(late.client().ask("GET a"), "'2'");
     assert_eq!(late.client().ask("SET a 3"), "OK");
+    // The sibling misses a later follower, but not its visitor.
+    await_answer(follow(&place.at("brief"), sibling).address, "GET a", "'2'");
+    crate::health::await_verdict(&ahead, "failing no_leader unreachable");
 }

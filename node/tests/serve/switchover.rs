@@ -78,6 +78,7 @@ fn a_follower_takes_the_place_of_its_leader_under_load() {
         await_answer(server.address, "GET b", "'2'");
         assert_eq!(server.status()["leader"], done["replicate"]);
         assert!(server.status()["aside"].is_null(), "nothing was left behind");
+        crate::health::await_verdict(server, "healthy");
     }
     // The node already leads, so the command has nothing to do.
     json(&["switchover", &new.to_string()], 0);

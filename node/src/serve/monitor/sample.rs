@@ -106,8 +106,7 @@ impl Sampler {
         (now, ends): (Instant, &[u64]),
     ) -> Vec<Server> {
         // A follower may come and go between two samples.
-        let introduced = role.leader().filter(|_| matches!(role, Role::Leads { .. }));
-        let introduced = introduced.map(|leader| leader.take_introduced()).unwrap_or_default();
+        let introduced = role.leader().map(|it| it.take_introduced()).unwrap_or_default();
         let (replicas, leads) = (role.replicas(), matches!(role, Role::Leads { .. }));
         let earlier = self.roster.read_once(&monitor.args.dir);
         let mut known = monitor.followers.lock();
@@ -124,7 +123,9 @@ impl Sampler {
         for (id, clients) in brief.chain(replicas.iter().map(|it| (it.id.clone(), it.clients))) {
             // A follower that returns has its id, or after a new copy at least its address.
             known.retain(|_, other| *other != id);
-            if known.len() < KNOWN_MAX {
+            // The followers of a former leader visit it, until the switchover moves them.
+            let visits = matches!(role, Role::Follows { left: Some(left), .. } if left.iter().any(|it| it.id == id));
+            if known.len() < KNOWN_MAX && !visits {
                 known.extend(clients.map(|address| (address.to_string(), id)));
             }
         }
