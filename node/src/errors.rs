@@ -257,7 +257,7 @@ fn meaning(error: &Error) -> (Exit, &'static str) {
         ),
         Error::TableExists { .. } => (
             Exit::Usage,
-            "choose another name, or use that table unless a killed `copy` has left it; `slotcask stat DIR` lists the tables",
+            "use that table, or choose another name; `slotcask stat DIR` lists the tables",
         ),
         Error::NotAStore { path, .. } if is_unfinished(path) => (
             Exit::Usage,

@@ -37,6 +37,7 @@ mod target;
 mod text;
 mod tls;
 mod types;
+mod unfinished;
 mod variables;
 mod watch_client;
 

@@ -25,6 +25,14 @@ pub struct TableArgs {
     pub table: String,
 }
 
+impl TableArgs {
+    /// Opens the table, unless it is an unfinished copy.
+    pub fn open(&self, store: &Store) -> Result<AnyTable, Failure> {
+        crate::unfinished::refuse(store, &self.table)?;
+        Ok(AnyTable::open(store, &self.table)?)
+    }
+}
+
 /// Pause between two attempts to use an offline tool on a locked store.
 const ATTEMPT_EVERY: Duration = Duration::from_millis(10);
 
@@ -143,7 +151,8 @@ pub fn beside_writer(options: Options, dir: &Path, wait: Duration) -> Result<Sto
 /// # Errors
 /// Errors of the store.
 pub fn for_table(at: &TableArgs, needs_order: bool, wait: Duration) -> Result<Store, Failure> {
-    let options = crate::keys::options().only_tables([&at.table]).omit_order(!needs_order);
+    let tables = [&at.table, &crate::unfinished::mark_of(&at.table)];
+    let options = crate::keys::options().only_tables(tables).omit_order(!needs_order);
     beside_writer(options, &at.dir, wait)
 }
 

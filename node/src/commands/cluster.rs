@@ -252,7 +252,7 @@ fn import(
 ) -> Result<(u64, Vec<&'static str>), Failure> {
     let remote = &mut Remote::connect(&asked.address, &asked.secret)?;
     let store = opening::for_reading(&from.dir, output.wait())?;
-    let table = AnyTable::open(&store, &from.table)?;
+    let table = from.open(&store)?;
     if let AnyTable::Large(_) = table {
         return Err(Failure::large(&from.table));
     }

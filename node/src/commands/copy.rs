@@ -7,6 +7,7 @@ use crate::output::Output;
 use crate::signals::Interrupt;
 use crate::target::into_store;
 use crate::text::{count, shown};
+use crate::unfinished;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 use slotcask::{Durability, Error, Expiry, Store, WriteOptions};
@@ -15,7 +16,7 @@ use std::path::{Path, PathBuf};
 const EXAMPLES: &str = "\
 The new table gets the lengths and options of the first, and must not exist yet. Values expire at the same time as in \
 the original. All rows are durable when the command ends. If the copy fails or is interrupted (Ctrl-C), the new table \
-is dropped. After a kill, remove it with `slotcask drop`. A new store opens only when the copy is complete.
+is dropped. After a kill, the verbs refuse it until you drop it. A new store opens only when the copy is complete.
 
 Examples:
   slotcask copy db users users-before
@@ -47,11 +48,11 @@ pub fn run(args: &CopyArgs, output: &mut Output) -> Result<Exit, Failure> {
     let name = args.new.as_ref().unwrap_or(&args.at.table);
     let other = args.to.as_deref().filter(|dir| !is_same(dir, &args.at.dir));
     let source = opening::for_change(&args.at.dir, other.is_none(), output.wait())?;
-    let table = AnyTable::open(&source, &args.at.table)?;
+    let table = args.at.open(&source)?;
     let heads = Heads::of(&source, &table)?;
     opening::warn_of_leases(&source);
     let fill = |target: Store| -> Result<u64, Failure> {
-        let copy = table.create_like(&target, name)?;
+        let copy = unfinished::begin(&table, &target, name)?;
         let copied = copy_rows((&table, &heads), &copy, other.is_none(), &Interrupt::install());
         let copied = copied.and_then(|rows| {
             // Tables of the other kinds open as maps without recorded types.
@@ -61,6 +62,7 @@ pub fn run(args: &CopyArgs, output: &mut Output) -> Result<Exit, Failure> {
                 target.set_map_types(name, types)?;
             }
             target.sync()?;
+            unfinished::unmark(&target, name)?;
             Ok(rows)
         });
         let rows = copied.map_err(|failure| without_copy(failure, &target, name))?;
@@ -85,9 +87,9 @@ fn is_same(one: &Path, other: &Path) -> bool {
     one.canonicalize().ok().zip(other.canonicalize().ok()).is_some_and(|(one, other)| one == other)
 }
 
-/// Removes an incomplete copy, which would look like a complete table.
+/// Removes an incomplete copy.
 fn without_copy(mut failure: Failure, target: &Store, name: &str) -> Failure {
-    if let Err(error) = target.drop_table(name) {
+    if let Err(error) = unfinished::drop_table(target, name) {
         failure.help +=
             &format!("; a part of the copy stays in table {}, drop it: {error}", shown(name));
     }

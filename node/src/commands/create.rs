@@ -87,6 +87,7 @@ pub fn run(args: &CreateArgs, output: &mut Output) -> Result<Exit, Failure> {
     }
     let (store, is_new) = open_or_create(args, output.wait())?;
     if let Some(name) = &args.table {
+        crate::unfinished::refuse(&store, name)?;
         args.shape.create(&store, name).map_err(|error| without_table(args, is_new, error))?;
     }
     let object = json!({

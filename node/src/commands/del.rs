@@ -4,7 +4,7 @@ use super::put::{bytes, fitted_key};
 use crate::commands::scan::RangeArgs;
 use crate::errors::{Exit, Failure};
 use crate::marks;
-use crate::opening::{self, AnyTable, Selection, TableArgs};
+use crate::opening::{self, Selection, TableArgs};
 use crate::output::Output;
 use crate::text::count;
 use serde_json::json;
@@ -49,7 +49,7 @@ pub fn run(args: &DelArgs, output: &mut Output) -> Result<Exit, Failure> {
     let key = bytes(key, output, "key")?;
     let store = opening::for_writing(&args.at.dir, output.wait())?;
     marks::check_change(&store, &args.at.table)?;
-    let table = AnyTable::open(&store, &args.at.table)?;
+    let table = args.at.open(&store)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;
     let deleted = table.delete(&key)?;
     store.close()?;
@@ -66,7 +66,7 @@ fn run_range(args: &DelArgs, output: &mut Output) -> Result<Exit, Failure> {
         None => Selection::Range(args.range.bounds(output)?),
     };
     let store = opening::for_change(&args.at.dir, args.yes, output.wait())?;
-    let table = AnyTable::open(&store, &args.at.table)?;
+    let table = args.at.open(&store)?;
     let rows = if args.yes { table.delete_selected(&keys)? } else { table.count(&keys)? };
     store.close()?;
     let text = if args.yes {

@@ -6,7 +6,6 @@ use crate::opening::TableArgs;
 use crate::output::Output;
 use crate::text::shown;
 use serde_json::json;
-use slotcask::Store;
 
 const EXAMPLES: &str = "\
 Removes the table with all its rows, and frees the space. This is durable when the command ends. Without --yes, the \
@@ -29,7 +28,7 @@ pub struct DropArgs {
 
 /// With `--yes`, removes the table. Otherwise only counts its rows.
 pub fn run(args: &DropArgs, output: &mut Output) -> Result<Exit, Failure> {
-    let rows = remove(&args.at, args.yes, output, Store::drop_table)?;
+    let rows = remove(&args.at, args.yes, output, crate::unfinished::drop_table)?;
     let what = format!("table {} with {rows}", shown(&args.at.table));
     let text = if args.yes {
         format!("dropped {what}")

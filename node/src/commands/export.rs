@@ -71,7 +71,7 @@ impl ExportArgs {
 pub fn run(args: &ExportArgs, output: &mut Output) -> Result<Exit, Failure> {
     let format = format(args, output)?;
     let store = opening::for_table(&args.at, false, output.wait())?;
-    let table = AnyTable::open(&store, &args.at.table)?;
+    let table = args.at.open(&store)?;
     let heads = Heads::of(&store, &table)?;
     let format = RowFormat { marks: heads.marks(), ..format };
     let may_skip = !matches!(table, AnyTable::Large(_));

@@ -3,7 +3,7 @@
 use super::put::{bytes, fitted_key};
 use crate::errors::{Exit, Failure};
 use crate::marks::Heads;
-use crate::opening::{self, AnyTable, TableArgs};
+use crate::opening::{self, TableArgs};
 use crate::output::Output;
 use crate::text::{Style, insert_stored, unpadded};
 use serde_json::{Map, Value};
@@ -42,7 +42,7 @@ pub struct GetArgs {
 pub fn run(args: &GetArgs, output: &mut Output) -> Result<Exit, Failure> {
     let key = bytes(&args.key, output, "key")?;
     let store = opening::for_table(&args.at, false, output.wait())?;
-    let table = AnyTable::open(&store, &args.at.table)?;
+    let table = args.at.open(&store)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;
     let heads = Heads::of(&store, &table)?;
     let value = table.get(&key)?.map(|stored| heads.value(&key, stored)).transpose()?;

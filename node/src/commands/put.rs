@@ -2,7 +2,7 @@
 
 use crate::errors::{Exit, Failure};
 use crate::marks::{self, Marks};
-use crate::opening::{self, AnyTable, Lengths, TableArgs};
+use crate::opening::{self, Lengths, TableArgs};
 use crate::output::Output;
 use crate::text::{argument, fit, parse_duration};
 use crate::types::MapTypes;
@@ -45,7 +45,7 @@ pub fn run(args: &PutArgs, output: &mut Output) -> Result<Exit, Failure> {
     let value = bytes(&args.value, output, "value")?;
     let store = opening::for_writing(&args.at.dir, output.wait())?;
     marks::check_change(&store, &args.at.table)?;
-    let table = AnyTable::open(&store, &args.at.table)?;
+    let table = args.at.open(&store)?;
     let types = MapTypes::of(&store, &args.at.table);
     types.check_pad(args.pad)?;
     let lengths = table.lengths();

@@ -3,7 +3,7 @@
 use super::put::bytes;
 use crate::errors::{Exit, Failure};
 use crate::marks::Heads;
-use crate::opening::{self, AnyTable, Bounds, Selection, TableArgs};
+use crate::opening::{self, Bounds, Selection, TableArgs};
 use crate::output::Output;
 use crate::rows::{Layout, RowFormat, RowWriter};
 use slotcask_redis::offline::Plain;
@@ -78,7 +78,7 @@ pub fn run(args: &ScanArgs, output: &mut Output) -> Result<Exit, Failure> {
         None => Vec::new(),
     };
     let store = opening::for_table(&args.at, true, output.wait())?;
-    let table = AnyTable::open(&store, &args.at.table)?;
+    let table = args.at.open(&store)?;
     let heads = Heads::of(&store, &table)?;
     let layout = if output.is_json() { Layout::Array } else { Layout::Tsv };
     let format = RowFormat {

@@ -3,7 +3,7 @@
 use super::put::{bytes, fitted_key};
 use crate::errors::{Exit, Failure};
 use crate::marks;
-use crate::opening::{self, AnyTable, TableArgs, Vanish};
+use crate::opening::{self, TableArgs, Vanish};
 use crate::output::Output;
 use crate::text::{insert_stored, parse_duration};
 use serde_json::{Map, Value, json};
@@ -63,7 +63,7 @@ pub fn run(args: &TtlArgs, output: &mut Output) -> Result<Exit, Failure> {
         Some(_) => opening::for_writing(&args.at.dir, output.wait())?,
         None => opening::for_table(&args.at, false, output.wait())?,
     };
-    let table = AnyTable::open(&store, &args.at.table)?;
+    let table = args.at.open(&store)?;
     let key = fitted_key(key, table.lengths(), args.pad)?;
     // Dates follow the clock, also if the store's time is ahead.
     let lead_ms = store.clock_lead_ms();

@@ -22,6 +22,7 @@ impl Target {
     /// Opens the table. Creates it if it does not exist and the options describe it; the second result is true then.
     pub fn open(args: &LoadArgs, store: &Store) -> Result<(Self, bool), Failure> {
         let name = &args.at.table;
+        crate::unfinished::refuse(store, name)?;
         match AnyTable::open(store, name) {
             Ok(table) => check_there(args, store, &table).map(|()| (Self::Table(table), false)),
             Err(error @ Error::NoSuchTable { .. }) => {

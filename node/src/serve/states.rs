@@ -145,6 +145,9 @@ impl Roles<'_, '_> {
         let args = self.args;
         reserved::check_store(&args.table, &store)?;
         reserved::check_etcd(args, &store)?;
+        if !store.is_copy() {
+            crate::unfinished::refuse(&store, &args.table)?;
+        }
         if let Err(error) = role.serve_copy(&store, args, self.secret) {
             return match (&role, store.stats()) {
                 // The follower has replaced its copy meanwhile.

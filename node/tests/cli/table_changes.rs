@@ -1,6 +1,7 @@
 //! Commands that drop, clear and copy tables. They change nothing without `--yes`, and a copy is never incomplete.
 
-use crate::common::{Place, slotcask, slotcask_with_input, sorted, tsv};
+use crate::common::{Place, slotcask, slotcask_with_input, sorted, spawn, tsv};
+use slotcask_testing::wait::until;
 
 #[test]
 fn nothing_goes_without_yes() {
@@ -79,4 +80,23 @@ fn a_copy_that_fails_leaves_nothing() {
     slotcask(&["copy", &db, "t"]).fails(2).says("<NEW>");
     slotcask(&["copy", &db, "none", "u"]).fails(2).says("none");
     assert_eq!(slotcask(&["scan", &db, "t"]).exits(0).stdout.lines().count(), 2);
+}
+
+#[test]
+fn a_killed_copy_is_refused_until_it_is_dropped() {
+    let (_place, db) = Place::with_table(8, 16).and_db();
+    slotcask_with_input(&["load", &db, "t"], tsv(100_000).as_bytes()).exits(0);
+    until("a kill before the end", || {
+        let mut copy = spawn(&["copy", &db, "t", "u"]);
+        let is_begun = || slotcask(&["get", &db, "u", "k0000000"]).stderr.contains("may lack rows");
+        until("the new table", || is_begun() || copy.try_wait().unwrap().is_some());
+        copy.kill().and_then(|()| copy.wait()).unwrap();
+        let export = slotcask(&["export", &db, "u"]);
+        let is_refused = export.stderr.contains("may lack rows");
+        assert!(is_refused || export.stdout.lines().count() == 100_000, "{}", export.stderr);
+        slotcask(&["copy", &db, "t", "u"]).fails(2);
+        slotcask(&["drop", &db, "u", "--yes"]).exits(0);
+        is_refused
+    });
+    assert!(!slotcask(&["stat", &db]).exits(0).stdout.contains("unfinished"));
 }
