@@ -68,8 +68,7 @@ fn a_former_leader_heals_and_keeps_its_own_writes() {
     assert!(aside(&first).is_empty());
 }
 
-/// Loses writes to large collections in a failover. Returns the store that the former leader sets aside, once `follow` has
-/// made it a follower.
+/// Loses writes to large collections in a failover. Returns the store that the former leader sets aside under `follow`.
 fn lose_collections<F>(place: &Place, follow: fn(&str, &str) -> F) -> String {
     let (leader, mut follower, _) = leader_and_follower(place);
     let (first, second, mut client) = (place.at("first"), place.at("second"), leader.client());

@@ -165,8 +165,9 @@ pub fn measure(meter: &mut Meter<'_>, run: &Run<'_>) -> Outcome<()> {
     clock.minute(store)?;
     meter.once("store: expiry", &mut || clock.minute(store))?;
     meter.once("store: backup", &mut || done(store.backup(run.dir.join("backup"))))?;
-    // A closing that ends a long segment would write enough records to replace the manifest.
-    store.rotate()?;
+    // A closing merges whole segments, so all stores get the same dead records. They end their segment, because a closing
+    // that ends a long one would write enough records to replace the manifest.
+    done(store.merge()).and_then(|()| churn(6))?;
     renew_manifest(store, path)?;
     meter.once("store: closing", &mut || done(store.close()))
 }
