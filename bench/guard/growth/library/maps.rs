@@ -177,7 +177,8 @@ fn unordered(meter: &mut Meter<'_>, store: &Store, scale: &Scale) -> Outcome<()>
         done(big.contains("big")).and(found(big.expiry("big")))
     })?;
     meter.rounds("unordered: get of a big value", &mut |_| found(big.get("big")))?;
-    // Two values must fit into a segment. Otherwise each round would start one, and write the manifest.
+    // The rounds begin a segment, into which two values fit. Otherwise each might start or prepare one.
+    store.rotate()?;
     let value = vec![2; scale.of(Axis::Value) as usize / 2];
     meter.rounds("unordered: put of a big value", &mut |_| {
         done(big.put("big", &value).and_then(|()| store.sync()))
