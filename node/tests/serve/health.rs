@@ -93,8 +93,7 @@ fn a_leader_misses_its_follower_until_it_returns_or_is_forgotten() {
 fn a_server_misses_followers_that_die_between_two_samples() {
     let (place, inner) = (Place::new(), free_address().to_string());
     let (leader, outer) = crate::replicated::lead_with_a(&place.db());
-    let middle =
-        Server::start(&place.at("middle"), &["--leader-addr", &outer, "--replicate", &inner]);
+    let middle = Server::start(&place.at("b"), &["--leader-addr", &outer, "--replicate", &inner]);
     for (server, replicate) in [(&leader, &outer), (&middle, &inner)] {
         // A sample may see one of them, but hardly all.
         for _ in 0..3 {

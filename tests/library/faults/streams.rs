@@ -121,9 +121,9 @@ fn with_clock(disk: &SimDisk, clock: &Arc<SimClock>) -> Tables {
     Tables::open(options(), Env { clock: clock.clone(), ..env_of(1, disk) }).unwrap()
 }
 
-fn with_threads(disk: &SimDisk) -> Tables {
+fn with_threads(disk: &SimDisk, options: Options) -> Tables {
     let env = Env { clock: Arc::new(SystemClock::new()), ..env_of(1, disk) };
-    Tables::open(options().background(true).flush_interval(Duration::from_millis(20)), env).unwrap()
+    Tables::open(options.background(true).flush_interval(Duration::from_millis(20)), env).unwrap()
 }
 
 #[test]
@@ -223,8 +223,8 @@ fn a_stream_takes_no_space_on_a_small_disk() {
 #[test]
 fn the_end_of_a_stream_is_flushed_without_a_sync() {
     let patience = planted::patience(PATIENCE);
-    let disk = SimDisk::new(SimOptions::default());
-    let tables = with_threads(&disk);
+    // The log needs no checkpoint, which would flush it too.
+    let tables = with_threads(&SimDisk::new(<_>::default()), options().log_size(200 * SEGMENT));
     for round in 0..20 {
         planted::begin_case();
         (0..1000).for_each(|n| tables.plain.put(b(n), value(n)).unwrap());
@@ -275,7 +275,7 @@ fn a_log_comes_to_rest_after_its_last_flush_was_slow() {
 #[test]
 fn a_store_with_threads_loses_only_the_last_writes() {
     let disk = SimDisk::new(SimOptions::default());
-    let tables = with_threads(&disk);
+    let tables = with_threads(&disk, options());
     for round in 0..12 {
         tables.write(round * 200..round * 200 + 100).unwrap();
         tables.store.sync().unwrap();
@@ -329,7 +329,7 @@ fn a_close_ends_the_merge_of_the_copying_thread() {
 fn removals_that_wait_for_no_merge_free_a_full_disk() {
     let disk =
         SimDisk::new(SimOptions { capacity_bytes: Some(32 * SEGMENT), ..SimOptions::default() });
-    let tables = with_threads(&disk);
+    let tables = with_threads(&disk, options());
     let fill = || {
         let refused = (0..).find_map(|n| tables.ordered.put(b(n), value(n)).err()).unwrap();
         assert!(matches!(refused, Error::DiskFull { .. }), "{refused}");
