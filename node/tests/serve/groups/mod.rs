@@ -95,7 +95,9 @@ impl Groups {
     fn begin_move(&self, from: usize, to: usize, (first, last): (u16, u16)) {
         let node = self.ask(to, "CLUSTER MYID").replace('\'', "");
         let request = format!("CLUSTER MIGRATESLOTS SLOTSRANGE\0 {first} {last} NODE {node}");
-        assert_eq!(self.ask(from, &request), "OK");
+        // After the target's restart or recovery, the source may still hear an older report.
+        let is_decided = |answer: &String| !answer.contains("or awaits a recovery");
+        assert_eq!(wait_for("news", || Some(self.ask(from, &request)).filter(is_decided)), "OK");
     }
 
     /// Waits until the newest move of a group has this state, and returns its description.
