@@ -156,7 +156,7 @@ impl FixedTable {
     }
 
     /// Prepares a loaded table for writing: creates missing files, allocates space for slots that redo added, and prepares
-    /// the double-write area. The caller syncs the directory.
+    /// the double-write area.
     ///
     /// # Errors
     /// [`FixedError::Io`] if the files cannot be created or grown.
@@ -167,6 +167,7 @@ impl FixedTable {
                 return Ok(());
             }
             Files::create(&self.place)?;
+            self.place.env.disk.sync_dir(self.place.dir())?;
             self.take_files();
         }
         let used_pages = self.used_pages();

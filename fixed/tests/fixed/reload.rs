@@ -1,7 +1,9 @@
 //! A checkpoint alone restores a table without log records, and allocation continues.
 
-use crate::common::{Rig, options, schema};
-use slotcask_io::sim::Profile;
+use crate::common::{IDENT, Rig, hash, options, schema};
+use slotcask_fixed::Loading;
+use slotcask_io::Disk;
+use slotcask_io::sim::{CrashPlan, Profile};
 
 #[test]
 fn everything_comes_back_without_redo() {
@@ -86,4 +88,13 @@ fn redo_alone_builds_a_table_that_no_checkpoint_has() {
     rig.checkpoint().unwrap();
     let (_, report) = rig.close().open_and_compare("after redo");
     assert_eq!(report.records_redone, 0);
+}
+
+/// An opening need not sync the directory for anything else before its first checkpoint.
+#[test]
+fn the_files_of_a_table_that_redo_has_created_survive_a_power_loss() {
+    let Rig { env, disk, dir, schema, budget, .. } = Rig::small();
+    let loading = Loading::create_missing(&env, &dir, IDENT, 8, &schema, budget, options(), true);
+    loading.unwrap().finish(0, &|_, _| true, hash).unwrap();
+    assert_eq!(disk.crash(&mut CrashPlan::keep_none()).list(&dir).unwrap().len(), 4);
 }
