@@ -26,6 +26,8 @@ pub struct Plan {
     /// Names and sizes of the base's parts.
     parts: Vec<(String, u64)>,
     chunks: Vec<Chunk>,
+    /// The latest date of a piece. The newest state has all pieces, because a clock may have been set back after them.
+    until_ms: u64,
 }
 
 /// Gets the pieces of one object, and the object's stored bytes.
@@ -176,7 +178,9 @@ impl Survey {
             let (at, after) = (Time::from_ms(by_ms), Some(Time::from_ms(chain.oldest_ms())));
             return Err(Error::OutOfRange { at, before: None, after });
         };
-        let newest = self.plan_from(&chain, (*line, *number), at_ms);
+        let until_ms = at.map_or(u64::MAX, Time::ms);
+        let from = |base| self.plan_from(&chain, base, at_ms).map(|it| Plan { until_ms, ..it });
+        let newest = from((*line, *number));
         if newest.as_ref().is_err_and(Error::is_loss) {
             // If only a part is lost, an older base and more log give the same state. A full archive gives up
             // several bases at once.
@@ -184,7 +188,7 @@ impl Survey {
                 .find(|(line, number, _)| {
                     !self.parts_of(*line, *number).is_err_and(|it| it.is_loss())
                 })
-                .map(|(line, number, _)| self.plan_from(&chain, (*line, *number), at_ms));
+                .map(|(line, number, _)| from((*line, *number)));
             return older.filter(Result::is_ok).unwrap_or(newest);
         }
         newest
@@ -215,6 +219,7 @@ impl Survey {
             base_number: number,
             parts,
             chunks,
+            until_ms: at_ms,
         })
     }
 
@@ -305,7 +310,7 @@ impl Plan {
         })
     }
 
-    /// Reads the chunks in order. Passes on the pieces that are dated up to the plan's time, and that end after the base.
+    /// Reads the chunks in order. Passes on the pieces that belong to the plan's state, and that end after the base.
     /// The first piece of a stream may begin inside the base. No wave follows a piece that is left out.
     ///
     /// # Errors
@@ -333,7 +338,7 @@ impl Plan {
             pieces.retain(|piece| {
                 // The clock of a new leader may lag, so a piece may be dated before the previous one.
                 let stream = usize::from(piece.stream);
-                has_ended[stream] |= piece.time_ms > self.time.ms() && piece.last > ends[stream];
+                has_ended[stream] |= piece.time_ms > self.until_ms && piece.last > ends[stream];
                 let needs_all =
                     piece.kind == PieceKind::Wave && !mutants::active("restore_skips_late_wave");
                 let is_late = if needs_all { has_ended.contains(&true) } else { has_ended[stream] };

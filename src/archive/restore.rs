@@ -24,7 +24,7 @@ pub const STAGED: &str = WORK;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RestoreReport {
-    /// The time that the new store shows.
+    /// The time that the new store shows. The newest state may also have the writes of the next milliseconds.
     pub time: Time,
     /// The time of the base that the restore began with.
     pub base: Time,
@@ -64,8 +64,8 @@ impl std::fmt::Debug for Replay<'_> {
 
 impl Archive {
     /// Creates a store in the directory `path`, which is empty or missing. The store has every write that was durable at
-    /// the time of the restore, and none that began later. The archive of a cluster gives a plain store, which can found
-    /// a new cluster.
+    /// the time of the restore, and none that began later, unless it is the newest state. The archive of a cluster gives a
+    /// plain store, which can found a new cluster.
     ///
     /// Epochs and fencing tokens of the new store are higher than all in the archive. Leases begin their full time
     /// again. If the newest base is damaged, the restore uses an older one and more log.

@@ -312,7 +312,14 @@ impl Writer {
                 Ok(head) => {
                     confirmed = head.confirmed;
                     let ChunkHead { ends, log_bytes, fingerprint, .. } = head;
-                    tip = Some(Tip { next, time_ms: last.time_ms, ends, log_bytes, fingerprint });
+                    tip = Some(Tip {
+                        next,
+                        time_ms: last.time_ms,
+                        dated_ms: 0,
+                        ends,
+                        log_bytes,
+                        fingerprint,
+                    });
                 }
                 Err(error) if error.is_loss() => {}
                 Err(error) => return Err(error),

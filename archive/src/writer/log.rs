@@ -254,7 +254,11 @@ impl Open {
             |at: Option<Duration>, time| at.is_none_or(|at| now >= at.saturating_add(time));
         let is_free = self.round.is_none() && self.pending.is_empty();
         if is_free && (is_wanted || has_passed(self.round_at, settings.interval)) {
-            let moment = writer.source.moment()?;
+            let mut moment = writer.source.moment()?;
+            // After the clock was set back, the chunk still reaches the dates of earlier rounds.
+            if self.made.dated_ms > moment.time_ms + 1 {
+                moment.time_ms = self.made.dated_ms;
+            }
             self.round_at = Some(now);
             let has_records = writer.source.has_changes(&self.made.ends, &moment.ends);
             if has_records || is_wanted || has_passed(self.chunk_at, settings.idle_interval) {
@@ -351,6 +355,7 @@ impl Open {
         let dated_ms = self.continues_ms.map(|end_ms| self.dates_from(writer, end_ms)..=latest_ms);
         // The wave and the date of the last piece.
         let (mut spare, mut last_wave, mut last_ms) = (Vec::new(), None, 0);
+        let mut latest_date_ms = self.made.dated_ms;
         let time_ms = loop {
             for (stream, ahead) in round.ahead.iter_mut().enumerate() {
                 if ahead.is_none() && ends[stream] < round.moment.ends[stream] {
@@ -394,7 +399,7 @@ impl Open {
                 last,
                 bytes: &records,
             });
-            (ends[stream], spare) = (last, records);
+            (ends[stream], spare, latest_date_ms) = (last, records, latest_date_ms.max(last_ms));
             spare.clear();
         };
         writer.check_clock();
@@ -408,7 +413,14 @@ impl Open {
             None if pieces.0.is_empty() => self.made.fingerprint,
             None => writer.source.fingerprint(&ends),
         };
-        self.made = Tip { next: number + 1, time_ms, ends: ends.clone(), log_bytes, fingerprint };
+        self.made = Tip {
+            next: number + 1,
+            time_ms,
+            dated_ms: latest_date_ms,
+            ends: ends.clone(),
+            log_bytes,
+            fingerprint,
+        };
         let mut has_base = false;
         if let Some(run) = writer.state.lock().run_of(self.id) {
             (run.made, has_base) = (self.made.clone(), run.base.is_some());

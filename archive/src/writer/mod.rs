@@ -191,6 +191,8 @@ struct Tip {
     /// Number of the chunk after them.
     next: u64,
     time_ms: u64,
+    /// The latest date of a piece, which may be after `time_ms`; 0 if another archiver has made the chunks.
+    dated_ms: u64,
     ends: Vec<u64>,
     log_bytes: u64,
     /// See [`Source::fingerprint`].
@@ -352,8 +354,14 @@ impl Writer {
     /// As [`Source::moment`].
     pub fn want_chunk(&self) -> Result<Request> {
         let ends = self.source.moment()?.ends;
-        let moment = Moment { time_ms: self.source.written_ms(), ends };
+        let mut moment = Moment { time_ms: self.source.written_ms(), ends };
+        self.check_clock();
         let mut state = self.state.lock();
+        // A clock that was set back is behind the dates of pieces, also of those that the next chunk gets.
+        if let Some(Run { made, .. }) = &state.run {
+            let next_ms = if made.covers(&moment) { 0 } else { made.time_ms + 1 };
+            moment.time_ms = moment.time_ms.max(made.dated_ms).max(next_ms);
+        }
         state.want(&moment);
         state.requested += 1;
         Ok(Request { moment, number: state.requested })

@@ -9,7 +9,7 @@ use slotcask_io::Clock;
 use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex};
 
-const CASES: [fn(); 7] = [
+const CASES: [fn(); 8] = [
     one_of_two_rivals_wins,
     an_encrypted_store_has_an_encrypted_archive,
     hole_is_refused,
@@ -17,6 +17,7 @@ const CASES: [fn(); 7] = [
     a_base_waits_for_its_parts,
     a_shard_that_lags_in_a_base_brings_no_dropped_table_back,
     writes_during_a_round_are_archived_whole,
+    a_clock_that_is_set_back_hides_no_archived_write,
 ];
 
 /// Runs the cases until one fails. Returns the number of cases that ran, and the violation.
@@ -173,4 +174,18 @@ fn a_shard_that_lags_in_a_base_brings_no_dropped_table_back() {
     assert!(node.status().base > Some(written));
     let rows = site.restore(None).unwrap().store.open_cask("x").unwrap().len();
     assert_eq!(rows, 3500, "rows of a dropped table are restored");
+}
+
+fn a_clock_that_is_set_back_hides_no_archived_write() {
+    let mut site = Site::new(1, 1);
+    let mut node = site.create().unwrap();
+    site.flush(&mut node).unwrap();
+    site.clock.advance(site.settings.interval);
+    // A write in the millisecond of a round is dated after its chunk.
+    put(&node, "k", "last");
+    node.work();
+    site.clock.set_wall_ms(site.clock.wall_ms() - 600);
+    assert_eq!(value_at(&mut site, None).unwrap(), "last");
+    let flushed = site.flush(&mut node).unwrap();
+    assert_eq!(value_at(&mut site, Some(flushed)).unwrap(), "last");
 }

@@ -54,5 +54,5 @@ fn restores_equal_the_model() {
 
 #[test]
 fn directed_cases_pass() {
-    assert_eq!(archives::directed::run(), (7, None));
+    assert_eq!(archives::directed::run(), (8, None));
 }
