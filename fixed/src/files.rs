@@ -106,7 +106,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Creates both files with their headers, and syncs them. Existing files are deleted first:
+    /// Creates both files with their headers, and syncs them and their directory. Existing files are deleted first:
     /// they are left from a crash before the table's creation was committed.
     pub(crate) fn create(place: &Place) -> Result<Self> {
         let env = &place.env;
@@ -122,10 +122,10 @@ impl Files {
             file.sync()?;
             Ok(file)
         };
-        Ok(Self {
-            slots: make(&place.slots_path, SLOT_FILE_MAGIC)?,
-            map: make(&place.map_path, MAP_FILE_MAGIC)?,
-        })
+        let slots = make(&place.slots_path, SLOT_FILE_MAGIC)?;
+        let map = make(&place.map_path, MAP_FILE_MAGIC)?;
+        env.disk.sync_dir(place.dir())?;
+        Ok(Self { slots, map })
     }
 
     /// Opens both files and checks that they belong to this table. Also returns the number of damaged header copies.

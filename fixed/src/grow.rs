@@ -53,9 +53,7 @@ impl GrowPlan {
             None => Files::reopen(place, None)?,
             Some(options) => {
                 Area::prepare(place, options)?;
-                let files = Files::create(place)?;
-                place.env.disk.sync_dir(place.dir())?;
-                files
+                Files::create(place)?
             }
         };
         files.allocate(place, self.pages)?;

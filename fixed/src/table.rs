@@ -107,8 +107,7 @@ impl fmt::Debug for FixedTable {
 
 impl FixedTable {
     /// Creates an empty table. Unless it starts as a small table, this also creates and syncs its
-    /// files, and the caller must sync the directory. Existing files of the same name are leftovers
-    /// of a crash and are replaced.
+    /// files. Existing files of the same name are leftovers of a crash and are replaced.
     ///
     /// # Errors
     /// [`FixedError::Io`] and [`FixedError::Memory`].
@@ -167,7 +166,6 @@ impl FixedTable {
                 return Ok(());
             }
             Files::create(&self.place)?;
-            self.place.env.disk.sync_dir(self.place.dir())?;
             self.take_files();
         }
         let used_pages = self.used_pages();
