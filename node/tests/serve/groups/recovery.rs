@@ -82,6 +82,7 @@ fn a_restored_group_revives_no_hash_slot() {
 fn hash_slots_without_an_owner_need_the_operator() {
     let mut groups = Groups::new(2);
     groups.back_up(1);
+    groups.await_problems(0, &[]);
     assert_eq!(groups.ask(0, "SET a 1"), "OK");
     groups.shift(0, 1, (A, A));
     groups.restore(1);
