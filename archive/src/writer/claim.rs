@@ -10,7 +10,7 @@ use crate::eras::SKEW_MS_MAX;
 use crate::error::{Error, Result};
 use crate::lines::End;
 use crate::names::{BASES, LOG, LineId, NodeId, ROOTS};
-use crate::objects::{Base, ChunkHead, Kind, Line};
+use crate::objects::{Base, ChunkHead, Kind, Line, Piece};
 use crate::time::Time;
 use crate::writer::clones::{Sign, Watch};
 use crate::writer::{LastBase, Moment, Run, Standing, Tip, Writer};
@@ -308,18 +308,18 @@ impl Writer {
         let began = (line.time_ms, self.now());
         let (mut tip, mut confirmed) = (None, 0);
         if let Some((.., End { next, last: Some(last) })) = newest.last {
-            match self.bucket.head_of(last) {
-                Ok(head) => {
+            let decode = |bytes: &[u8]| {
+                let (head, pieces) = ChunkHead::decode(bytes)?;
+                let dates = Piece::decode_all(pieces)?.into_iter().map(|it| it.time_ms);
+                // An earlier round may have dated a piece just after the last chunk.
+                Ok((head, dates.fold(last.time_ms + 1, u64::max)))
+            };
+            match self.bucket.read(&last.object(), decode) {
+                Ok((head, dated_ms)) => {
                     confirmed = head.confirmed;
-                    let ChunkHead { ends, log_bytes, fingerprint, .. } = head;
-                    tip = Some(Tip {
-                        next,
-                        time_ms: last.time_ms,
-                        dated_ms: 0,
-                        ends,
-                        log_bytes,
-                        fingerprint,
-                    });
+                    let (ChunkHead { ends, log_bytes, fingerprint, .. }, time_ms) =
+                        (head, last.time_ms);
+                    tip = Some(Tip { next, time_ms, dated_ms, ends, log_bytes, fingerprint });
                 }
                 Err(error) if error.is_loss() => {}
                 Err(error) => return Err(error),

@@ -191,7 +191,7 @@ struct Tip {
     /// Number of the chunk after them.
     next: u64,
     time_ms: u64,
-    /// The latest date of a piece, which may be after `time_ms`; 0 if another archiver has made the chunks.
+    /// The latest date of a piece, which may be after `time_ms`.
     dated_ms: u64,
     ends: Vec<u64>,
     log_bytes: u64,

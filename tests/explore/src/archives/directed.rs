@@ -177,15 +177,22 @@ fn a_shard_that_lags_in_a_base_brings_no_dropped_table_back() {
 }
 
 fn a_clock_that_is_set_back_hides_no_archived_write() {
-    let mut site = Site::new(1, 1);
-    let mut node = site.create().unwrap();
-    site.flush(&mut node).unwrap();
-    site.clock.advance(site.settings.interval);
-    // A write in the millisecond of a round is dated after its chunk.
-    put(&node, "k", "last");
-    node.work();
-    site.clock.set_wall_ms(site.clock.wall_ms() - 600);
-    assert_eq!(value_at(&mut site, None).unwrap(), "last");
-    let flushed = site.flush(&mut node).unwrap();
-    assert_eq!(value_at(&mut site, Some(flushed)).unwrap(), "last");
+    for restarts in [false, true] {
+        let mut site = Site::new(1, 1);
+        site.tick = std::time::Duration::from_millis(2);
+        let mut node = site.create().unwrap();
+        put(&node, "k", "first");
+        site.flush(&mut node).unwrap();
+        site.clock.advance(site.settings.interval);
+        // The round flushes this write, and so dates it some milliseconds after its chunk.
+        node.store.cask("t").unwrap().put("k", "last").unwrap();
+        node.work();
+        site.clock.set_wall_ms(site.clock.wall_ms() - 600);
+        assert_eq!(value_at(&mut site, None).unwrap(), "last");
+        if restarts {
+            node = site.open(node.close().unwrap()).unwrap();
+        }
+        let flushed = site.flush(&mut node).unwrap();
+        assert_eq!(value_at(&mut site, Some(flushed)).unwrap(), "last", "restarts: {restarts}");
+    }
 }
