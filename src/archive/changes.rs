@@ -80,7 +80,7 @@ struct Records {
 
 impl Archive {
     /// Passes the changes from the time `from` to the time `to` to `visit`, oldest first, until it returns false. `to`
-    /// defaults to the newest time. Reads the log from the last base before `from` on. The changes include those of
+    /// defaults to the newest state. Reads the log from the last base before `from` on. The changes include those of
     /// internal tables, whose names begin with a zero byte.
     ///
     /// Returns the spans that it has read. Changes outside them are unknown.
@@ -94,11 +94,15 @@ impl Archive {
         visit: &mut dyn FnMut(&Change<'_>) -> bool,
     ) -> Result<Vec<Span>> {
         let (survey, mut read) = (self.survey()?.without_parts(), Vec::new());
+        // The newest state also has the writes that are dated after its time.
+        let newest = to.is_none().then(|| survey.plan(None, line, None).ok()).flatten();
+        let newest = newest.map(|plan| plan.time);
         for mut span in survey.stretches(line, from)? {
             (span.from, span.to) = (span.from.max(from), to.map_or(span.to, |to| to.min(span.to)));
             if span.from <= span.to {
                 read.push(span);
-                let plan = survey.plan(Some(span.to), line, Some(span.from))?;
+                let at = Some(span.to).filter(|at| Some(*at) != newest);
+                let plan = survey.plan(at, line, Some(span.from))?;
                 // After a wrong clock, one base may serve several spans.
                 let from = if plan.base.time_ms < span.from.ms() { span.from } else { from };
                 if !self.read_changes(&plan, from, visit)? {

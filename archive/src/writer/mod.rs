@@ -34,7 +34,7 @@ use crate::error::{Error, Result};
 use crate::names::LineId;
 use crate::time::Time;
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Interval at which an actor without work looks for some.
@@ -154,6 +154,8 @@ pub struct Request {
     /// The time and positions that the chunk must cover.
     pub moment: Moment,
     number: u64,
+    /// The latest date of its writes, once a chunk has them all. A clock that was set back is behind that date.
+    dated_ms: OnceLock<u64>,
 }
 
 /// A line that this archiver has claimed.
@@ -354,17 +356,12 @@ impl Writer {
     /// As [`Source::moment`].
     pub fn want_chunk(&self) -> Result<Request> {
         let ends = self.source.moment()?.ends;
-        let mut moment = Moment { time_ms: self.source.written_ms(), ends };
+        let moment = Moment { time_ms: self.source.written_ms(), ends };
         self.check_clock();
         let mut state = self.state.lock();
-        // A clock that was set back is behind the dates of pieces, also of those that the next chunk gets.
-        if let Some(Run { made, .. }) = &state.run {
-            let next_ms = if made.covers(&moment) { 0 } else { made.time_ms + 1 };
-            moment.time_ms = moment.time_ms.max(made.dated_ms).max(next_ms);
-        }
         state.want(&moment);
         state.requested += 1;
-        Ok(Request { moment, number: state.requested })
+        Ok(Request { moment, number: state.requested, dated_ms: OnceLock::new() })
     }
 
     /// Announces the last upload before a stop.
@@ -372,12 +369,21 @@ impl Writer {
         self.source.finish();
     }
 
-    /// Returns whether the archive can restore the moment of `request`.
+    /// Returns whether the archive can restore a time that has the writes of `request`. Asks for a further chunk if
+    /// they are dated after their own.
     #[must_use]
     pub fn has_reached(&self, request: &Request) -> bool {
-        let state = self.state.lock();
-        state.listed_for >= request.number
-            && state.run.as_ref().is_some_and(|run| run.has_listed(&request.moment))
+        let State { run, wanted, listed_for, .. } = &mut *self.state.lock();
+        let Some(run) = run.as_ref().filter(|run| run.made.covers(&request.moment)) else {
+            return false;
+        };
+        let dated_ms = request.dated_ms.get_or_init(|| {
+            wanted.time_ms = wanted.time_ms.max(run.made.dated_ms);
+            run.made.dated_ms
+        });
+        *listed_for >= request.number
+            && run.has_listed(&request.moment)
+            && run.listed.as_ref().is_some_and(|tip| tip.time_ms >= *dated_ms)
     }
 
     /// Asks for a base with all writes so far. Returns the time that it must reach.

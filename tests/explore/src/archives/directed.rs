@@ -3,11 +3,12 @@
 use super::Site;
 use super::steps::{DAY, archived, count_up, findings, put, refusal, refused, take_over, value_at};
 use super::transfers::directed::writes_during_a_round_are_archived_whole;
-use slotcask::archive::{Error, Phase};
+use slotcask::archive::{Change, Error, Phase};
 use slotcask::{EncryptionKeys, Lock, Store};
 use slotcask_io::Clock;
 use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 const CASES: [fn(); 8] = [
     one_of_two_rivals_wins,
@@ -177,22 +178,33 @@ fn a_shard_that_lags_in_a_base_brings_no_dropped_table_back() {
 }
 
 fn a_clock_that_is_set_back_hides_no_archived_write() {
-    for restarts in [false, true] {
+    // After one of the short steps, the next round ends a millisecond before the write's date.
+    for (back_ms, restarts) in (100..110).chain([600]).flat_map(|ms| [(ms, false), (ms, true)]) {
         let mut site = Site::new(1, 1);
-        site.tick = std::time::Duration::from_millis(2);
+        site.tick = Duration::from_millis(2);
         let mut node = site.create().unwrap();
         put(&node, "k", "first");
-        site.flush(&mut node).unwrap();
+        let first = site.flush(&mut node).unwrap();
         site.clock.advance(site.settings.interval);
         // The round flushes this write, and so dates it some milliseconds after its chunk.
         node.store.cask("t").unwrap().put("k", "last").unwrap();
         node.work();
-        site.clock.set_wall_ms(site.clock.wall_ms() - 600);
+        let (wall_ms, mut changes) = (node.status().restorable.unwrap().ms() - back_ms, 0);
         assert_eq!(value_at(&mut site, None).unwrap(), "last");
+        let count = &mut |change: &Change<'_>| {
+            changes += u32::from(change.table == "t");
+            true
+        };
+        site.archive().unwrap().changes((first, None), None, count).unwrap();
+        assert_eq!(changes, 1, "the changes lack a write of the newest state");
+        site.clock.set_wall_ms(wall_ms);
         if restarts {
+            site.tick = Duration::ZERO;
             node = site.open(node.close().unwrap()).unwrap();
+            site.clock.set_wall_ms(wall_ms);
         }
         let flushed = site.flush(&mut node).unwrap();
-        assert_eq!(value_at(&mut site, Some(flushed)).unwrap(), "last", "restarts: {restarts}");
+        let value = value_at(&mut site, Some(flushed)).unwrap();
+        assert_eq!(value, "last", "back by {back_ms} ms, restarts: {restarts}");
     }
 }
