@@ -49,3 +49,11 @@ pub fn refuse(store: &Store, name: &str) -> Result<(), Failure> {
         format!("drop it, and copy again. To use it as it is, drop the table {}", shown(&mark)),
     ))
 }
+
+/// Refuses a table of Redis's keys if it has the mark, or if one of its further tables has it.
+pub fn refuse_family(store: &Store, name: &str) -> Result<(), Failure> {
+    // The store of a member may have closed meanwhile.
+    let (tables, further) = (store.tables().unwrap_or_default(), format!("{name}."));
+    let names = tables.iter().map(|it| it.name.as_str()).filter(|it| it.starts_with(&further));
+    names.chain([name]).try_for_each(|name| refuse(store, name))
+}

@@ -79,6 +79,7 @@ pub fn run(args: &WatchArgs, output: &mut Output) -> Result<Exit, Failure> {
     let help =
         "watch it through the port of the server that has it open: slotcask watch HOST:PORT TABLE";
     let store = opening::for_streaming(&args.at, output.wait()).map_err(|it| it.if_busy(help))?;
+    crate::unfinished::refuse(&store, &args.table)?;
     let mut watch =
         AnyTable::open(&store, &args.table)?.watch().prefix(prefix).previous(args.previous);
     match args.from.as_deref() {

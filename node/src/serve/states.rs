@@ -146,7 +146,7 @@ impl Roles<'_, '_> {
         reserved::check_store(&args.table, &store)?;
         reserved::check_etcd(args, &store)?;
         if !store.is_copy() {
-            crate::unfinished::refuse(&store, &args.table)?;
+            crate::unfinished::refuse_family(&store, &args.table)?;
         }
         if let Err(error) = role.serve_copy(&store, args, self.secret) {
             return match (&role, store.stats()) {

@@ -86,16 +86,21 @@ fn a_copy_that_fails_leaves_nothing() {
 fn a_killed_copy_is_refused_until_it_is_dropped() {
     let (_place, db) = Place::with_table(8, 16).and_db();
     slotcask_with_input(&["load", &db, "t"], tsv(100_000).as_bytes()).exits(0);
+    let new = "keys.db3";
     until("a kill before the end", || {
-        let mut copy = spawn(&["copy", &db, "t", "u"]);
-        let is_begun = || slotcask(&["get", &db, "u", "k0000000"]).stderr.contains("may lack rows");
+        let mut copy = spawn(&["copy", &db, "t", new]);
+        let is_begun = || slotcask(&["get", &db, new, "k0000000"]).stderr.contains("may lack rows");
         until("the new table", || is_begun() || copy.try_wait().unwrap().is_some());
         copy.kill().and_then(|()| copy.wait()).unwrap();
-        let export = slotcask(&["export", &db, "u"]);
+        let export = slotcask(&["export", &db, new]);
         let is_refused = export.stderr.contains("may lack rows");
         assert!(is_refused || export.stdout.lines().count() == 100_000, "{}", export.stderr);
-        slotcask(&["copy", &db, "t", "u"]).fails(2);
-        slotcask(&["drop", &db, "u", "--yes"]).exits(0);
+        if is_refused {
+            slotcask(&["watch", &db, new]).fails(2).says("may lack rows");
+            slotcask(&["redis", "export", &db, "-"]).fails(2).says("may lack rows");
+        }
+        slotcask(&["copy", &db, "t", new]).fails(2);
+        slotcask(&["drop", &db, new, "--yes"]).exits(0);
         is_refused
     });
     assert!(!slotcask(&["stat", &db]).exits(0).stdout.contains("unfinished"));

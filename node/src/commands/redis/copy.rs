@@ -95,7 +95,7 @@ impl CopyArgs {
         let share = share(&address, &self.secret)?;
         let owned = self.group.covered(share.as_ref())?;
         let store = opening::for_reading(&dir, output.wait())?;
-        crate::unfinished::refuse(&store, &self.table)?;
+        crate::unfinished::refuse_family(&store, &self.table)?;
         let other_tables = self.other_tables(&store)?;
         let owned = owned.as_ref();
         let (file, missing, excluded) =

@@ -97,7 +97,7 @@ impl ExportArgs {
                 if ours.group.this_group.is_none() && store.requires(&Feature::HASH_SLOTS) {
                     stages.notice("warning: the store is a copy of one group: export each group, with --this-group");
                 }
-                crate::unfinished::refuse(&store, &ours.table)?;
+                crate::unfinished::refuse_family(&store, &ours.table)?;
                 let table = store.open_cask(&ours.table)?;
                 let export = Export::begin(&Keyspace::new(store, table))?;
                 slotcask_import::save(file, stages, |it| {
