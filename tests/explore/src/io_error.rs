@@ -4,15 +4,19 @@ mod large;
 
 use crate::crash::{EXHAUSTIVE, Script, script};
 use crate::cuts::{Cut, cuts_of, end_of};
-use crate::life::Life;
+use crate::life::{Life, ROOT, options};
 use crate::model::{Model, State};
 use crate::op::{LargeOp, Op};
 use crate::tables::Tables;
 use crate::verdict::{self, judge};
-use slotcask::Error;
-use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind, Profile};
-use slotcask_io::{SimDisk, SimOptions};
+use slotcask::{Error, TableOptions};
+use slotcask_io::sim::{CrashPlan, Fault, FaultError, OpFilter, OpKind, Profile, SimClock, env_of};
+use slotcask_io::{Env, SimDisk, SimOptions};
+use slotcask_testing::clocks::hook_clock;
+use std::mem::ManuallyDrop;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Results of an exploration.
 #[derive(Debug, Default, Clone)]
@@ -37,6 +41,18 @@ const DECIMATIONS: usize = 4;
 
 const ERRORS: [FaultError; 4] =
     [FaultError::Eio, FaultError::Enospc, FaultError::Eintr, FaultError::Short];
+
+/// Fails the sync of a flush, and returns the result of a limited wait for it. If a shard forgot the failure, the other
+/// workloads would wait forever.
+fn wait_for_failed_flush() -> slotcask::Result<bool> {
+    let (disk, clock) = (SimDisk::new(SimOptions::default()), Arc::new(SimClock::new()));
+    let clock = hook_clock(clock.clone(), move || clock.advance(Duration::from_millis(1)));
+    // The closing would wait too.
+    let store = ManuallyDrop::new(options(false).open_in(Env { clock, ..env_of(0, &disk) }, ROOT)?);
+    let ticket = store.create_table("a", TableOptions::fixed(1, 1))?.write([1], [1])?;
+    disk.inject(Fault::once(OpFilter::Kind(OpKind::Sync), 0, FaultError::Eio));
+    ticket.wait_timeout(Duration::from_secs(1))
+}
 
 /// Runs workloads that fill the log, on a disk that becomes full at some call. Deletes must still succeed.
 fn full_disk(tally: &mut Tally) {
@@ -148,6 +164,12 @@ fn after_dead_sync(disk: &SimDisk, model: &Model, cask: bool) -> Result<(), Stri
 #[must_use]
 pub fn run(scripts: u64, lives_max: u64, tables: Tables) -> Tally {
     let mut tally = Tally::default();
+    let waited = wait_for_failed_flush();
+    // The other workloads detect a false success. A check here would hide their planted bugs from them.
+    if !matches!(waited, Ok(true) | Err(Error::Poisoned { .. })) {
+        tally.violations.push(format!("the wait for a failed flush gave {waited:?}"));
+        return tally;
+    }
     dead_syncs(&mut tally, tables);
     if !tally.violations.is_empty() {
         return tally;
