@@ -279,13 +279,13 @@ impl<T: OrderedTable> Keys<T> {
     ///
     /// # Errors
     /// As [`Range::next_ref`].
-    #[inline]
+    #[inline(always)]
     pub fn next_ref(&mut self) -> Result<Option<&[u8]>> {
         self.next_key(false)
     }
 
     /// As [`Keys::next_ref`]. If the caller `has_no_row` yet, it may get keys again.
-    #[inline]
+    #[inline(always)]
     pub(super) fn next_key(&mut self, mut has_no_row: bool) -> Result<Option<&[u8]>> {
         let Range { table, cursor, left, .. } = &mut self.range;
         table.check_readable()?;

@@ -140,7 +140,7 @@ impl sealed::Sealed for Table {
         Ok(Fetched::Copied.when(again.is_some_and(|(_, meta)| !self.is_over(&meta))))
     }
 
-    #[inline]
+    #[inline(always)]
     fn is_there(&self, scan: &Cursor) -> Result<bool> {
         if !self.shared.schema.deadlines {
             return Ok(true);
@@ -159,7 +159,7 @@ impl CaskTable {
     }
 
     /// Returns true if the row that a scan copied is still the current row of its key.
-    #[inline]
+    #[inline(always)]
     fn is_current(&self, hit: Hit<'_>, copied: &Copied) -> bool {
         let rows = self.keydir(hit.shard).ordered();
         rows.is_some_and(|rows| rows.is_current(copied.moment, hit.key, &copied.row))
@@ -230,7 +230,7 @@ impl sealed::Sealed for CaskTable {
         Ok(Fetched::Copied.when(ahead.copy_value(self, scan, value)?))
     }
 
-    #[inline]
+    #[inline(always)]
     fn is_there(&self, scan: &Cursor) -> Result<bool> {
         let (hit, copied) = (scan.hit(), scan.copied());
         if self.is_current(hit, &copied) {
